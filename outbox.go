@@ -36,10 +36,18 @@ const (
 // Event is a message in the transactional outbox. It is published at least once. ID is the same on every attempt, so
 // receivers can use it to deduplicate.
 type Event struct {
-	ID        uuid.UUID
-	Topic     string
-	Key       string // passed to the broker; notifyq does not order events by key
-	Body      []byte // the exact bytes to send
+	ID    uuid.UUID
+	Topic string
+	Key   string // passed to the broker, where it may choose the partition
+	Body  []byte // the exact bytes to send
+
+	// Headers are sent with the body, such as Content-Type. ClientConfig.TraceContext adds traceparent.
+	Headers map[string]string
+
+	// Ordered makes the event wait until the earlier ordered events with its Tenant and Key are acknowledged. An event is
+	// earlier if it was written before this one in the same transaction, or was committed before this one was written.
+	Ordered bool
+
 	CreatedAt time.Time
 	Attempt   int // starts at 1
 
@@ -67,18 +75,9 @@ type Event struct {
 // Both methods must honor their context, even if the broker's client blocks. Unavailable delays all events, so do not
 // return it for one receiver among many. If receivers can fail independently, implement [EndpointPublisher]. Run
 // notifyqtest.TestPublisher against a real broker.
-//
-// This advice for Kafka and RabbitMQ is untested:
-//
-//   - With franz-go, copy the body and call TryProduce with a context that the publisher owns. Leave ErrAborting and
-//     ErrClientClosed unclassified. One failed record can fail others in its partition, so return Permanent only for
-//     the record's own error.
-//   - With amqp091-go, publish mandatory, persistent messages through a bounded queue, and handle reconnection
-//     yourself. A closed channel looks like a negative confirmation. An unroutable message is returned and then
-//     confirmed, so report it as Rejected.
 type Publisher interface {
 	// Start begins sending e and must not wait for the acknowledgement. If it succeeds, the outcome is unknown until
-	// Wait returns. The publisher must not modify e.Body or retain it after Wait returns.
+	// Wait returns. The publisher must not modify e.Body or e.Headers, or retain them after Wait returns.
 	Start(ctx context.Context, e Event) (Pending, error)
 }
 
@@ -87,6 +86,25 @@ type Publisher interface {
 type Pending interface {
 	Wait(ctx context.Context) error
 }
+
+// PublisherFunc makes a [Publisher] of a function that sends an event, and returns nil once the broker has stored it. A relay
+// calls it concurrently, and retries the event after any error that is not [Permanent].
+type PublisherFunc func(ctx context.Context, e Event) error
+
+// Start implements [Publisher]. The result's Wait calls f.
+func (f PublisherFunc) Start(ctx context.Context, e Event) (Pending, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, NotSent(err)
+	}
+	return pendingCall{send: f, event: e}, nil
+}
+
+type pendingCall struct {
+	send  PublisherFunc
+	event Event
+}
+
+func (p pendingCall) Wait(ctx context.Context) error { return p.send(ctx, p.event) }
 
 // EndpointPublisher is a [Publisher] whose receivers, such as webhook endpoints, are limited and disabled individually.
 // The relay tracks their health in the webhook_endpoints table.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
@@ -32,9 +34,15 @@ import (
 
 // RelayConfig configures a [Relay]. Only Publisher is required.
 type RelayConfig struct {
-	// Publisher sends the events. A relay publishes every event in its schema, so any routing by topic belongs in the
-	// Publisher.
+	// Publisher sends the events.
 	Publisher Publisher
+
+	// Topics selects the events that this relay takes, as in "order.*, invoice.paid, -order.viewed". The default is all of
+	// them. Each event goes to one relay, so give different publishers different topics.
+	//
+	// A final * matches any text, and a leading - excludes. "@application" matches the application's events, and "@notifyq"
+	// the others. The last pattern that matches decides. The limit is 4,096 bytes.
+	Topics string
 
 	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is "notifyq".
 	Schema string
@@ -104,6 +112,7 @@ type RelayConfig struct {
 // as published only after it is acknowledged.
 type Relay struct {
 	cfg                  RelayConfig
+	topics               topics.Filter
 	pool                 *pgxpool.Pool
 	store                *store.Store
 	log                  *slog.Logger
@@ -133,11 +142,17 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 		return nil, err
 	}
 
+	filter, err := topics.Parse(cfg.Topics)
+	if err != nil {
+		return nil, invalid("Topics", err.Error())
+	}
+
 	s := newStore(cfg.Schema)
 	s.DetailedEvents = cfg.EventDetails
 
 	return &Relay{
 		cfg:                  cfg,
+		topics:               filter,
 		pool:                 pool,
 		store:                s,
 		log:                  cfg.Logger.With("relayId", cfg.ID),
@@ -315,6 +330,27 @@ func (r *Relay) wake() {
 	}
 }
 
+// wakeOthers wakes all relays, for events that this one does not take.
+func (r *Relay) wakeOthers(ctx context.Context, ownPool *pgxpool.Pool) {
+	if r.cfg.Client != nil {
+		r.cfg.Client.relayWakers.wakeHere()
+	}
+	_ = r.store.Notify(ctx, ownPool, store.KindEvents) // their next poll also finds the events
+}
+
+// takesAllOwnEvents reports whether no other relay is needed for the events that a worker writes.
+func (r *Relay) takesAllOwnEvents() bool {
+	return !slices.ContainsFunc(topics.OwnNames(), func(name string) bool {
+		return !r.topics.Takes(topics.Topic{Name: name, Own: true})
+	})
+}
+
+// takesOutcomes reports whether the relay would take any event about a job's outcome.
+func (cfg *RelayConfig) takesOutcomes() bool {
+	filter, _ := topics.Parse(cfg.Topics) // NewRelay returns the error
+	return slices.ContainsFunc(topics.Outcomes(), filter.Takes)
+}
+
 // maxRelayPause caps the backoff while the publisher is unavailable.
 const maxRelayPause = 30 * time.Second
 
@@ -335,6 +371,8 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Retention:       r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,
 		MaxAttempts:     r.cfg.MaxAttempts,
+		Topics:          r.topics,
+		WakeOthers:      func(ctx context.Context) { r.wakeOthers(ctx, ownPool) },
 		Publish:         r.publish,
 		Delay:           r.retryDelay,
 		CancelCause:     ErrLeaseLost,
@@ -405,6 +443,8 @@ func eventOf(e *relay.Event) Event {
 		Topic:          e.Topic,
 		Key:            e.Key,
 		Body:           e.Body,
+		Headers:        e.Headers,
+		Ordered:        e.OrderKey != uuid.Nil,
 		CreatedAt:      utc(e.CreatedAt),
 		Attempt:        int(e.Failures) + 1,
 		AttemptedAt:    utc(e.AttemptedAt()),
@@ -614,6 +654,10 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	t := &tenantRelay{webhooks: *cfg.TenantWebhooks, keys: keys, woken: make(chan struct{}, 1)}
 
 	relayCfg := t.webhooks.Relay
+	if relayCfg.Topics != "" {
+		return nil, invalid("TenantWebhooks.Relay.Topics", "must be empty, because each endpoint has its own filter")
+	}
+
 	relayCfg.Concurrency = cmp.Or(relayCfg.Concurrency, defaultWebhookConcurrency)
 	relayCfg.MaxAttempts = cmp.Or(relayCfg.MaxAttempts, defaultWebhookAttempts)
 	relayCfg, err = cfg.relayConfig("TenantWebhooks.Relay", relayCfg)

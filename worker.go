@@ -413,7 +413,10 @@ func (w *Worker) eventsWritten(notifyRelays func()) {
 
 	if w.relay != nil {
 		w.relay.wake()
-	} else if w.cfg.usesOutbox() {
+	}
+
+	needsOthers := w.relay == nil || !w.relay.takesAllOwnEvents()
+	if needsOthers && w.cfg.usesOutbox() {
 		notifyRelays()
 	}
 }

@@ -208,7 +208,7 @@ type WorkerConfig struct {
 	// all workers; see docs/guides/events.md.
 	RequestEvents bool
 
-	// Publisher, if set, turns on RecordEvents and runs a [Relay] inside the worker.
+	// Publisher, if set, runs a [Relay] inside the worker. It turns on RecordEvents, unless Relay.Topics excludes those events.
 	Publisher Publisher
 
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
@@ -362,7 +362,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.applyProviderDefaults()
 	cfg.RateLimits = slices.Clone(cfg.RateLimits)
 	cfg.Settings = slices.Clone(cfg.Settings)
-	cfg.RecordEvents = cfg.RecordEvents || cfg.Publisher != nil
+	cfg.RecordEvents = cfg.RecordEvents || (cfg.Publisher != nil && cfg.Relay.takesOutcomes())
 	return cfg, nil
 }
 

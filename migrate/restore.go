@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/tern/v2/migrate"
@@ -46,6 +47,8 @@ func createdObjects(migration *migrate.Migration) []string {
 			table = altered
 		case column != "":
 			names = append(names, table+"."+column)
+		case strings.HasSuffix(created, "_replacement"):
+			continue // a later step gives it the name of the index that it replaces
 		default:
 			names = append(names, cmp.Or(constraint, created))
 		}

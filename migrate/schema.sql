@@ -462,6 +462,9 @@ CREATE TABLE outbox_events (
     recipient_key   text COLLATE "C",
     address_hash    bigint,
     user_id         text COLLATE "C",
+    headers         jsonb,
+    order_key       uuid,
+    seq             bigint,
 
     CONSTRAINT outbox_events_pkey PRIMARY KEY (id),
     CONSTRAINT outbox_events_claim CHECK ((claim_token IS NULL) = (locked_by IS NULL)),
@@ -473,15 +476,26 @@ CREATE TABLE outbox_events (
 ) WITH (fillfactor=90, autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
 CREATE INDEX outbox_events_deferred ON outbox_events (deferred_for, failure_count, created_at DESC) WHERE deferred_for IS NOT NULL AND num_nonnulls(claim_token, published_at, parked_at) = 0;
-CREATE INDEX outbox_events_due ON outbox_events (next_attempt_at, id) WHERE published_at IS NULL AND parked_at IS NULL;
+CREATE INDEX outbox_events_due ON outbox_events (next_attempt_at, id, status) WHERE published_at IS NULL AND parked_at IS NULL;
 CREATE INDEX outbox_events_failing ON outbox_events (failure_count) WHERE published_at IS NULL AND parked_at IS NULL AND failure_count > 0;
 CREATE INDEX outbox_events_held ON outbox_events (endpoint) WHERE parked_reason = 'disabled'::text;
+CREATE INDEX outbox_events_order ON outbox_events (order_key, seq, id) WHERE order_key IS NOT NULL AND published_at IS NULL;
 CREATE INDEX outbox_events_parked ON outbox_events (id) WHERE parked_at IS NOT NULL;
 CREATE INDEX outbox_events_parked_endpoint ON outbox_events (endpoint, id) WHERE parked_at IS NOT NULL AND endpoint IS NOT NULL;
 CREATE INDEX outbox_events_published ON outbox_events (published_at) WHERE published_at IS NOT NULL AND topic IS NOT NULL;
 CREATE INDEX outbox_events_recipient ON outbox_events (recipient_key) WHERE recipient_key IS NOT NULL;
+CREATE INDEX outbox_events_topic ON outbox_events (( CASE WHEN channel IS NOT NULL OR tenant IS NULL AND key = id::text AND (topic = ANY (ARRAY['suppression.changed'::text, 'preference.changed'::text, 'timing.changed'::text, 'notice.withdrawn'::text, 'contact.changed'::text, 'recipient.erased'::text, 'tenant.purged'::text])) THEN chr(1) || topic ELSE topic END) COLLATE "C", next_attempt_at, id) WHERE topic IS NOT NULL AND num_nonnulls(published_at, parked_at) = 0 AND isfinite(next_attempt_at);
 CREATE INDEX outbox_events_touched ON outbox_events (created_at) WHERE published_at IS NULL AND parked_at IS NULL AND next_attempt_at > created_at;
 CREATE INDEX outbox_events_user ON outbox_events (user_id) WHERE user_id IS NOT NULL;
+
+-- Keys of ordered events that may have a new first event.
+CREATE TABLE outbox_signals (
+    created_at timestamptz NOT NULL,
+    event_id   uuid NOT NULL,
+    order_key  uuid NOT NULL,
+
+    CONSTRAINT outbox_signals_pkey PRIMARY KEY (created_at, event_id)
+) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0, vacuum_truncate=false);
 
 -- Per-minute delivery statistics.
 CREATE TABLE outcome_minutes (

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -24,6 +25,33 @@ type claimer struct {
 	roomAlarm     timing.Alarm   // when there may be room again
 	dueAlarm      timing.Alarm   // when events that this relay released or failed become due
 	dueTimes      chan time.Time // times to add to dueAlarm
+
+	topics topicQueue
+
+	signalCursor store.Cursor
+	signalScan   timing.FullLook
+}
+
+func newClaimer(r *Relay) *claimer {
+	return &claimer{
+		relay:         r,
+		cameBackShort: true,
+		dueTimes:      make(chan time.Time, 64),
+		topics:        topicQueue{cursors: make(map[topics.Topic]store.Cursor)},
+	}
+}
+
+// claimRoom limits one claim.
+type claimRoom struct {
+	events int
+	bytes  int
+	probe  bool // claim the newest event, to test an endpoint whose circuit is open
+}
+
+type claimResult struct {
+	events  []*Event
+	moreDue bool
+	full    bool // the remaining events must wait for a send to end
 }
 
 func (c *claimer) loop(ctx context.Context) {
@@ -89,8 +117,7 @@ func (c *claimer) step(ctx context.Context) bool {
 		return false
 	}
 
-	fullScan := !probe && c.fullScan.Due(now, c.cameBackShort)
-	events, err := c.claim(ctx, limit, bytes, fullScan, probe)
+	result, err := c.claim(ctx, claimRoom{events: limit, bytes: bytes, probe: probe})
 	if err != nil {
 		c.noteFailure(err)
 		return false
@@ -101,27 +128,15 @@ func (c *claimer) step(ctx context.Context) bool {
 		c.relay.log.Info("relay.poll_recovered")
 	}
 
-	size := 0
-	for _, e := range events {
-		size += e.size
-	}
+	// Successors may use only the first quarter of the memory, so that runs never keep other events from being claimed.
+	c.addSuccessors(ctx, result.events, bytes-maxBodyBytes*3/4)
 
-	more := len(events) == limit || size >= bytes
-
-	// A probe is claimed out of order, so it must not move the cursor.
-	if !probe {
-		c.moveCursor(events, fullScan, more)
-		if !fullScan && !more {
-			c.dueAlarm.Set(c.fullScan.Next()) // a full scan finds events that were committed behind the cursor
-		}
-	}
-
-	c.relay.inFlight.add(events, more)
-	for _, e := range events {
-		e.backlog = more
+	c.relay.inFlight.add(result.events, result.moreDue)
+	for _, e := range result.events {
+		e.backlog = result.moreDue
 		go c.relay.send(e)
 	}
-	return more
+	return result.moreDue && !result.full
 }
 
 func (c *claimer) noteFailure(err error) {
@@ -133,28 +148,81 @@ func (c *claimer) noteFailure(err error) {
 	c.relay.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (c *claimer) claim(ctx context.Context, limit, bytes int, fullScan, probe bool) ([]*Event, error) {
-	ctx, cancel := c.relay.callContext(ctx)
-	defer cancel()
+func (c *claimer) claim(ctx context.Context, room claimRoom) (claimResult, error) {
+	promotes := c.relay.cfg.Store.OrderInUse()
+	if promotes {
+		if err := c.promoteHeads(ctx); err != nil {
+			return claimResult{}, err
+		}
+	}
 
-	claimant := store.Claimant{Worker: c.relay.cfg.ID, Token: uuid.New(), Lease: c.relay.cfg.Lease}
+	claim := c.claimAnyTopic
+	if c.claimsByTopic(time.Now()) {
+		claim = c.claimByTopic
+	}
+	result, err := claim(ctx, room)
+
+	if !promotes && c.relay.cfg.Store.OrderInUse() { // this claim has found the first ordered events
+		c.relay.Wake()
+	}
+	return result, err
+}
+
+// claimAnyTopic claims events in the order in which they fell due.
+func (c *claimer) claimAnyTopic(ctx context.Context, room claimRoom) (claimResult, error) {
+	cfg := &c.relay.cfg
+	started := time.Now()
+	fullScan := !room.probe && c.fullScan.Due(started, c.cameBackShort)
 	from := c.cursor
 	if fullScan {
 		from = store.Cursor{}
 	}
 
-	sent := time.Now()
-	var rows []store.ClaimedEvent
-	var err error
-	switch {
-	case c.relay.cfg.Tenants:
-		rows, err = c.relay.cfg.Store.ClaimDeliveries(ctx, c.relay.cfg.Pool, claimant, from, limit, bytes)
-	case probe:
-		rows, err = c.relay.cfg.Store.ClaimNewestEvent(ctx, c.relay.cfg.Pool, claimant)
-	default:
-		rows, err = c.relay.cfg.Store.ClaimEvents(ctx, c.relay.cfg.Pool, claimant, from, limit, bytes)
+	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) ([]store.ClaimedEvent, error) {
+		switch {
+		case cfg.Tenants:
+			return cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, from, room.events, room.bytes)
+		case room.probe:
+			return cfg.Store.ClaimNewestEvent(ctx, cfg.Pool, claimant)
+		default:
+			return cfg.Store.ClaimEvents(ctx, cfg.Pool, claimant, from, room.events, room.bytes)
+		}
+	})
+	c.fullScan.Record(started, fullScan, err)
+	if err != nil {
+		return claimResult{}, err
 	}
-	c.fullScan.Record(sent, fullScan, err)
+
+	more := len(events) == room.events || totalSize(events) >= room.bytes
+
+	// A probe is claimed out of order, so it must not move the cursor.
+	if !room.probe {
+		c.moveCursor(events, fullScan, more)
+		if !fullScan && !more {
+			c.dueAlarm.Set(c.fullScan.Next()) // a full scan finds events that were committed behind the cursor
+		}
+	}
+	return claimResult{events: events, moreDue: more}, nil
+}
+
+func totalSize(events []*Event) int {
+	size := 0
+	for _, e := range events {
+		size += e.size
+	}
+	return size
+}
+
+// claimWith runs a statement that claims events under a new token.
+func (c *claimer) claimWith(
+	ctx context.Context, statement func(context.Context, store.Claimant) ([]store.ClaimedEvent, error),
+) ([]*Event, error) {
+	ctx, cancel := c.relay.callContext(ctx)
+	defer cancel()
+
+	claimant := store.Claimant{Worker: c.relay.cfg.ID, Token: uuid.New(), Lease: c.relay.cfg.Lease}
+	sent := time.Now()
+	rows, err := statement(ctx, claimant)
 	if err != nil {
 		c.relay.orphans.Failed(orphan.Claim{Token: claimant.Token, Sent: sent}, err)
 		return nil, err

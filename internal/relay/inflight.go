@@ -16,11 +16,15 @@ type Event struct {
 	store.ClaimedEvent
 
 	token     uuid.UUID
-	size      int
+	size      int       // in bytes, including its run
 	arrivedAt time.Time // when the claim's response arrived
 	lease     time.Duration
 	startedAt time.Time
 	backlog   bool // its claim reached the limit, so more events may be waiting
+
+	// The other events of an ordered event's run. Its predecessors were acknowledged, but are not recorded yet.
+	predecessors []uuid.UUID
+	successors   []store.ClaimedEvent
 
 	concluded    atomic.Bool
 	slotReturned atomic.Bool
@@ -35,6 +39,16 @@ type Event struct {
 
 // AttemptedAt is when its send began, by the database's clock.
 func (e *Event) AttemptedAt() time.Time { return e.ClaimedAt.Add(e.startedAt.Sub(e.arrivedAt)) }
+
+func (e *Event) ordered() bool { return e.OrderKey != uuid.Nil }
+
+// claim returns the claim that covers the event, which in a run is the head's.
+func (e *Event) claim() store.Claim {
+	if len(e.predecessors) > 0 {
+		return store.Claim{ID: e.predecessors[0], Token: e.token}
+	}
+	return store.Claim{ID: e.ID, Token: e.token}
+}
 
 // untried reports whether no attempt has failed yet.
 func (e *Event) untried() bool { return e.Failures == 0 }
@@ -100,11 +114,14 @@ func (f *inFlight) requestClaim() {
 // linger bounds the claimer's wait for half of its capacity to be free, because hung sends may never free it.
 const linger = 10 * time.Millisecond
 
+// probeOverlap is how long a relay waits for an answer from an unavailable publisher before it tries another event too.
+const probeOverlap = 100 * time.Millisecond
+
 // room returns how many events, up to limit, and how many bytes to claim now. If no claim is possible or needed, events
 // is 0 and again is when to check next, if known.
 //
 // With a backlog, it waits until half of the capacity is free, to amortize the round trip. While the publisher is
-// unavailable, it allows one event at a time. Abandoned sends use capacity once they outnumber the in-flight limit,
+// unavailable, it allows one event in a claim. Abandoned sends use capacity once they outnumber the in-flight limit,
 // because nothing else bounds them.
 func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time.Time) {
 	f.mu.Lock()
@@ -116,8 +133,9 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	}
 
 	if f.pauses > 0 {
-		if len(f.events) > 0 {
-			return 0, 0, time.Time{}
+		// The event in flight may get no answer because of its topic.
+		if next := f.claimedAt.Add(probeOverlap); len(f.events) > 0 && now.Before(next) {
+			return 0, 0, next
 		}
 		free = 1
 	}
@@ -150,6 +168,28 @@ func (f *inFlight) add(events []*Event, more bool) {
 		f.events[e] = struct{}{}
 		f.bytes += e.size
 	}
+}
+
+// replace gives the slot and the lease of e to the next event of its run. It reports false during a shutdown.
+func (f *inFlight) replace(e, next *Event) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if f.draining {
+		return false
+	}
+
+	next.leaseFrom = e.leaseFrom
+	delete(f.events, e)
+	f.events[next] = struct{}{}
+	return true
+}
+
+// awaitsProbe reports whether the publisher was unavailable, and an event has been sent to find out whether it still is.
+func (f *inFlight) awaitsProbe() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.pauses > 0 && f.active > 0
 }
 
 // drain prevents further sends from starting.

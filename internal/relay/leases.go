@@ -49,8 +49,9 @@ func (r *Relay) renew(ctx context.Context, events []*Event) error {
 	var claims store.Claims
 	byClaim := make(map[store.Claim]*Event, len(events))
 	for _, e := range events {
-		claims.Add(e.ID, e.token)
-		byClaim[store.Claim{ID: e.ID, Token: e.token}] = e
+		claim := e.claim()
+		claims.Add(claim.ID, claim.Token)
+		byClaim[claim] = e
 	}
 
 	ctx, cancel := r.callContext(ctx)

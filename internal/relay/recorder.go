@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/lease/writeback"
@@ -95,6 +96,11 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 // addRow adds the row that records o to b.
 func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 	event := o.event
+	if event.ordered() {
+		ids := append(slices.Clip(event.predecessors), event.ID)
+		b.Runs = append(b.Runs, store.EventRun{IDs: ids, Token: event.token})
+	}
+
 	switch o.kind {
 	case published:
 		b.Published.Add(event.ID, event.token)
@@ -144,6 +150,10 @@ func (rec *recorder) finishBatch(batch []outcome, written writeback.Written, unc
 	}
 
 	rec.relay.inFlight.remove(events)
+	if slices.ContainsFunc(events, (*Event).ordered) {
+		rec.relay.Wake() // to handle their signals
+	}
+
 	debug := rec.relay.log.Enabled(rec.relay.databaseCtx, slog.LevelDebug)
 	for i := range batch {
 		o := &batch[i]
@@ -167,6 +177,8 @@ func (rec *recorder) finishBatch(batch []outcome, written writeback.Written, unc
 }
 
 func (rec *recorder) countOutcome(o *outcome) {
+	rec.relay.counts.published.Add(int64(len(o.event.predecessors)))
+
 	switch o.kind {
 	case published:
 		rec.relay.counts.published.Add(1)
@@ -181,6 +193,10 @@ func (rec *recorder) countOutcome(o *outcome) {
 }
 
 func (rec *recorder) logOutcome(o *outcome) {
+	for _, id := range o.event.predecessors {
+		rec.relay.log.Debug("event.published", "eventId", id, "attempt", 1)
+	}
+
 	log := rec.relay.log.With("eventId", o.event.ID, "attempt", o.event.Failures+1)
 	ep := rec.relay.inFlight.endpointOf(o.event)
 	switch {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
@@ -34,6 +35,12 @@ type Config struct {
 	Retention       time.Duration // 0 keeps published events
 	ParkedRetention time.Duration // 0 keeps parked events
 	MaxAttempts     int           // 0: no limit
+
+	// Topics selects the events to publish.
+	Topics topics.Filter
+
+	// WakeOthers tells the other relays that events are due which this one does not take. It is needed only with Topics.
+	WakeOthers func(ctx context.Context)
 
 	// Tenants publishes the deliveries for tenants' endpoints instead of the outbox; see store.Store.UseDeliveries.
 	// Endpoint must then neither panic nor block.
@@ -110,6 +117,7 @@ type Relay struct {
 	recorder  *recorder
 	orphans   *orphan.Queue
 	endpoints *endpoints
+	failing   failingTopics
 	counts    counters
 	sample    atomic.Pointer[Sample]
 
@@ -128,7 +136,7 @@ type Relay struct {
 func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg, log: cfg.Logger.With("relayId", cfg.ID), background: semaphore.NewWeighted(1)}
 	r.inFlight = newInFlight(cfg.Concurrency, cfg.Clock)
-	r.claimer = &claimer{relay: r, cameBackShort: true, dueTimes: make(chan time.Time, 64)}
+	r.claimer = newClaimer(r)
 	r.recorder = newRecorder(r)
 	r.orphans = orphan.New(orphan.Config{Release: r.releaseOrphans, Random: cfg.Random})
 	r.endpoints = newEndpoints(r)
@@ -169,7 +177,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	// The late loops must outlive the sends.
 	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watchdogLoop, r.orphans.Loop)
 	intake := startLoops(ctx, r.claimer.loop)
-	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.maintain)
+	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.sweepLoop, r.maintain)
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
 
 	<-ctx.Done()

@@ -186,11 +186,15 @@ func (r *Relay) recordResult(event *Event, result Result) {
 	}
 	if ep != nil {
 		ep.recordResult(event, result, time.Now())
+	} else if !r.cfg.Tenants {
+		r.failing.recordResult(event, result.Class, time.Now())
 	}
 
 	switch {
 	case result.Class == Accepted:
-		r.record(outcome{event: event, kind: published})
+		if !r.continueRun(event) {
+			r.record(outcome{event: event, kind: published})
+		}
 	case result.Class == Gone && ep != nil:
 		r.disableEndpoint(event, ep)
 	default:

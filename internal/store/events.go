@@ -158,11 +158,15 @@ type ClaimedEvent struct {
 	Topic     string
 	Key       string
 	Body      []byte
+	Headers   map[string]string
+	OrderKey  uuid.UUID // zero unless the event is ordered
 	CreatedAt time.Time
 	ClaimedAt time.Time
 	Due       Cursor
 	Failures  int32
 	Delivery  *ClaimedDelivery // set by ClaimDeliveries
+
+	own bool // notifyq wrote it
 }
 
 // Scans outbox_events_due from a cursor, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
@@ -173,20 +177,7 @@ type ClaimedEvent struct {
 // The first claim fixes the body's format, and looks up the reason if an earlier release wrote the event. An event that
 // such a release's relay may have sent keeps the short format.
 const claimEventsTemplate = `
-with due as materialized (
-    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
-           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
-           case when e.detailed is null and e.reason is null and e.status <> {sent} then (
-               select o.reason from @notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
-      from @outbox_events e
-      left join lateral (
-          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
-            from @notifications n where n.id = e.job_id offset 0) n on true
-     where e.published_at is null and e.parked_at is null
-       and (e.next_attempt_at, e.id) > ($1::timestamptz, $2::uuid) and e.next_attempt_at <= statement_timestamp()
-     order by e.next_attempt_at {direction}, e.id {direction}
-     limit $3
-       for update of e skip locked
+with due as materialized ({due}
 ), fitting as materialized (
     select s.*, statement_timestamp() as now
       from (select d.*, sum(d.size) over (order by d.next_attempt_at {direction}, d.id {direction}) - d.size as before
@@ -205,12 +196,40 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, '')`
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own`
+
+const dueEventsTemplate = `
+    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or ` + isOwnEventSQL + ` as own,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
+           case when e.detailed is null and e.reason is null and e.status <> {sent} then (
+               select o.reason from @notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
+      from @outbox_events e
+      left join lateral (
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
+            from @notifications n where n.id = e.job_id offset 0) n on true
+     where {which}
+       and (e.next_attempt_at, e.id) > ({cursor}) and e.next_attempt_at <= statement_timestamp()
+     order by e.next_attempt_at {direction}, e.id {direction}
+     limit {limit}
+       for update of e skip locked`
+
+const isPendingEventSQL = `e.published_at is null and e.parked_at is null`
 
 var (
-	claimEventsSQL      = register(claimEventsTemplate, "{direction}", "asc")
-	claimNewestEventSQL = register(claimEventsTemplate, "{direction}", "desc")
+	claimEventsSQL      = registerEventClaim("asc")
+	claimNewestEventSQL = registerEventClaim("desc")
 )
+
+func registerEventClaim(direction string) statement {
+	return register(claimEventsTemplate,
+		"{due}", dueEventsTemplate,
+		"{which}", isPendingEventSQL,
+		"{cursor}", "$1::timestamptz, $2::uuid",
+		"{limit}", "$3",
+		"{direction}", direction,
+	)
+}
 
 // ClaimEvents claims up to limit due events after a cursor, stopping once their bodies total maxBytes. The result is
 // unordered.
@@ -241,13 +260,14 @@ func (s *Store) claimEvents(
 			s.DetailedEvents,
 		}
 		b.Queue(sql, args...).Query(collectInto(&events, scanEvent))
+		s.queueOrderCheck(b)
 	})
 	return events, err
 }
 
 func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	var event ClaimedEvent
-	var job pgtype.UUID
+	var job, orderKey pgtype.UUID
 	var status, attempts pgtype.Int2
 	var topic, key pgtype.Text
 	var detailed bool
@@ -271,12 +291,16 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 		&event.Category,
 		&event.User,
 		&event.Reason,
+		&event.Headers,
+		&orderKey,
+		&event.own,
 	)
 	if err != nil {
 		return ClaimedEvent{}, err
 	}
 
 	event.JobID = job.Bytes
+	event.OrderKey = orderKey.Bytes
 	event.Status = status.Int16
 	event.Topic = topic.String
 	event.Key = key.String
@@ -340,6 +364,9 @@ type EventBatch struct {
 	Published Claims
 	Failed    []EventFailed
 	Released  []EventReleased
+
+	// Runs has an entry for each ordered event above, which is the last of its run.
+	Runs []EventRun
 }
 
 // Fenced only by the token, like sentSQL. Rows are locked in parameter order, which is ID order.
@@ -386,7 +413,11 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 
 	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Failed)+len(batch.Released))
 	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
-		// Releases come first, because endpoints must be locked before events.
+		if len(batch.Runs) > 0 {
+			b.Queue(s.sql(endRunsSQL), endRunsArgs(batch.Runs)...)
+		}
+
+		// Releases come next, because they lock endpoints.
 		if len(batch.Released) > 0 {
 			b.Queue(s.sql(eventReleasedSQL), releasedArgs(batch.Released)...).Query(collectIDs(&done))
 		}

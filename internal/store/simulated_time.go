@@ -206,7 +206,7 @@ func (s *Store) DueSoon(
 }
 
 var eventsDueSoonSQL = register(`
-select count(*)
+select count(*) + (select count(*) from @outbox_signals)
   from @outbox_events e
  where e.published_at is null and e.parked_at is null
    and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`)

@@ -1256,6 +1256,87 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
                        then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
 
+-- name: store.claimByStatusSQL
+with due as materialized (
+    select d.*
+      from unnest($1::timestamptz[], $2::uuid[], $3::bigint[], $9::text[], $10::bigint[]) as t(due_at, id, most, topic, status)
+     cross join lateral (
+    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) as own,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
+           case when e.detailed is null and e.reason is null and e.status <> 2 then (
+               select o.reason from "notifyq".notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
+      from "notifyq".outbox_events e
+      left join lateral (
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
+            from "notifyq".notifications n where n.id = e.job_id offset 0) n on true
+     where e.published_at is null and e.parked_at is null and e.status = t.status
+       and (e.next_attempt_at, e.id) > (t.due_at, t.id) and e.next_attempt_at <= statement_timestamp()
+     order by e.next_attempt_at asc, e.id asc
+     limit t.most
+       for update of e skip locked) d
+), fitting as materialized (
+    select s.*, statement_timestamp() as now
+      from (select d.*, sum(d.size) over (order by d.next_attempt_at asc, d.id asc) - d.size as before
+              from due d) s
+     where s.before < $4
+)
+update "notifyq".outbox_events e
+   set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       reason = coalesce(e.reason, f.reason),
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
+       last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
+  from fitting f
+ where e.id = any(array[f.id])
+returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
+          f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
+          coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
+          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+
+-- name: store.claimByTopicSQL
+with due as materialized (
+    select d.*
+      from unnest($1::timestamptz[], $2::uuid[], $3::bigint[], $9::text[], $10::bigint[]) as t(due_at, id, most, topic, status)
+     cross join lateral (
+    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) as own,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
+           case when e.detailed is null and e.reason is null and e.status <> 2 then (
+               select o.reason from "notifyq".notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
+      from "notifyq".outbox_events e
+      left join lateral (
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
+            from "notifyq".notifications n where n.id = e.job_id offset 0) n on true
+     where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
+       and (e.next_attempt_at, e.id) > (t.due_at, t.id) and e.next_attempt_at <= statement_timestamp()
+     order by e.next_attempt_at asc, e.id asc
+     limit t.most
+       for update of e skip locked) d
+), fitting as materialized (
+    select s.*, statement_timestamp() as now
+      from (select d.*, sum(d.size) over (order by d.next_attempt_at asc, d.id asc) - d.size as before
+              from due d) s
+     where s.before < $4
+)
+update "notifyq".outbox_events e
+   set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       reason = coalesce(e.reason, f.reason),
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
+       last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
+  from fitting f
+ where e.id = any(array[f.id])
+returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
+          f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
+          coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
+          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+
 -- name: store.claimDeliveriesSQL
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
@@ -1284,6 +1365,8 @@ returning e.id, e.event_id, e.endpoint_id, e.job_id, coalesce(e.status, 0), coal
 -- name: store.claimEventsSQL
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) as own,
            n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
            case when e.detailed is null and e.reason is null and e.status <> 2 then (
                select o.reason from "notifyq".notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
@@ -1314,16 +1397,99 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, '');
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
 
 -- name: store.claimLocksSQL
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
        count(pg_advisory_xact_lock(k)), set_config('statement_timeout', '0', true)
   from unnest($1::bigint[]) k;
 
+-- name: store.claimNewestByStatusSQL
+with due as materialized (
+    select d.*
+      from unnest($1::timestamptz[], $2::uuid[], $3::bigint[], $9::text[], $10::bigint[]) as t(due_at, id, most, topic, status)
+     cross join lateral (
+    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) as own,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
+           case when e.detailed is null and e.reason is null and e.status <> 2 then (
+               select o.reason from "notifyq".notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
+      from "notifyq".outbox_events e
+      left join lateral (
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
+            from "notifyq".notifications n where n.id = e.job_id offset 0) n on true
+     where e.published_at is null and e.parked_at is null and e.status = t.status
+       and (e.next_attempt_at, e.id) > (t.due_at, t.id) and e.next_attempt_at <= statement_timestamp()
+     order by e.next_attempt_at desc, e.id desc
+     limit t.most
+       for update of e skip locked) d
+), fitting as materialized (
+    select s.*, statement_timestamp() as now
+      from (select d.*, sum(d.size) over (order by d.next_attempt_at desc, d.id desc) - d.size as before
+              from due d) s
+     where s.before < $4
+)
+update "notifyq".outbox_events e
+   set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       reason = coalesce(e.reason, f.reason),
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
+       last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
+  from fitting f
+ where e.id = any(array[f.id])
+returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
+          f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
+          coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
+          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+
+-- name: store.claimNewestByTopicSQL
+with due as materialized (
+    select d.*
+      from unnest($1::timestamptz[], $2::uuid[], $3::bigint[], $9::text[], $10::bigint[]) as t(due_at, id, most, topic, status)
+     cross join lateral (
+    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) as own,
+           n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
+           case when e.detailed is null and e.reason is null and e.status <> 2 then (
+               select o.reason from "notifyq".notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
+      from "notifyq".outbox_events e
+      left join lateral (
+          select n.tenant, n.channel, coalesce(n.masked_key, n.idempotency_key) as idempotency_key, n.group_name, n.category, n.user_id
+            from "notifyq".notifications n where n.id = e.job_id offset 0) n on true
+     where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
+       and (e.next_attempt_at, e.id) > (t.due_at, t.id) and e.next_attempt_at <= statement_timestamp()
+     order by e.next_attempt_at desc, e.id desc
+     limit t.most
+       for update of e skip locked) d
+), fitting as materialized (
+    select s.*, statement_timestamp() as now
+      from (select d.*, sum(d.size) over (order by d.next_attempt_at desc, d.id desc) - d.size as before
+              from due d) s
+     where s.before < $4
+)
+update "notifyq".outbox_events e
+   set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       reason = coalesce(e.reason, f.reason),
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
+       last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
+  from fitting f
+ where e.id = any(array[f.id])
+returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.created_at, f.now, e.failure_count,
+          f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
+          coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
+          coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+
 -- name: store.claimNewestEventSQL
 with due as materialized (
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
+           e.topic is null or e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) as own,
            n.tenant, n.channel, n.idempotency_key, n.group_name, n.category, n.user_id,
            case when e.detailed is null and e.reason is null and e.status <> 2 then (
                select o.reason from "notifyq".notification_outcomes o where o.id = e.job_id and o.redrive_count = e.redrive_count) end as reason
@@ -1354,7 +1520,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, '');
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
 
 -- name: store.claimPartitionsByIDSQL
 with due as materialized (
@@ -2376,6 +2542,21 @@ select count(*)
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true))
     or exists (select from "notifyq".groups g where g.sweep_after is not null);
 
+-- name: store.dueTopicsSQL
+with recursive found (topic, due_at) as (
+    select $1::text collate "C", null::timestamptz
+    union all
+    select e.topic, e.next_attempt_at
+      from found f
+     cross join lateral (
+         select (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" as topic, e.next_attempt_at from "notifyq".outbox_events e
+          where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" > f.topic
+          order by 1, 2 limit 1) e
+)
+select topic, due_at, due_at <= statement_timestamp() from found where due_at is not null limit $2;
+
 -- name: store.dueWaitlistsSQL
 select u.job_id, split_part(u.channel, ' ', 1), split_part(u.channel, ' ', 2)::smallint, split_part(u.channel, ' ', 3)::int,
        u.claim_token, u.keep_until, statement_timestamp(), u.used_at,
@@ -2581,6 +2762,43 @@ update "notifyq".delivery_reports r set recheck_at = null from x where r.job_id 
 
 -- name: store.endRejectionSQL
 delete from "notifyq".report_rejections r where r.tenant = $1 and r.provider = $2;
+
+-- name: store.endRunsSQL
+with held as materialized (
+    select r.*, e.id, e.order_key, e.locked_by, e.next_attempt_at, ($1::uuid[])[r.last] as last_id
+      from unnest($2::bigint[], $3::bigint[], $4::uuid[]) as r(first, last, token)
+     cross join lateral (select e.id, e.order_key, e.locked_by, e.next_attempt_at from "notifyq".outbox_events e
+                          where e.id = ($1::uuid[])[r.first] and e.claim_token = r.token for update) e
+), published as (
+    update "notifyq".outbox_events e set published_at = statement_timestamp(), claim_token = null, locked_by = null
+      from (select h.token, unnest(($1::uuid[])[h.first : h.last - 1]) as id from held h) a
+     where e.id = any(array[a.id]) and (e.claim_token = a.token or coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity')
+), moved as (
+    update "notifyq".outbox_events e set claim_token = h.token, locked_by = h.locked_by, next_attempt_at = h.next_attempt_at
+      from held h
+     where e.id = any(array[h.last_id]) and h.first < h.last and coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity'
+)
+insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+select statement_timestamp(), id, order_key from held;
+
+-- name: store.endRunsSQL on Citus
+with held as materialized (
+    select r.*, e.id, e.order_key, e.locked_by, e.next_attempt_at, ($1::uuid[])[r.last] as last_id
+      from unnest($2::bigint[], $3::bigint[], $4::uuid[]) as r(first, last, token)
+     cross join lateral (select e.id, e.order_key, e.locked_by, e.next_attempt_at from "notifyq".outbox_events e
+                          where e.id = ($1::uuid[])[r.first] and e.claim_token = r.token for update) e
+), published as (
+    update "notifyq".outbox_events e set published_at = statement_timestamp(), claim_token = null, locked_by = null
+      from (select h.token, unnest(($1::uuid[])[h.first : h.last - 1]) as id from held h) a
+     where e.id = any(array[a.id]) and (e.claim_token = a.token or coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity')
+), moved as (
+    update "notifyq".outbox_events e set claim_token = h.token, locked_by = h.locked_by, next_attempt_at = h.next_attempt_at
+      from held h
+     where e.id = any(array[h.last_id]) and h.first < h.last and coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity'
+)
+insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+select statement_timestamp(), id, order_key from held
+returning 1;
 
 -- name: store.endSessionSQL
 insert into "notifyq".console_signouts (session, expires_at) values ($1, $2) on conflict (session) do nothing;
@@ -2942,7 +3160,7 @@ returning e.id;
 select statement_timestamp();
 
 -- name: store.eventsDueSoonSQL
-select count(*)
+select count(*) + (select count(*) from "notifyq".outbox_signals)
   from "notifyq".outbox_events e
  where e.published_at is null and e.parked_at is null
    and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond');
@@ -3422,6 +3640,13 @@ with reservations as (
     delete from "notifyq".report_rejections x where x.tenant = $1
 )
 update "notifyq".tenant_purges set finished_at = $2 where tenant = $1;
+
+-- name: store.firstDueOutcomeSQL
+select e.next_attempt_at
+  from "notifyq".outbox_events e
+ where e.published_at is null and e.parked_at is null and e.status between $1::smallint and $2::smallint
+   and e.next_attempt_at > '-infinity' and e.next_attempt_at <= statement_timestamp()
+ order by e.next_attempt_at, e.id limit 1;
 
 -- name: store.forcePlansSQL
 select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
@@ -5432,6 +5657,11 @@ case when p.whole then p.at is not null and not exists (
      order by p.at desc fetch first ($8::bigint) rows with ties
 ) e order by e.changed_at desc, e.id desc limit $8::bigint;
 
+-- name: store.orderInUseSQL
+select coalesce((select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
+                  order by e.order_key limit 1),
+                (select s.order_key from "notifyq".outbox_signals s order by s.created_at limit 1)) is not null;
+
 -- name: store.otherAddressesSQL
 select b.position - 1, x.*
   from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::uuid[]) with ordinality as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item, position)
@@ -5613,6 +5843,28 @@ select 'worker' as role, w.name, w.settings::text from observed w where w.alive 
 select p.role, p.name, p.settings::text from "notifyq".processes p where p.seen_at > statement_timestamp() - interval '30 seconds'
  order by role, name
  limit $1;
+
+-- name: store.promoteHeadsSQL
+with taken as materialized (
+    select s.created_at, s.event_id, s.order_key
+      from "notifyq".outbox_signals s
+     where (s.created_at, s.event_id) > ($1::timestamptz, $2::uuid)
+     order by s.created_at, s.event_id
+     limit $3
+       for update skip locked
+), deleted as (
+    delete from "notifyq".outbox_signals s using taken t where s.created_at = any(array[t.created_at]) and s.event_id = t.event_id
+), heads as materialized (
+    select e.id, e.topic
+      from (select distinct order_key from taken) k
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.order_key = k.order_key and e.published_at is null
+                          order by e.seq, e.id limit 1) h
+     cross join lateral (select e.id, (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" as topic from "notifyq".outbox_events e where e.id = h.id and coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' for update skip locked) e
+), promoted as (
+    update "notifyq".outbox_events e set next_attempt_at = statement_timestamp() from heads h where e.id = any(array[h.id])
+)
+select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads) from taken;
 
 -- name: store.promoteSQL
 with mine as materialized (
@@ -8300,6 +8552,45 @@ update "notifyq".notification_queue q set next_attempt_at = w.due
   from (select w.*, statement_timestamp() + interval '1 second' as due from unnest($1::uuid[], $2::uuid[], $3::text[], $4::timestamptz[], $5::bigint[]) as w(id, token, waits_for, ends_at, delay) offset 0) w
  where q.id = any(array[w.id]) and coalesce(q.waits_for, '') = w.waits_for and (q.next_attempt_at > w.due) is true;
 
+-- name: store.signalHeadsSQL
+with recursive walk (order_key, id, waiting) as (
+    select $1::uuid, null::uuid, false
+    union all
+    select e.order_key, e.id, e.waiting
+      from walk w
+     cross join lateral (
+         select e.order_key, e.id, coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' as waiting from "notifyq".outbox_events e
+          where e.order_key > w.order_key and e.published_at is null
+          order by e.order_key, e.seq, e.id limit 1) e
+), heads as materialized (
+    select * from walk where id is not null limit $2
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from heads where waiting
+)
+select count(*) filter (where waiting), case when count(*) = $2 then max(order_key::text collate "C")::uuid end from heads;
+
+-- name: store.signalHeadsSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), recursive walk (order_key, id, waiting) as (
+    select $1::uuid, null::uuid, false
+    union all
+    select e.order_key, e.id, e.waiting
+      from walk w
+     cross join lateral (
+         select e.order_key, e.id, coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' as waiting from "notifyq".outbox_events e
+          where e.order_key > w.order_key and e.published_at is null
+          order by e.order_key, e.seq, e.id limit 1) e
+), heads as materialized (
+    select * from walk where id is not null limit $2
+), signalled_rows (created_at, event_id, order_key) as materialized (
+    select * from (select (select now from shared_clock), id, order_key from heads where waiting
+) r (created_at, event_id, order_key)
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select * from signalled_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select count(*) filter (where waiting), case when count(*) = $2 then max(order_key::text collate "C")::uuid end from heads;
+
 -- name: store.signalsSQL
 select l.channel, array(select h.provider from "notifyq".holds h where h.channel = l.channel and h.open
                          union select '' where c.doubted_at is not null),
@@ -8605,6 +8896,19 @@ select "notifyq".store_content($1::text, $2::text);
 -- name: store.stripeTimeoutsSQL
 select set_config('lock_timeout', '200ms', true), set_config('statement_timeout', '1s', true), set_config('tcp_keepalives_idle', '5', true), set_config('tcp_keepalives_interval', '2', true),
        set_config('tcp_keepalives_count', '3', true);
+
+-- name: store.successorsSQL
+select h.position - 1, e.id, e.topic, e.key, e.body, e.headers, coalesce(e.tenant, ''), e.created_at
+  from unnest($1::uuid[], $2::uuid[]) with ordinality as h(id, order_key, position)
+ cross join lateral (
+     select e.id, e.topic, e.key, e.body, e.headers, e.tenant, e.created_at,
+            first_value(e.id) over run = h.id and bool_and(e.id = h.id or coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity') over run as follows,
+            sum(octet_length(e.body) + coalesce(octet_length(e.headers::text), 0)) over run as bytes
+       from "notifyq".outbox_events e
+      where e.order_key = h.order_key and e.published_at is null
+     window run as (order by e.seq, e.id rows unbounded preceding)
+      order by e.seq, e.id limit $3) e
+ where e.follows and e.id <> h.id and e.bytes <= $4;
 
 -- name: store.sumAdvancesSQL
 select coalesce(sum(micros), 0)::bigint from "notifyq".notifyqtest_advances;

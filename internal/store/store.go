@@ -32,6 +32,7 @@ type Store struct {
 	secret   atomic.Pointer[Secret]   // see SuppressionsOf
 
 	largeGroups largeGroups
+	orderInUse  atomic.Bool
 
 	detected   atomic.Bool              // see Detect
 	citusTexts atomic.Pointer[[]string] // replaces texts on Citus

@@ -1,0 +1,170 @@
+// Package topics parses and applies the filters by which relays divide the outbox.
+package topics
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// These patterns select events by who wrote them.
+const (
+	Own         = "@notifyq"
+	Application = "@application"
+)
+
+// MaxBytes limits the text of a filter.
+const MaxBytes = 4096
+
+// A Topic is a topic's name and its writer. An application may use a name that notifyq also uses, such as contact.changed.
+type Topic struct {
+	Name string
+	Own  bool // notifyq wrote the event
+}
+
+// The topics of jobs' outcomes.
+var (
+	Sent         = Topic{Name: "notification.sent", Own: true}
+	Failed       = Topic{Name: "notification.failed", Own: true}
+	DeadLettered = Topic{Name: "notification.dead_lettered", Own: true}
+)
+
+// Outcomes lists the topics of jobs' outcomes.
+func Outcomes() []Topic { return []Topic{Sent, Failed, DeadLettered} }
+
+// A Filter selects topics. The zero value takes all of them.
+type Filter struct {
+	rules []rule
+}
+
+type rule struct {
+	pattern  string
+	excludes bool
+}
+
+// Parse reads a list such as "order.*, -order.viewed". Its errors state a rule, and follow the name of the field.
+func Parse(text string) (Filter, error) {
+	if text == "" {
+		return Filter{}, nil
+	}
+	if len(text) > MaxBytes {
+		return Filter{}, fmt.Errorf("must be at most %d bytes", MaxBytes)
+	}
+	if !utf8.ValidString(text) {
+		return Filter{}, errors.New("must be valid UTF-8")
+	}
+
+	var filter Filter
+	for item := range strings.SplitSeq(text, ",") {
+		pattern, excludes := strings.CutPrefix(strings.TrimSpace(item), "-")
+		if err := checkPattern(pattern); err != nil {
+			return Filter{}, err
+		}
+		filter.rules = append(filter.rules, rule{pattern: pattern, excludes: excludes})
+	}
+
+	if filter.rules[0].excludes {
+		return Filter{}, errors.New(`must start with the topics to take, as in "*,-order.viewed"`)
+	}
+	return filter, nil
+}
+
+func checkPattern(pattern string) error {
+	switch {
+	case pattern == "":
+		return errors.New("must not have an empty item")
+	case strings.ContainsFunc(pattern, unicode.IsControl):
+		return errors.New("must not have control characters")
+	case strings.ContainsFunc(pattern, unicode.IsSpace):
+		return fmt.Errorf("must separate topics with commas, but %q has a space", pattern)
+	case strings.Contains(strings.TrimSuffix(pattern, "*"), "*"):
+		return fmt.Errorf("may have * only at the end of a topic, unlike %q", pattern)
+	case strings.HasSuffix(pattern, ">") || strings.HasSuffix(pattern, "#"): // the wildcards of NATS and RabbitMQ
+		return fmt.Errorf("must use * as the wildcard, unlike %q", pattern)
+	case pattern[0] == '@' && pattern != Own && pattern != Application:
+		return fmt.Errorf("may use %s or %s, but not %q", Own, Application, pattern)
+	}
+	return nil
+}
+
+// IsZero reports whether the filter was parsed from an empty text.
+func (f Filter) IsZero() bool { return len(f.rules) == 0 }
+
+// Takes reports whether the filter selects topic. The last pattern that matches decides.
+func (f Filter) Takes(topic Topic) bool {
+	for _, r := range slices.Backward(f.rules) {
+		if r.matches(topic) {
+			return !r.excludes
+		}
+	}
+	return f.IsZero()
+}
+
+func (r rule) matches(topic Topic) bool {
+	switch r.pattern {
+	case Own:
+		return topic.Own
+	case Application:
+		return !topic.Own
+	}
+
+	if prefix, ok := strings.CutSuffix(r.pattern, "*"); ok {
+		return strings.HasPrefix(topic.Name, prefix)
+	}
+	return topic.Name == r.pattern
+}
+
+// String returns the filter in the form that Parse reads.
+func (f Filter) String() string {
+	items := make([]string, len(f.rules))
+	for i, r := range f.rules {
+		items[i] = r.pattern
+		if r.excludes {
+			items[i] = "-" + r.pattern
+		}
+	}
+	return strings.Join(items, ",")
+}
+
+// Rest returns a filter for exactly the topics that f does not take.
+func (f Filter) Rest() Filter {
+	rules := []rule{{pattern: "*"}}
+	if f.IsZero() {
+		rules = append(rules, rule{pattern: "*", excludes: true})
+	}
+	for _, r := range f.rules {
+		rules = append(rules, rule{pattern: r.pattern, excludes: !r.excludes})
+	}
+	return Filter{rules: rules}
+}
+
+// Overlaps reports whether an event can exist that both filters take.
+func (f Filter) Overlaps(other Filter) bool {
+	// Each pattern serves as the name of a topic. No other pattern can name "order.*" exactly, so that name stands for all
+	// topics with the prefix that no longer pattern matches.
+	candidates := []Topic{{Name: "*"}}
+	for _, r := range slices.Concat(f.rules, other.rules) {
+		isReserved := slices.Contains(Outcomes(), Topic{Name: r.pattern, Own: true})
+		if !isReserved {
+			candidates = append(candidates, Topic{Name: r.pattern})
+		}
+	}
+	for _, name := range OwnNames() {
+		candidates = append(candidates, Topic{Name: name, Own: true})
+	}
+
+	return slices.ContainsFunc(candidates, func(t Topic) bool { return f.Takes(t) && other.Takes(t) })
+}
+
+// OwnNames lists the topics that notifyq writes to the outbox.
+func OwnNames() []string {
+	return []string{
+		Sent.Name, Failed.Name, DeadLettered.Name,
+		"notification.delivered", "notification.bounced", "notification.complained", "notification.dropped",
+		"request.finished", "suppression.added", "suppression.removed", "suppression.changed", "preference.changed",
+		"timing.changed", "notice.withdrawn", "contact.changed", "recipient.erased", "tenant.purged",
+	}
+}

@@ -1,0 +1,236 @@
+package relay
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	// maxTopics bounds the due and the failing topics in memory.
+	maxTopics = 20_000
+
+	// failureMemory exceeds the longest default backoff, so that a topic is still known to fail when its events return.
+	failureMemory = 10 * time.Minute
+)
+
+// topicQueue holds the topics that have due events, and serves them in turn. Only the claimer uses it.
+type topicQueue struct {
+	turns    []topics.Topic
+	cursors  map[topics.Topic]store.Cursor
+	search   timing.FullLook
+	nextPage string
+}
+
+// add queues topics, or moves their cursors back.
+func (q *topicQueue) add(due []store.DueTopic) {
+	for _, d := range due {
+		cursor, queued := q.cursors[d.Topic]
+		switch {
+		case queued && cursor.After(d.From):
+			q.cursors[d.Topic] = d.From
+		case !queued && len(q.cursors) < maxTopics:
+			q.cursors[d.Topic] = d.From
+			q.turns = append(q.turns, d.Topic)
+		}
+	}
+}
+
+// divide shares limit events equally among the topics whose turn it is. allow may lower a topic's share.
+func (q *topicQueue) divide(limit int, allow func(topic topics.Topic, share int) int) []store.DueTopic {
+	var shares []store.DueTopic
+	for i, topic := range q.turns {
+		if limit == 0 {
+			break
+		}
+
+		share := allow(topic, max(limit/(len(q.turns)-i), 1))
+		if share > 0 {
+			shares = append(shares, store.DueTopic{Topic: topic, From: q.cursors[topic], Limit: share})
+			limit -= share
+		}
+	}
+	return shares
+}
+
+// advance ends the turn of the topics in a claim. A topic stays queued if it filled its share, or if the claim ran out of bytes.
+func (q *topicQueue) advance(shares []store.DueTopic, events []*Event, outOfBytes, probe bool) {
+	claimed := make(map[topics.Topic]int, len(shares))
+	for _, share := range shares {
+		claimed[share.Topic] = 0
+	}
+
+	for _, e := range events {
+		topic := e.Source()
+		claimed[topic]++
+		if !probe && e.Due.After(q.cursors[topic]) {
+			q.cursors[topic] = e.Due
+		}
+	}
+
+	q.turns = slices.DeleteFunc(q.turns, func(topic topics.Topic) bool {
+		_, served := claimed[topic]
+		return served
+	})
+	for _, share := range shares {
+		if claimed[share.Topic] == share.Limit || outOfBytes {
+			q.turns = append(q.turns, share.Topic)
+		} else {
+			delete(q.cursors, share.Topic)
+		}
+	}
+}
+
+// claimsByTopic reports whether the next claim must choose its topics. Otherwise, one scan of all due events is cheaper.
+func (c *claimer) claimsByTopic(now time.Time) bool {
+	if c.relay.cfg.Tenants {
+		return false
+	}
+	return c.relay.failing.exist(now) || !c.relay.cfg.Topics.IsZero() || c.relay.inFlight.awaitsProbe()
+}
+
+// claimByTopic claims from each topic that has due events and room.
+func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult, error) {
+	if err := c.findTopics(ctx); err != nil {
+		return claimResult{}, err
+	}
+
+	shares := c.topics.divide(room.events, c.relay.failing.limiter(c.relay.inFlight))
+	if len(shares) == 0 {
+		return claimResult{moreDue: len(c.topics.turns) > 0, full: true}, nil
+	}
+
+	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) ([]store.ClaimedEvent, error) {
+		return c.relay.cfg.Store.ClaimByTopic(ctx, c.relay.cfg.Pool, claimant, shares, room.bytes, room.probe)
+	})
+	if err != nil {
+		return claimResult{}, err
+	}
+
+	c.topics.advance(shares, events, totalSize(events) >= room.bytes, room.probe)
+	return claimResult{events: events, moreDue: len(c.topics.turns) > 0}, nil
+}
+
+// findTopics queues the topics that have due events. Like a full scan, it takes at most a tenth of the time.
+func (c *claimer) findTopics(ctx context.Context) error {
+	queue := &c.topics
+	started := time.Now()
+	if !queue.search.Due(started, true) {
+		c.dueAlarm.Set(queue.search.Next())
+		return nil
+	}
+
+	ctx, cancel := c.relay.callContext(ctx)
+	defer cancel()
+
+	page, err := c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, queue.nextPage)
+	if err != nil {
+		return err
+	}
+
+	queue.search.Record(started, true, nil)
+	queue.add(page.Due)
+	queue.nextPage = page.Next
+	if page.Next != "" {
+		c.dueAlarm.Set(queue.search.Next())
+	}
+	return nil
+}
+
+// failingTopics holds the topics whose events have failed recently. The zero value is ready to use.
+type failingTopics struct {
+	mu     sync.Mutex
+	topics map[topics.Topic]topicFailure
+}
+
+type topicFailure struct {
+	at      time.Time
+	until   time.Time // before which a success does not end the failure
+	largest int       // the size of the largest failed body
+}
+
+// recordResult notes whether a topic works.
+func (f *failingTopics) recordResult(e *Event, class Class, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	topic := e.Source()
+	failure, known := f.topics[topic]
+	if class == Accepted {
+		if known && now.After(failure.until) {
+			delete(f.topics, topic)
+		}
+		return
+	}
+	if class == Permanent || (!known && len(f.topics) >= maxTopics) {
+		return
+	}
+
+	// If only one partition of a topic hangs, successes arrive between its timeouts.
+	took := now.Sub(e.startedAt)
+	failure.until = later(failure.until, now.Add(2*took))
+	failure.at = now
+	failure.largest = max(failure.largest, len(e.Body))
+
+	if f.topics == nil {
+		f.topics = make(map[topics.Topic]topicFailure)
+	}
+	f.topics[topic] = failure
+}
+
+// exist forgets old failures, and reports whether any topic is failing.
+func (f *failingTopics) exist(now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	maps.DeleteFunc(f.topics, func(_ topics.Topic, failure topicFailure) bool {
+		return now.Sub(later(failure.at, failure.until)) > failureMemory
+	})
+	return len(f.topics) > 0
+}
+
+func (f *failingTopics) lookUp(topic topics.Topic) (topicFailure, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	failure, ok := f.topics[topic]
+	return failure, ok
+}
+
+// limiter returns a function that lowers the share of a failing topic in one claim. Together, such topics get half of the slots
+// and bytes. Another quarter of the slots lets each send one event, so that a topic that hangs cannot hide another's recovery.
+func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, share int) int {
+	slots := inFlight.size / 2
+	bytes := maxBodyBytes / 2
+	sending := make(map[topics.Topic]bool)
+	for _, e := range inFlight.withoutOutcome() {
+		if _, failing := f.lookUp(e.Source()); failing {
+			sending[e.Source()] = true
+			slots--
+			bytes -= e.size
+		}
+	}
+
+	return func(topic topics.Topic, share int) int {
+		failure, failing := f.lookUp(topic)
+		if !failing {
+			return share
+		}
+
+		share = max(min(share, slots, bytes/max(failure.largest, 1)), 0)
+		mayProbe := !sending[topic] && slots > -max(inFlight.size/4, 1)
+		if share == 0 && mayProbe {
+			share = 1
+		}
+
+		slots -= share
+		bytes -= share * failure.largest
+		return share
+	}
+}

@@ -1,0 +1,216 @@
+package store
+
+// This file keeps ordered events in order. Package relay describes heads, signals and runs.
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// isWaitingSQL matches an event that waits for an earlier one. It is written so that it cannot use an index.
+const isWaitingSQL = `coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity'`
+
+var orderInUseSQL = register(`
+select coalesce((select e.order_key from @outbox_events e where e.order_key is not null and e.published_at is null
+                  order by e.order_key limit 1),
+                (select s.order_key from @outbox_signals s order by s.created_at limit 1)) is not null`)
+
+// OrderInUse reports whether a claim or a search for topics has ever found that ordered events exist.
+func (s *Store) OrderInUse() bool { return s.orderInUse.Load() }
+
+// queueOrderCheck looks for ordered events within another transaction, so that an outbox without them needs no more round trips.
+func (s *Store) queueOrderCheck(b *pgx.Batch) {
+	if s.OrderInUse() {
+		return
+	}
+
+	b.Queue(s.sql(orderInUseSQL)).QueryRow(func(row pgx.Row) error {
+		var inUse bool
+		if err := row.Scan(&inUse); err != nil {
+			return err
+		}
+
+		s.orderInUse.CompareAndSwap(false, inUse)
+		return nil
+	})
+}
+
+// A locked head can be skipped. A relay that locks it either promotes it or writes a signal, and SignalHeads covers the rest.
+var promoteHeadsSQL = register(`
+with taken as materialized (
+    select s.created_at, s.event_id, s.order_key
+      from @outbox_signals s
+     where (s.created_at, s.event_id) > ($1::timestamptz, $2::uuid)
+     order by s.created_at, s.event_id
+     limit $3
+       for update skip locked
+), deleted as (
+    delete from @outbox_signals s using taken t where s.created_at = any(array[t.created_at]) and s.event_id = t.event_id
+), heads as materialized (
+    select e.id, e.topic
+      from (select distinct order_key from taken) k
+     cross join lateral (select e.id from @outbox_events e where e.order_key = k.order_key and e.published_at is null
+                          order by e.seq, e.id limit 1) h
+     cross join lateral (select e.id, {topic} as topic from @outbox_events e where e.id = h.id and {waiting} for update skip locked) e
+), promoted as (
+    update @outbox_events e set next_attempt_at = statement_timestamp() from heads h where e.id = any(array[h.id])
+)
+select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads) from taken`,
+	"{waiting}", isWaitingSQL, "{topic}", indexedTopicSQL)
+
+// PromotedHeads is the result of PromoteHeads.
+type PromotedHeads struct {
+	Signals int
+	Next    Cursor     // from which to read more signals
+	Due     []DueTopic // the topics of the promoted heads
+}
+
+// PromoteHeads deletes up to limit signals after a cursor, and makes the heads of their keys due.
+func (s *Store) PromoteHeads(ctx context.Context, pool *pgxpool.Pool, after Cursor, limit int) (PromotedHeads, error) {
+	var promotion PromotedHeads
+	var dueAt time.Time
+	var names []string
+	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(promoteHeadsSQL), cursorTime(after), pgUUID(after.ID), limit).
+			QueryRow(scanInto(&promotion.Signals, timeScanner{&promotion.Next.At}, &dueAt, &names))
+	})
+	if err != nil {
+		return PromotedHeads{}, err
+	}
+
+	for _, name := range names {
+		promotion.Due = append(promotion.Due, DueTopic{Topic: topicFromIndex(name), From: Cursor{At: dueAt}})
+	}
+	return promotion, nil
+}
+
+// A skip scan, which reads the head of each key.
+var signalHeadsSQL = register(`
+with recursive walk (order_key, id, waiting) as (
+    select $1::uuid, null::uuid, false
+    union all
+    select e.order_key, e.id, e.waiting
+      from walk w
+     cross join lateral (
+         select e.order_key, e.id, {waiting} as waiting from @outbox_events e
+          where e.order_key > w.order_key and e.published_at is null
+          order by e.order_key, e.seq, e.id limit 1) e
+), heads as materialized (
+    select * from walk where id is not null limit $2
+), signalled as (
+    insert into @outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from heads where waiting
+)
+select count(*) filter (where waiting), case when count(*) = $2 then max(order_key::text collate "C")::uuid end from heads`,
+	"{waiting}", isWaitingSQL)
+
+// SignalHeads looks at up to limit keys after the given one, and writes a signal for each head that still waits. next is zero
+// after the last key.
+func (s *Store) SignalHeads(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (signals int, next uuid.UUID, err error) {
+	var last pgtype.UUID
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(signalHeadsSQL), pgUUID(after), limit).QueryRow(scanInto(&signals, &last))
+	})
+	if err != nil {
+		return 0, after, err
+	}
+	return signals, last.Bytes, nil
+}
+
+// An event that committed late can precede a claimed head, and a later event of its transaction must not overtake it. Such a head
+// gets no successors. A run also ends before any event that is a head itself.
+var successorsSQL = register(`
+select h.position - 1, e.id, e.topic, e.key, e.body, e.headers, coalesce(e.tenant, ''), e.created_at
+  from unnest($1::uuid[], $2::uuid[]) with ordinality as h(id, order_key, position)
+ cross join lateral (
+     select e.id, e.topic, e.key, e.body, e.headers, e.tenant, e.created_at,
+            first_value(e.id) over run = h.id and bool_and(e.id = h.id or {waiting}) over run as follows,
+            sum(octet_length(e.body) + coalesce(octet_length(e.headers::text), 0)) over run as bytes
+       from @outbox_events e
+      where e.order_key = h.order_key and e.published_at is null
+     window run as (order by e.seq, e.id rows unbounded preceding)
+      order by e.seq, e.id limit $3) e
+ where e.follows and e.id <> h.id and e.bytes <= $4`, "{waiting}", isWaitingSQL)
+
+// Successors returns, for each claimed head, the events that may be sent after it, in order. Each run has at most maxEvents and
+// maxBytes, including its head.
+func (s *Store) Successors(ctx context.Context, pool *pgxpool.Pool, heads []ClaimedEvent, maxEvents, maxBytes int) ([][]ClaimedEvent, error) {
+	successors := make([][]ClaimedEvent, len(heads))
+	scan := func(row pgx.CollectableRow) error {
+		var head int
+		var e ClaimedEvent
+		if err := row.Scan(&head, &e.ID, &e.Topic, &e.Key, &e.Body, &e.Headers, &e.Tenant, timeScanner{&e.CreatedAt}); err != nil {
+			return err
+		}
+
+		e.OrderKey = heads[head].OrderKey
+		e.ClaimedAt = heads[head].ClaimedAt
+		e.Due = heads[head].Due
+		successors[head] = append(successors[head], e)
+		return nil
+	}
+
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		queueForEachRow(b, s.sql(successorsSQL), successorArgs(heads, maxEvents, maxBytes), scan)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return successors, nil
+}
+
+func successorArgs(heads []ClaimedEvent, maxEvents, maxBytes int) []any {
+	return []any{
+		column(heads, func(e *ClaimedEvent) pgtype.UUID { return pgUUID(e.ID) }),
+		column(heads, func(e *ClaimedEvent) pgtype.UUID { return pgUUID(e.OrderKey) }),
+		maxEvents,
+		maxBytes,
+	}
+}
+
+// An EventRun lists ordered events that were handled under the claim of the first one. All but the last were acknowledged.
+type EventRun struct {
+	IDs   []uuid.UUID
+	Token uuid.UUID
+}
+
+// Marks the acknowledged events as published, and moves the claim to the last event. The usual statements then record that one's
+// outcome. The next head cannot be promoted here, because its writer may commit after this statement's snapshot.
+var endRunsSQL = register(`
+with held as materialized (
+    select r.*, e.id, e.order_key, e.locked_by, e.next_attempt_at, ($1::uuid[])[r.last] as last_id
+      from unnest($2::bigint[], $3::bigint[], $4::uuid[]) as r(first, last, token)
+     cross join lateral (select e.id, e.order_key, e.locked_by, e.next_attempt_at from @outbox_events e
+                          where e.id = ($1::uuid[])[r.first] and e.claim_token = r.token for update) e
+), published as (
+    update @outbox_events e set published_at = statement_timestamp(), claim_token = null, locked_by = null
+      from (select h.token, unnest(($1::uuid[])[h.first : h.last - 1]) as id from held h) a
+     where e.id = any(array[a.id]) and (e.claim_token = a.token or {waiting})
+), moved as (
+    update @outbox_events e set claim_token = h.token, locked_by = h.locked_by, next_attempt_at = h.next_attempt_at
+      from held h
+     where e.id = any(array[h.last_id]) and h.first < h.last and {waiting}
+)
+insert into @outbox_signals (created_at, event_id, order_key)
+select statement_timestamp(), id, order_key from held`, "{waiting}", isWaitingSQL)
+
+func endRunsArgs(runs []EventRun) []any {
+	slices.SortFunc(runs, func(a, b EventRun) int { return bytes.Compare(a.IDs[0][:], b.IDs[0][:]) })
+
+	var ids, tokens []uuid.UUID
+	var firsts, lasts []int64 // positions in ids, from 1
+	for _, run := range runs {
+		firsts = append(firsts, int64(len(ids)+1))
+		ids = append(ids, run.IDs...)
+		lasts = append(lasts, int64(len(ids)))
+		tokens = append(tokens, run.Token)
+	}
+	return []any{uuids(ids), firsts, lasts, uuids(tokens)}
+}
