@@ -1,0 +1,100 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/notifyq/notifyq"
+)
+
+var (
+	errUnroutable = errors.New("rabbitmq: no queue is bound to the topic; bind one to the exchange, or set an alternate exchange")
+	errNacked     = errors.New("rabbitmq: a queue refused the message; check whether it is full or unavailable")
+	errNoExchange = errors.New("rabbitmq: the exchange does not exist in the virtual host; create it, or correct the exchange parameter")
+	errForbidden  = errors.New("rabbitmq: publishing is not permitted; give the user write permission for the exchange and the topic")
+	errRefused    = errors.New("rabbitmq: the broker refused the message as too large or invalid; check its max_message_size")
+	errLost       = errors.New("rabbitmq: the channel or connection was closed before a confirmation")
+)
+
+// channel carries one message at a time. RabbitMQ answers an oversized or forbidden message by closing its channel, without
+// identifying the message. Any others on that channel would fail too, although some of them were stored.
+type channel struct {
+	client   *amqp.Channel
+	returned chan amqp.Return
+	closed   chan *amqp.Error
+}
+
+func openChannel(conn *amqp.Connection) (*channel, error) {
+	client, err := conn.Channel()
+	if err != nil {
+		return nil, err
+	}
+	if err := client.Confirm(false); err != nil {
+		return nil, err
+	}
+
+	return &channel{
+		client:   client,
+		returned: client.NotifyReturn(make(chan amqp.Return, 1)),
+		closed:   client.NotifyClose(make(chan *amqp.Error, 1)),
+	}, nil
+}
+
+// publish sends a message and returns its outcome. After ctx has ended, it keeps waiting until the channel is reclaimed.
+func (c *channel) publish(ctx context.Context, msg *message, reclaim <-chan struct{}) error {
+	const mandatory = true // otherwise, the broker confirms and drops a message that no queue takes
+	confirmation, err := c.client.PublishWithDeferredConfirm(msg.exchange, msg.id.topic, mandatory, false, msg.content)
+	if err != nil {
+		return errLost
+	}
+	msg.content = amqp.Publishing{} // the wait can be long
+
+	select {
+	case <-confirmation.Done():
+	case <-ctx.Done():
+	}
+
+	select {
+	case <-confirmation.Done():
+	case <-reclaim:
+		_ = c.client.Close()
+	}
+
+	return c.outcome(confirmation.Acked())
+}
+
+// outcome classifies a confirmation. The client reports a return or a closure before it completes the confirmation.
+func (c *channel) outcome(acked bool) error {
+	select {
+	case _, ok := <-c.returned:
+		if ok {
+			return notifyq.Rejected(errUnroutable)
+		}
+	default:
+	}
+
+	if acked {
+		return nil
+	}
+	if !c.client.IsClosed() {
+		return notifyq.Rejected(errNacked)
+	}
+
+	reply := <-c.closed
+	if reply == nil {
+		return errLost
+	}
+
+	switch replyCode(reply) {
+	case amqp.NotFound:
+		return notifyq.Rejected(errNoExchange)
+	case amqp.AccessRefused:
+		return notifyq.Rejected(errForbidden)
+	case amqp.PreconditionFailed:
+		return notifyq.Permanent(notifyq.Rejected(errRefused))
+	default:
+		return errLost
+	}
+}
