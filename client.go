@@ -96,7 +96,7 @@ type ClientConfig struct {
 
 	// TraceContext, if set, extracts a trace context, such as a W3C traceparent, from the context passed to Schedule.
 	// The value is stored with the job and passed to the provider as Delivery.TraceContext. It is dropped if it exceeds
-	// 512 bytes or contains control characters.
+	// 512 bytes or contains control characters. PublishTx adds a valid traceparent to the headers of an event that has none.
 	TraceContext func(ctx context.Context) string
 
 	// Reads is an optional pool for a single read replica, which the caller must close. Get, GetByKey, ListByKey,
@@ -265,6 +265,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		Pool:           pool,
 		Workers:        c.workers,
 		Wake:           c.jobWakers.wake,
+		WakeRelays:     c.relayWakers.wake,
 		Horizon:        Horizon,
 		Logger:         c.log,
 		Background:     c.background,
@@ -365,7 +366,7 @@ func (c *Client) checkOutboxAccess() error {
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
-// transaction of your own that made work due, for example with [Client.PublishTx] or the SQL functions.
+// transaction of your own that made work due, for example with the SQL functions.
 //
 // Methods that commit their own transaction do this automatically.
 //

@@ -102,7 +102,7 @@
 //
 // To publish events:
 //
-//   - Add your own event to the outbox: [Client.PublishTx], [Client.PublishSQLTx]
+//   - Add your own event to the outbox: [Client.PublishTx], [Client.PublishSQLTx], [Client.PublishManyTx], [Client.PublishManySQLTx]
 //   - Retry the events that a relay gave up on: [Client.ListParked], [Client.RedriveEvent], [Client.RedriveEvents]
 //   - Check and enable the relay's endpoints: [Client.Endpoints], [Client.EnableEndpoint]
 //

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
@@ -25,13 +24,6 @@ const (
 // TopicRequestFinished is the topic of the event that has the outcome of an idempotency key: sent, unknown, failed or
 // cancelled. It covers the key's fallback or digest. See WorkerConfig.RequestEvents.
 const TopicRequestFinished = "request.finished"
-
-// Size limits for application events.
-const (
-	MaxTopicBytes     = 255
-	MaxEventKeyBytes  = 255
-	MaxEventBodyBytes = 1 << 20
-)
 
 // Event is a message in the transactional outbox. It is published at least once. ID is the same on every attempt, so
 // receivers can use it to deduplicate.
@@ -231,58 +223,6 @@ func publishClassOf(err error) publishClass {
 		return marked.class
 	}
 	return 0
-}
-
-// PublishTx writes an application event to the transactional outbox and returns its ID. The event is published at least
-// once if tx commits, and never if tx rolls back.
-//
-// Topic must be 1 to 255 bytes and Key at most 255 bytes, both without control characters. Body must be 1 byte to 1 MiB
-// and is sent unchanged. If ID is uuid.Nil, one is generated. A duplicate ID causes a database error.
-//
-// Tenant is passed to the [Publisher] for routing, and defaults to the tenant of a tenant-scoped client. The other
-// fields are ignored.
-func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
-	return c.publish(ctx, pgxTx(tx), e)
-}
-
-// PublishSQLTx is like [Client.PublishTx] but takes a database/sql transaction.
-func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.UUID, err error) {
-	return c.publish(ctx, sqlTx(tx), e)
-}
-
-func (c *Client) publish(ctx context.Context, tx callerTx, e Event) (uuid.UUID, error) {
-	tenant, tenantErr := c.tenantFilter(e.Tenant)
-	if tenant != nil {
-		e.Tenant = *tenant
-	}
-
-	return perform(ctx, c, tx, action[uuid.UUID]{
-		name:          "publish",
-		validationErr: cmp.Or(e.check(), tenantErr),
-		run: func(q store.Querier) (uuid.UUID, error) {
-			return c.store.Publish(ctx, q, e.ID, e.Tenant, e.Topic, e.Key, e.Body)
-		},
-	})
-}
-
-func (e *Event) check() error {
-	if e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered {
-		return invalid("Topic", "must not be a topic reserved by notifyq")
-	}
-	if err := checkName("Topic", e.Topic, MaxTopicBytes); err != nil {
-		return err
-	}
-	if err := checkText("Key", e.Key, MaxEventKeyBytes); err != nil {
-		return err
-	}
-	if len(e.Body) == 0 || len(e.Body) > MaxEventBodyBytes {
-		return invalid("Body", "must be 1 byte to 1 MiB")
-	}
-	if e.ID != uuid.Nil && e.ID.Version() == 8 {
-		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
-	}
-
-	return nil
 }
 
 // ParkedReason explains why an event is parked.

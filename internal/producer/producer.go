@@ -11,7 +11,7 @@
 // A NOTIFY in a caller's transaction would serialize all commits. Instead, the commit watcher in
 // internal/producer/commits.go asks for the transaction's status from another connection, and wakes the workers after a
 // commit. The insert returns the transaction's ID for that purpose. While the transaction stays open, the checks become
-// less frequent, and they stop after 5 s.
+// less frequent, and they stop after 5 s. A second watcher wakes the relays after [Producer.Publish].
 //
 // The watcher's checks, the notifications and the polls are each rate limited by a timing.Pace, so a stream of jobs
 // shares their fixed costs. A worker that has found jobs polls again without a wake-up. The three delays therefore do not
@@ -54,6 +54,9 @@ type Config struct {
 	// Wake is called after a commit that stored due jobs and did not hand them all to a worker.
 	Wake func(ctx context.Context)
 
+	// WakeRelays is called after a commit that stored events.
+	WakeRelays func(ctx context.Context)
+
 	// PayloadLimit returns the size of a channel's largest payload.
 	PayloadLimit func(channel string) int
 
@@ -68,9 +71,10 @@ type Config struct {
 
 // Producer stores the jobs of one client. It is safe for concurrent use.
 type Producer struct {
-	cfg        Config
-	references *references.Expander
-	commits    *commitWatcher
+	cfg          Config
+	references   *references.Expander
+	commits      *commitWatcher
+	eventCommits *commitWatcher
 
 	// Concurrent calls share a transaction, because the commit dominates their cost. Tenants with limits have their own,
 	// so that checking the limits does not delay the others.
@@ -108,6 +112,7 @@ const sharedLockWait = 50 * time.Millisecond
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
 	p.commits = &commitWatcher{wake: cfg.Wake, findEnded: p.endedTransactions}
+	p.eventCommits = &commitWatcher{wake: cfg.WakeRelays, findEnded: p.endedTransactions}
 	p.unlimited = p.newCommitGroup()
 	p.limited = p.newCommitGroup()
 	return p

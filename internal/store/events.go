@@ -14,25 +14,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-var publishSQL = register(`
-insert into @outbox_events (id, topic, key, body, tenant)
-select coalesce($1::uuid, (lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) || $5)::uuid),
-       $2, $3, $4::bytea, nullif($6::text, '')
-  from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
-returning id`)
-
-// Publish writes an application event. If id is uuid.Nil, one is generated.
-func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, tenant, topic, key string, body []byte) (uuid.UUID, error) {
-	random := uuid.New()
-	args := []any{optionalUUID(id), topic, key, body, idTail(0, random[:idRandomBytes]), tenant}
-
-	err := query(ctx, q, s.sql(publishSQL), args, func(rows pgx.Rows) (err error) {
-		id, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[uuid.UUID])
-		return err
-	})
-	return id, err
-}
-
 // A job event stores no redundant data: its ID derives from the job and its body from the row. Computing both in Go
 // costs a tenth as much as in SQL.
 

@@ -20,7 +20,7 @@ func (b *testStore) publish(n, bytes int) []uuid.UUID {
 	ids := make([]uuid.UUID, n)
 	for i := range ids {
 		var err error
-		ids[i], err = b.store.Publish(b.t.Context(), b.Pool, uuid.New(), "", "topic", "key", make([]byte, bytes))
+		ids[i], err = publishOne(b.t.Context(), b.store, b.Pool, NewEvent{ID: uuid.New(), Topic: "topic", Key: "key", Body: make([]byte, bytes)})
 		require.NoError(b.t, err)
 	}
 	return ids
@@ -231,7 +231,7 @@ func TestClaimSkipsLockedEvents(t *testing.T) {
 func TestClaimReturnsAllEventFields(t *testing.T) {
 	t.Parallel()
 	b := newTestStore(t)
-	id, err := b.store.Publish(t.Context(), b.Pool, uuid.Nil, "", "order.paid", "customer 7", []byte("\x00\xff body"))
+	id, err := publishOne(t.Context(), b.store, b.Pool, NewEvent{Topic: "order.paid", Key: "customer 7", Body: []byte("\x00\xff body")})
 	require.NoError(t, err)
 	b.exec(`update @outbox_events set created_at = '2026-01-02 03:04:05.678901+00', next_attempt_at = '2026-01-03 00:00:00.000001+00',
 		failure_count = 5, last_error = 'before'`)
@@ -360,7 +360,7 @@ func TestFullScanFindsEventsThatCommitLate(t *testing.T) {
 	begin := func() (pgx.Tx, uuid.UUID) {
 		tx, err := b.Pool.Begin(t.Context())
 		require.NoError(t, err)
-		id, err := b.store.Publish(t.Context(), tx, uuid.Nil, "", "topic", "", []byte("x"))
+		id, err := publishOne(t.Context(), b.store, tx, NewEvent{Topic: "topic", Body: []byte("x")})
 		require.NoError(t, err)
 		return tx, id
 	}

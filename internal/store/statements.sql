@@ -6202,12 +6202,150 @@ select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, idempotency_ke
   from hashed
 returning 1;
 
+-- name: store.publishManySQL
+with inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers)
+    select coalesce(e.given_id, ((select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
+           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers) e
+    returning id
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
+-- name: store.publishManySQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, headers, created_at, next_attempt_at) as materialized (
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
+           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers) e
+    ) r (id, topic, key, body, tenant, headers)
+), inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, created_at, next_attempt_at)
+    select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
+    returning id
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
+-- name: store.publishOrderedSQL
+with clock as materialized (
+    select prefix, (extract(epoch from clock_timestamp()) * 1000000)::bigint << 10 as base,
+           current_setting('transaction_isolation') = 'serializable' as is_serializable
+      from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+), starts as materialized (
+    select array(select coalesce((select e.seq + 1 from "notifyq".outbox_events e
+                                   where not c.is_serializable and e.order_key = k.order_key and e.seq >= c.base and e.published_at is null
+                                   order by e.seq desc limit 1), c.base)
+                   from unnest($1::uuid[]) with ordinality as k(order_key, number) order by k.number) as seqs
+      from clock c
+), events as materialized (
+    select e.*, coalesce(e.given_id, ((select prefix from clock) || e.tail)::uuid) as id, ($1::uuid[])[e.key_number] as order_key,
+           (select seqs from starts)[e.key_number] + e.position as seq
+      from (select unnest($2::uuid[]) as given_id, unnest($3::text[]) as tail, unnest($4::text[]) as topic, unnest($5::text[]) as key, unnest($6::text[]) as tenant, unnest($7::bytea[]) as body, unnest($8::text[]) as headers, unnest($9::integer[]) as position, unnest($10::bigint[]) as key_number, unnest($11::boolean[]) as first_of_key) e
+), inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, order_key, seq, next_attempt_at)
+    select id, topic, key, body, tenant, headers::jsonb, order_key, seq,
+           case when order_key is null then statement_timestamp() else 'infinity'::timestamptz end
+      from events
+    returning id
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from events where first_of_key
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
+-- name: store.publishOrderedSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
+    select prefix, (extract(epoch from clock_timestamp()) * 1000000)::bigint << 10 as base,
+           current_setting('transaction_isolation') = 'serializable' as is_serializable
+      from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+), starts as materialized (
+    select array(select coalesce((select e.seq + 1 from "notifyq".outbox_events e
+                                   where not c.is_serializable and e.order_key = k.order_key and e.seq >= c.base and e.published_at is null
+                                   order by e.seq desc limit 1), c.base)
+                   from unnest($1::uuid[]) with ordinality as k(order_key, number) order by k.number) as seqs
+      from clock c
+), events as materialized (
+    select e.*, coalesce(e.given_id, ((select prefix from clock) || e.tail)::uuid) as id, ($1::uuid[])[e.key_number] as order_key,
+           (select seqs from starts)[e.key_number] + e.position as seq
+      from (select unnest($2::uuid[]) as given_id, unnest($3::text[]) as tail, unnest($4::text[]) as topic, unnest($5::text[]) as key, unnest($6::text[]) as tenant, unnest($7::bytea[]) as body, unnest($8::text[]) as headers, unnest($9::integer[]) as position, unnest($10::bigint[]) as key_number, unnest($11::boolean[]) as first_of_key) e
+), inserted_rows (id, topic, key, body, tenant, headers, order_key, seq, next_attempt_at, created_at) as materialized (
+    select *, (select now from shared_clock) from (select id, topic, key, body, tenant, headers::jsonb, order_key, seq,
+           case when order_key is null then (select now from shared_clock) else 'infinity'::timestamptz end
+      from events
+    ) r (id, topic, key, body, tenant, headers, order_key, seq, next_attempt_at)
+), inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, order_key, seq, next_attempt_at, created_at)
+    select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
+    returning id
+), signalled_rows (created_at, event_id, order_key) as materialized (
+    select * from (select (select now from shared_clock), id, order_key from events where first_of_key
+) r (created_at, event_id, order_key)
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select * from signalled_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
 -- name: store.publishSQL
-insert into "notifyq".outbox_events (id, topic, key, body, tenant)
-select coalesce($1::uuid, (lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) || $5)::uuid),
-       $2, $3, $4::bytea, nullif($6::text, '')
-  from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t
-returning id;
+with inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant)
+    select coalesce(e.given_id, ((select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
+           e.topic, e.key, e.body, e.tenant
+      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body) e
+    returning id
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
+-- name: store.publishSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, created_at, next_attempt_at) as materialized (
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
+           e.topic, e.key, e.body, e.tenant
+      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body) e
+    ) r (id, topic, key, body, tenant)
+), inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, created_at, next_attempt_at)
+    select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
+    returning id
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
+-- name: store.publishWithHeadersSQL
+with inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers)
+    select coalesce(e.given_id, ((select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
+           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers) e
+    returning id
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
+
+-- name: store.publishWithHeadersSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, headers, created_at, next_attempt_at) as materialized (
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
+           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers) e
+    ) r (id, topic, key, body, tenant, headers)
+), inserted as (
+    insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, created_at, next_attempt_at)
+    select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
+    returning id
+)
+select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
 -- name: store.publishedSQL
 update "notifyq".outbox_events e

@@ -1,0 +1,148 @@
+// Package eventheader has the rules for the headers of an event. A header that passes arrives unchanged over HTTP, NATS, AMQP
+// and Kafka. The SQL function publish repeats these rules.
+package eventheader
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/traceparent"
+)
+
+// Headers that notifyq interprets.
+const (
+	ContentType = "Content-Type"
+	Trace       = "traceparent"
+)
+
+const (
+	maxHeaders = 32
+	maxBytes   = 8 << 10
+
+	// These are AMQP's limits.
+	maxNameBytes        = 128
+	maxContentTypeBytes = 255
+)
+
+// Reserved lists the names that a publisher sets or that control a transport. A trailing "*" matches any suffix.
+func Reserved() []string { return slices.Clone(reserved) }
+
+var reserved = []string{
+	// Publishers. Libraries that verify webhooks also read svix-*.
+	"notifyq-*", "webhook-*", "x-webhook-*", "svix-*", "user-agent",
+
+	// HTTP and its proxies
+	"accept-encoding", "authorization", "connection", "content-length", "cookie", "expect", "forwarded", "host", "http2-settings",
+	"keep-alive", "proxy", "proxy-*", "te", "trailer", "transfer-encoding", "upgrade", "x-forwarded-*", "x-http-method*",
+	"x-method-override", "x-original-url", "x-real-ip", "x-rewrite-url",
+
+	// NATS
+	"nats-*", "kv-operation",
+
+	// RabbitMQ and its plugins
+	"bcc", "cc", "x-acquired-count", "x-death", "x-deduplication-header", "x-delay", "x-delivery-count", "x-first-death-*",
+	"x-last-death-*", "x-mqtt-*", "x-opt-*", "x-received-from", "x-shovelled*", "x-stream-filter-value", "x-stream-offset",
+}
+
+// Get returns the value of a header, ignoring the case of its name.
+func Get(headers map[string]string, name string) (value string, found bool) {
+	for key, value := range headers {
+		if strings.EqualFold(key, name) {
+			return value, true
+		}
+	}
+	return "", false
+}
+
+// WithTrace adds trace if it is a valid traceparent and headers has none. It does not modify headers.
+func WithTrace(headers map[string]string, trace string) map[string]string {
+	if _, given := Get(headers, Trace); given || !traceparent.Valid(trace) {
+		return headers
+	}
+
+	traced := map[string]string{Trace: trace}
+	maps.Copy(traced, headers)
+	return traced
+}
+
+// Check returns the rule that headers break, or "". The rule never quotes a header.
+func Check(headers map[string]string) string {
+	if len(headers) == 0 {
+		return ""
+	}
+	if rule := checkSize(headers); rule != "" {
+		return rule
+	}
+
+	seen := make(map[string]bool, len(headers))
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		if rule := checkHeader(name, headers[name]); rule != "" {
+			return rule
+		}
+
+		lower := strings.ToLower(name)
+		if seen[lower] {
+			return "must not have names that differ only in case"
+		}
+		seen[lower] = true
+	}
+	return ""
+}
+
+// checkSize does not count the trace, so that an event is still valid after WithTrace.
+func checkSize(headers map[string]string) string {
+	var count, size int
+	for name, value := range headers {
+		if name == Trace && traceparent.Valid(value) {
+			continue
+		}
+		count++
+		size += len(name) + len(value)
+	}
+
+	switch {
+	case count > maxHeaders:
+		return "must have at most 32 entries"
+	case size > maxBytes:
+		return "must have at most 8192 bytes of names and values in total"
+	}
+	return ""
+}
+
+func checkHeader(name, value string) string {
+	if name == "" || len(name) > maxNameBytes || strings.ContainsFunc(name, isInvalidInName) {
+		return "must have names of 1 to 128 letters, digits, '_', '.' and '-'"
+	}
+	if pattern := reservedPattern(name); pattern != "" {
+		return "must not have the reserved name " + pattern
+	}
+
+	// Transports trim values, and HTTP defines no character set for them.
+	if strings.ContainsFunc(value, isInvalidInValue) || strings.TrimSpace(value) != value {
+		return "must have values of printable ASCII without surrounding spaces"
+	}
+	if strings.EqualFold(name, ContentType) && (value == "" || len(value) > maxContentTypeBytes) {
+		return "must have a Content-Type of 1 to 255 bytes, or none"
+	}
+	return ""
+}
+
+// reservedPattern treats '_' as '-', because servers that follow CGI merge such names.
+func reservedPattern(name string) string {
+	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	for _, pattern := range reserved {
+		prefix, wildcard := strings.CutSuffix(pattern, "*")
+		if name == pattern || (wildcard && strings.HasPrefix(name, prefix)) {
+			return pattern
+		}
+	}
+	return ""
+}
+
+func isInvalidInName(r rune) bool {
+	alphanumeric := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9')
+	return !alphanumeric && !strings.ContainsRune("_.-", r)
+}
+
+func isInvalidInValue(r rune) bool { return r < ' ' || r > '~' }

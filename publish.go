@@ -1,0 +1,178 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
+)
+
+// Size limits for application events.
+const (
+	MaxTopicBytes     = 255
+	MaxEventKeyBytes  = 255
+	MaxEventBodyBytes = 1 << 20
+	MaxEventBatch     = 1000 // events per PublishManyTx call
+)
+
+// PublishTx writes an application event to the transactional outbox and returns its ID. The event is published at least
+// once if tx commits, and never if tx rolls back. The commit wakes the relays, as it wakes workers after
+// [Client.ScheduleTx]. An [*InvalidError] leaves tx usable.
+//
+// Topic must be 1 to 255 bytes and Key at most 255 bytes, both without control characters. An Ordered event needs a Key.
+// Body must be 1 byte to 1 MiB and is sent unchanged. If ID is uuid.Nil, one is generated. A duplicate ID causes a
+// database error.
+//
+// Headers can have 32 entries and 8 KiB, not counting a valid traceparent. A name has 1 to 128 letters, digits, '_', '.'
+// and '-', and must be unique regardless of case. A value is printable ASCII without surrounding spaces, and a
+// Content-Type has 1 to 255 bytes. Names that control a transport or that a publisher sets are refused, such as
+// Authorization, BCC, Nats-* and Notifyq-*.
+//
+// Tenant is passed to the [Publisher] for routing, and defaults to the tenant of a tenant-scoped client. The other
+// fields are ignored.
+//
+// Ordered events are numbered by the database's clock. If that clock steps back, an event still follows those that tx
+// can see, unless tx is SERIALIZABLE.
+func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
+	return c.publishOne(ctx, pgxTx(tx), &e)
+}
+
+// PublishSQLTx is like [Client.PublishTx] but takes a database/sql transaction.
+func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.UUID, err error) {
+	return c.publishOne(ctx, sqlTx(tx), &e)
+}
+
+// PublishManyTx is like [Client.PublishTx] but writes up to 1,000 events with one statement, and returns their IDs in the
+// same order. The bodies can total [MaxBatchPayloadBytes].
+//
+// If an event is invalid, none is written. The [*InvalidError] then has a field such as "Events[3].Topic".
+func (c *Client) PublishManyTx(ctx context.Context, tx pgx.Tx, events []Event) ([]uuid.UUID, error) {
+	return c.publishMany(ctx, pgxTx(tx), events)
+}
+
+// PublishManySQLTx is like [Client.PublishManyTx] but takes a database/sql transaction.
+func (c *Client) PublishManySQLTx(ctx context.Context, tx SQLTx, events []Event) ([]uuid.UUID, error) {
+	return c.publishMany(ctx, sqlTx(tx), events)
+}
+
+func (c *Client) publishOne(ctx context.Context, tx callerTx, e *Event) (uuid.UUID, error) {
+	event, err := c.newEvent(e, c.traceContext(ctx))
+	if err != nil {
+		return uuid.Nil, cmp.Or(c.scopeErr, err)
+	}
+
+	ids, err := c.publish(ctx, tx, []store.NewEvent{event})
+	if err != nil {
+		return uuid.Nil, err
+	}
+	return ids[0], nil
+}
+
+func (c *Client) publishMany(ctx context.Context, tx callerTx, events []Event) ([]uuid.UUID, error) {
+	if err := cmp.Or(c.scopeErr, checkEventBatch(events)); err != nil {
+		return nil, err
+	}
+
+	trace := c.traceContext(ctx)
+	batch := make([]store.NewEvent, len(events))
+	for i := range events {
+		event, err := c.newEvent(&events[i], trace)
+		if err != nil {
+			return nil, withEventIndex(i, err)
+		}
+		batch[i] = event
+	}
+
+	return c.publish(ctx, tx, batch)
+}
+
+func (c *Client) publish(ctx context.Context, tx callerTx, events []store.NewEvent) ([]uuid.UUID, error) {
+	return perform(ctx, c, tx, action[[]uuid.UUID]{
+		name: "publish",
+		run: func(q store.Querier) ([]uuid.UUID, error) {
+			if len(events) == 0 {
+				return nil, nil
+			}
+			return c.producer.Publish(ctx, q, events)
+		},
+	})
+}
+
+func (c *Client) newEvent(e *Event, trace string) (store.NewEvent, error) {
+	if err := e.check(); err != nil {
+		return store.NewEvent{}, err
+	}
+	if _, err := c.tenantFilter(e.Tenant); err != nil {
+		return store.NewEvent{}, err
+	}
+
+	return store.NewEvent{
+		ID:      e.ID,
+		Tenant:  cmp.Or(e.Tenant, c.tenantName()),
+		Topic:   e.Topic,
+		Key:     e.Key,
+		Body:    e.Body,
+		Headers: eventheader.WithTrace(e.Headers, trace),
+		Ordered: e.Ordered,
+	}, nil
+}
+
+func (e *Event) check() error {
+	if e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered {
+		return invalid("Topic", "must not be a topic reserved by notifyq")
+	}
+	if err := checkName("Topic", e.Topic, MaxTopicBytes); err != nil {
+		return err
+	}
+	if err := checkText("Key", e.Key, MaxEventKeyBytes); err != nil {
+		return err
+	}
+	if e.Ordered && e.Key == "" {
+		return invalid("Key", "must not be empty for an ordered event")
+	}
+	if len(e.Body) == 0 || len(e.Body) > MaxEventBodyBytes {
+		return invalid("Body", "must be 1 byte to 1 MiB")
+	}
+	if e.ID != uuid.Nil && e.ID.Version() == 8 {
+		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
+	}
+
+	return invalidIf("Headers", eventheader.Check(e.Headers))
+}
+
+// checkEventBatch applies the rules that involve several events.
+func checkEventBatch(events []Event) error {
+	if len(events) > MaxEventBatch {
+		return invalid("Events", fmt.Sprintf("must be at most %d", MaxEventBatch))
+	}
+
+	size := 0
+	seen := map[uuid.UUID]bool{}
+	for i := range events {
+		id := events[i].ID
+		if id != uuid.Nil && seen[id] {
+			return withEventIndex(i, invalid("ID", "must differ from the IDs of the other events"))
+		}
+		seen[id] = true
+		size += len(events[i].Body)
+	}
+
+	if size > MaxBatchPayloadBytes {
+		return invalid("Events", fmt.Sprintf("must have at most %d bytes of bodies in total", MaxBatchPayloadBytes))
+	}
+	return nil
+}
+
+func withEventIndex(index int, err error) error {
+	var refusal *InvalidError
+	if !errors.As(err, &refusal) {
+		return err
+	}
+	return invalid(fmt.Sprintf("Events[%d].%s", index, refusal.Field), refusal.Rule)
+}
