@@ -1,0 +1,116 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+)
+
+// flushTimeout is how long a replaced client can finish its healthy partitions.
+const flushTimeout = time.Second
+
+// partitioner hashes keys as the Java client does.
+func partitioner() kgo.Partitioner { return kgo.StickyKeyPartitioner(nil) }
+
+// newClient returns a client that connects on its first use.
+func (s *settings) newClient(brokers ...string) (*kgo.Client, error) {
+	options := []kgo.Opt{
+		kgo.SeedBrokers(brokers...),
+		kgo.ClientID("notifyq"),
+		kgo.DisableClientMetrics(),
+		kgo.RequiredAcks(kgo.AllISRAcks()),
+		kgo.RecordPartitioner(partitioner()),
+		kgo.ProducerBatchMaxBytes(s.maxBytes),
+		kgo.MaxBufferedRecords(maxBufferBytes / recordOverheadBytes),
+
+		// Not every consumer can read the client's default, Snappy.
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+
+		// An ordered key sends one event at a time, so the default of 10 ms would limit it to 100 a second.
+		kgo.ProducerLinger(0),
+
+		// By default, each of these can delay recovery by 5 s.
+		kgo.MetadataMinAge(500 * time.Millisecond),
+		kgo.RetryBackoffFn(func(failures int) time.Duration {
+			return timing.Jitter(time.Duration(min(failures+1, 10))*100*time.Millisecond, rand.Float64())
+		}),
+	}
+
+	if s.tls != nil {
+		options = append(options, kgo.DialTLSConfig(s.tls))
+	}
+	if s.sasl != nil {
+		options = append(options, kgo.SASL(s.sasl))
+	}
+
+	client, err := kgo.NewClient(options...)
+	if err != nil {
+		return nil, fmt.Errorf("kafka: %w", err)
+	}
+	return client, nil
+}
+
+// producer holds a client that can be replaced. That is the safe way to drop records that may have been sent, because the next
+// client has a new producer ID.
+type producer struct {
+	cluster *cluster
+	closing sync.WaitGroup
+
+	mu     sync.Mutex
+	client *kgo.Client // nil until it is needed
+	closed bool
+}
+
+func (p *producer) current() (*kgo.Client, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.closed {
+		return nil, errClosed
+	}
+	if p.client != nil {
+		return p.client, nil
+	}
+
+	var err error
+	p.client, err = p.cluster.settings.newClient(p.cluster.addresses()...)
+	return p.client, err
+}
+
+// replace closes client in the background, unless it has already been replaced. Its remaining records fail.
+func (p *producer) replace(client *kgo.Client) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.client != client {
+		return
+	}
+
+	p.client = nil
+	p.closing.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+		defer cancel()
+
+		_ = client.Flush(ctx) // each record reports its own result
+		client.Close()
+	})
+}
+
+func (p *producer) close() {
+	p.mu.Lock()
+	client := p.client
+	p.client = nil
+	p.closed = true
+	p.mu.Unlock()
+
+	if client != nil {
+		client.Close()
+	}
+	p.closing.Wait()
+}

@@ -1,0 +1,193 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	metadataTimeout = 10 * time.Second
+	// hedgeAfter is how long a silent broker delays the request to the next one.
+	hedgeAfter = 250 * time.Millisecond
+)
+
+var errNoBrokers = errors.New("the cluster lists no brokers")
+
+// cluster reads metadata. It has its own clients, so that its requests never wait behind records. Each knows one address,
+// because a client that chooses the broker does not tell whether all of them failed.
+type cluster struct {
+	settings *settings
+
+	mu         sync.Mutex
+	clients    map[string]*kgo.Client // by address
+	advertised []string
+	closed     bool
+}
+
+// describe returns the metadata of the named topics. It fails only if no broker can take records.
+func (c *cluster) describe(ctx context.Context, names []string) (map[string]kmsg.MetadataResponseTopic, error) {
+	metadata, err := c.askAny(ctx, c.addresses(), names)
+	if err != nil {
+		return nil, c.settings.connectionError(err)
+	}
+	if err := c.checkAdvertised(ctx, metadata.Brokers); err != nil {
+		return nil, err
+	}
+
+	topics := map[string]kmsg.MetadataResponseTopic{}
+	for _, topic := range metadata.Topics {
+		if topic.Topic != nil {
+			topics[*topic.Topic] = topic
+		}
+	}
+	return topics, nil
+}
+
+// checkAdvertised tries the addresses that the brokers announce. Records go there, whatever the URL says.
+func (c *cluster) checkAdvertised(ctx context.Context, brokers []kmsg.MetadataResponseBroker) error {
+	var addresses []string
+	for _, broker := range brokers {
+		addresses = append(addresses, net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port))))
+	}
+	c.setAdvertised(addresses)
+
+	if _, err := c.askAny(ctx, addresses, nil); err != nil {
+		const remedy = "set the brokers' advertised.listeners to addresses that this process can reach"
+		return notifyq.Unavailable(fmt.Errorf("kafka: no broker answers at its advertised address; %s: %w", remedy, withoutAddresses(err)))
+	}
+	return nil
+}
+
+// askAny returns the first answer. If there is none, it prefers an error that shows a wrong setting.
+func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (*kmsg.MetadataResponse, error) {
+	answers := make(chan *kmsg.MetadataResponse, len(addresses))
+	failures := make(chan error, len(addresses))
+	cause := errNoBrokers
+
+	asked := 0
+	for failed := 0; failed < len(addresses); {
+		if asked < len(addresses) {
+			address := addresses[asked]
+			asked++
+			go func() {
+				answer, err := c.ask(ctx, address, topics)
+				if err != nil {
+					failures <- err
+					return
+				}
+				answers <- answer
+			}()
+		}
+
+		select {
+		case answer := <-answers:
+			return answer, nil
+		case err := <-failures:
+			failed++
+			if failed == 1 || wrongSetting(err) != nil {
+				cause = err
+			}
+		case <-time.After(hedgeAfter):
+		}
+	}
+	return nil, cause
+}
+
+func (c *cluster) ask(ctx context.Context, address string, topics []string) (*kmsg.MetadataResponse, error) {
+	client, err := c.clientFor(address)
+	if err != nil {
+		return nil, err
+	}
+
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{} // nil would mean all topics
+	for _, topic := range topics {
+		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+
+	broker := client.SeedBrokers()[0]
+	answer, err := request.RequestWith(ctx, broker)
+	if isDisconnect(err) { // the broker may have restarted since the last request
+		return request.RequestWith(ctx, broker)
+	}
+	return answer, err
+}
+
+func (c *cluster) clientFor(address string) (*kgo.Client, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.closed {
+		return nil, errClosed
+	}
+	if client := c.clients[address]; client != nil {
+		return client, nil
+	}
+
+	client, err := c.settings.newClient(address)
+	if err != nil {
+		return nil, err
+	}
+
+	c.clients[address] = client
+	return client, nil
+}
+
+// addresses returns the URL's brokers, and then the others that the cluster last listed.
+func (c *cluster) addresses() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	addresses := slices.Clone(c.settings.brokers)
+	for _, address := range c.advertised {
+		if !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+// setAdvertised also closes the clients of brokers that have left.
+func (c *cluster) setAdvertised(addresses []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.advertised = addresses
+	for address, client := range c.clients {
+		if !slices.Contains(addresses, address) && !slices.Contains(c.settings.brokers, address) {
+			client.Close()
+			delete(c.clients, address)
+		}
+	}
+}
+
+func (c *cluster) isClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.closed
+}
+
+func (c *cluster) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.closed = true
+	for _, client := range c.clients {
+		client.Close()
+	}
+	clear(c.clients)
+}

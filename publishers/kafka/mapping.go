@@ -1,0 +1,83 @@
+package kafka
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
+)
+
+const (
+	maxTopicBytes = 249
+	topicRule     = "1 to 249 ASCII letters, digits, dots, hyphens or underscores, not starting with __"
+)
+
+// mapping maps patterns, such as order.paid, order.* or *, to Kafka topics.
+type mapping map[string]string
+
+// parseMapping reads values such as "events" and "order.*:orders".
+func parseMapping(values []string) (mapping, error) {
+	m := mapping{}
+	for _, value := range values {
+		pattern := "*"
+		topic := value
+		if colon := strings.LastIndex(value, ":"); colon >= 0 {
+			pattern = value[:colon]
+			topic = value[colon+1:]
+		}
+
+		switch {
+		case !isTopicName(topic):
+			return nil, invalidParam("topic", "must be like events or order.*:orders, where the Kafka topic has "+topicRule)
+		case !isPattern(pattern):
+			return nil, invalidParam("topic", "must have one topic or prefix before the colon, as in order.*:orders")
+		case m[pattern] != "":
+			return nil, invalidParam("topic", "must not map the same events twice")
+		}
+		m[pattern] = topic
+	}
+	return m, nil
+}
+
+// isPattern accepts one item of a relay's filter. It refuses @notifyq and @application, because an Event does not name its writer.
+func isPattern(pattern string) bool {
+	if pattern == "" || pattern[0] == '@' || strings.ContainsAny(pattern, ", ") {
+		return false
+	}
+
+	_, err := topics.Parse(pattern)
+	return err == nil
+}
+
+func (m mapping) topicOf(e notifyq.Event) string {
+	if topic, ok := m[e.Topic]; ok {
+		return topic
+	}
+
+	best := e.Topic
+	longest := -1
+	for pattern, topic := range m {
+		prefix, isPrefix := strings.CutSuffix(pattern, "*")
+		if isPrefix && len(prefix) > longest && strings.HasPrefix(e.Topic, prefix) {
+			best = topic
+			longest = len(prefix)
+		}
+	}
+	return best
+}
+
+// targets returns the Kafka topics that m names.
+func (m mapping) targets() []string { return slices.Compact(slices.Sorted(maps.Values(m))) }
+
+// isTopicName applies Kafka's rule, and also refuses the prefix of its internal topics.
+func isTopicName(name string) bool {
+	if name == "" || len(name) > maxTopicBytes {
+		return false
+	}
+	if name == "." || name == ".." || strings.HasPrefix(name, "__") {
+		return false
+	}
+	return strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
+}

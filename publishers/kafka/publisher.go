@@ -1,0 +1,121 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"log/slog"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/guard"
+)
+
+// Publisher sends events to Kafka. It is safe for concurrent use and can be shared by several relays.
+type Publisher struct {
+	settings *settings
+	seed     maphash.Seed
+	cluster  *cluster
+	monitor  *monitor
+	buffer   *buffer
+	batched  *producer
+	single   *producer // resends the records of refused batches
+
+	mu    sync.Mutex
+	turns map[string]chan struct{} // for each topic that has refused a batch
+}
+
+var _ notifyq.Publisher = (*Publisher)(nil)
+
+// New validates cfg and reads its certificate files. It does not connect, so call [Publisher.Ping] to test the settings. If a field
+// is invalid, New returns a *notifyq.InvalidError that names the field but omits its value. Call Close to release the connections.
+func New(cfg Config) (*Publisher, error) {
+	s, err := cfg.parse()
+	if err != nil {
+		return nil, err
+	}
+
+	c := &cluster{settings: s, clients: map[string]*kgo.Client{}}
+	return &Publisher{
+		settings: s,
+		seed:     maphash.MakeSeed(),
+		cluster:  c,
+		monitor:  newMonitor(c, guard.Logger(cmp.Or(cfg.Logger, slog.Default()))),
+		buffer:   newBuffer(),
+		batched:  &producer{cluster: c},
+		single:   &producer{cluster: c},
+		turns:    map[string]chan struct{}{},
+	}, nil
+}
+
+// Ping checks the address, TLS, the login and the Kafka topics that the URL names. It writes nothing, so it cannot check the
+// permission to write. Each broker has 10 s to answer.
+//
+// The error states the remedy. It is notifyq.Unavailable if the cause may be an outage, and notifyq.Rejected if a topic is
+// missing or forbidden.
+func (p *Publisher) Ping(ctx context.Context) error {
+	names := p.settings.mapping.targets()
+	topics, err := p.cluster.describe(ctx, names)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range names {
+		err := kerr.ErrorForCode(topics[name].ErrorCode)
+		if err != nil && !errors.Is(err, kerr.LeaderNotAvailable) {
+			return topicError(name, err)
+		}
+	}
+	return nil
+}
+
+// Start sends an event without waiting for the acknowledgement. It first waits for the topic's metadata if the topic is new to this
+// publisher, or has been failing. See the package documentation for the outcomes.
+func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
+	m, err := newMessage(e, p.settings.topicOf(e), p.seed)
+	if err != nil {
+		return nil, notifyq.Permanent(notifyq.NotSent(err))
+	}
+	if ctx.Err() != nil {
+		return nil, notifyq.NotSent(fmt.Errorf("kafka: %w", context.Cause(ctx)))
+	}
+	if err := p.monitor.admit(ctx, m); err != nil {
+		return nil, err
+	}
+
+	d, err := p.buffer.join(ctx, m, p.batched)
+	if errors.Is(err, errBufferFull) {
+		return nil, notifyq.NotSent(err)
+	}
+	if err != nil {
+		return nil, notifyq.Unavailable(err)
+	}
+	return &attempt{publisher: p, message: m, delivery: d}, nil
+}
+
+// Close closes the connections. Call it after the relay has stopped: unacknowledged events get an unknown outcome, and later calls
+// to Start return Unavailable. Close is idempotent.
+func (p *Publisher) Close() {
+	p.batched.close()
+	p.single.close()
+	p.cluster.close()
+}
+
+// String returns the scheme and the brokers, without credentials or parameters.
+func (p *Publisher) String() string { return p.settings.name }
+
+// turnFor returns the semaphore that admits one of topic's records to p.single.
+func (p *Publisher) turnFor(topic string) chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.turns[topic] == nil {
+		p.turns[topic] = make(chan struct{}, 1)
+	}
+	return p.turns[topic]
+}
