@@ -102,10 +102,11 @@ begin
 end $$;
 
 
--- Like Client.WakeTx: workers look for due jobs when the transaction commits.
+-- Like Client.WakeTx: workers and relays look for due work when the transaction commits.
 create or replace function {{.Schema}}.wake() returns void
     language sql set search_path = pg_catalog, pg_temp
 as $$
+    select pg_notify('notifyq_events', n.nspname || ' events') from pg_namespace n where n.oid = '{{.Schema}}'::regnamespace;
     select pg_notify('notifyq', n.nspname || ' jobs') from pg_namespace n where n.oid = '{{.Schema}}'::regnamespace
 $$;
 

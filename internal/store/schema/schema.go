@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 59
+	Version = 60
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -102,7 +102,7 @@ func ServiceFunctions() []string {
 		"sensitive_placeholder", "add_fallback", "settle_fallbacks", "decide_fallbacks", "fallback_verdict",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
 		"backlog_room", "backlog_room_for", "scheduling_limits", "check_limits", "check_request_limits", "cap_room",
-		"lock_notices",
+		"lock_notices", "publish",
 	}
 }
 
