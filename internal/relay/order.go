@@ -109,7 +109,9 @@ func (r *Relay) continueRun(e *Event) bool {
 
 	// Only a claim can limit a failing topic's slots.
 	topic := e.successors[0].Source()
-	if _, failing := r.failing.lookUp(topic); failing || !r.cfg.Topics.Takes(topic) {
+	failure, failing := r.failing.lookUp(topic)
+	mayHang := failing && !failure.answers
+	if mayHang || !r.cfg.Topics.Takes(topic) {
 		return false
 	}
 

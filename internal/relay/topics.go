@@ -152,6 +152,7 @@ type failingTopics struct {
 type topicFailure struct {
 	at      time.Time
 	until   time.Time // before which a success does not end the failure
+	answers bool      // an event has succeeded since the last failure
 	largest int       // the size of the largest failed body
 }
 
@@ -162,13 +163,15 @@ func (f *failingTopics) recordResult(e *Event, class Class, now time.Time) {
 
 	topic := e.Source()
 	failure, known := f.topics[topic]
-	if class == Accepted {
-		if known && now.After(failure.until) {
-			delete(f.topics, topic)
-		}
+	switch {
+	case class == Accepted && now.After(failure.until):
+		delete(f.topics, topic)
 		return
-	}
-	if class == Permanent || (!known && len(f.topics) >= maxTopics) {
+	case class == Accepted:
+		failure.answers = true
+		f.topics[topic] = failure
+		return
+	case class == Permanent, !known && len(f.topics) >= maxTopics:
 		return
 	}
 
@@ -176,6 +179,7 @@ func (f *failingTopics) recordResult(e *Event, class Class, now time.Time) {
 	took := now.Sub(e.startedAt)
 	failure.until = later(failure.until, now.Add(2*took))
 	failure.at = now
+	failure.answers = false
 	failure.largest = max(failure.largest, len(e.Body))
 
 	if f.topics == nil {
@@ -203,34 +207,50 @@ func (f *failingTopics) lookUp(topic topics.Topic) (topicFailure, bool) {
 	return failure, ok
 }
 
-// limiter returns a function that lowers the share of a failing topic in one claim. Together, such topics get half of the slots
-// and bytes. Another quarter of the slots lets each send one event, so that a topic that hangs cannot hide another's recovery.
-func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, share int) int {
-	slots := inFlight.size / 2
-	bytes := maxBodyBytes / 2
+// A failing topic may claim until all failing topics together use these fractions of a relay's slots and bytes. The higher
+// ones keep a topic that hangs from delaying those that failed only in an outage.
+const (
+	silentShare     = 1.0 / 2
+	answeringShare  = 3.0 / 4
+	firstEventShare = 7.0 / 8 // for a topic with no event in flight
+)
+
+// limiter returns a function that lowers the number of events that a failing topic gets in one claim.
+func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, events int) int {
+	var usedSlots, usedBytes int
 	sending := make(map[topics.Topic]bool)
 	for _, e := range inFlight.withoutOutcome() {
 		if _, failing := f.lookUp(e.Source()); failing {
 			sending[e.Source()] = true
-			slots--
-			bytes -= e.size
+			usedSlots++
+			usedBytes += e.size
 		}
 	}
 
-	return func(topic topics.Topic, share int) int {
+	room := func(share float64, eventSize int) int {
+		slots := max(int(share*float64(inFlight.size)), 1) - usedSlots
+		bytes := int(share*maxBodyBytes) - usedBytes
+		return max(min(slots, bytes/max(eventSize, 1)), 0)
+	}
+
+	return func(topic topics.Topic, events int) int {
 		failure, failing := f.lookUp(topic)
 		if !failing {
-			return share
+			return events
 		}
 
-		share = max(min(share, slots, bytes/max(failure.largest, 1)), 0)
-		mayProbe := !sending[topic] && slots > -max(inFlight.size/4, 1)
-		if share == 0 && mayProbe {
-			share = 1
+		share := silentShare
+		if failure.answers {
+			share = answeringShare
 		}
 
-		slots -= share
-		bytes -= share * failure.largest
-		return share
+		events = min(events, room(share, failure.largest))
+		if events == 0 && !sending[topic] {
+			events = min(1, room(firstEventShare, failure.largest))
+		}
+
+		usedSlots += events
+		usedBytes += events * failure.largest
+		return events
 	}
 }

@@ -1,9 +1,12 @@
 package store
 
 import (
+	"testing"
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/base/topics"
 )
 
 // eventPlans are the relay's statements and the bulk operations on parked events.
@@ -116,4 +119,61 @@ func (p *planTables) samplePlans() map[string]planned {
 		},
 		"lag": {sql: p.store.sql(lagSQL), free: true, walks: true, reads: lag},
 	}
+}
+
+// The statistics are those of an empty table, and then of one in which nearly all events have the same topic or key.
+func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
+	t.Parallel()
+	p := newPlanTables(t)
+	p.analyze(t)
+
+	const backlog = 10_000
+	p.exec(t, `insert into @outbox_events (id, topic, key, body)
+		select gen_random_uuid(), case when i <= $1 then 'blocked' else 't' || i % 10 end, 'k', 'b' from generate_series(1, $1::int + 500) i`, backlog)
+	p.exec(t, `insert into @outbox_events (id, topic, key, body, order_key, seq, next_attempt_at)
+		select md5(i::text)::uuid, 'o', 'k', 'b', case when i <= $1 then $2 else md5((i % 20)::text)::uuid end, i, 'infinity'
+		  from generate_series(1, $1::int + 100) i`, backlog, anID)
+	p.exec(t, `insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
+		select gen_random_uuid(), gen_random_uuid(), 2, 0, 1 from generate_series(1, 100)`)
+	p.exec(t, `insert into @outbox_signals select now(), id, order_key from @outbox_events where seq > $1::int - 1000`, backlog)
+
+	first := uuid.MustParse("c4ca4238a0b923820dcc509a6f75849b") // md5('1')
+	second := uuid.MustParse("c81e728d9d4c2f636f067f89cc14862c")
+	p.exec(t, `update @outbox_events set claim_token = $2, locked_by = 'r', next_attempt_at = now() + '1 h' where id = $1`, first, p.token)
+
+	const byID, byTime, byTopic, byKey = "outbox_events_pkey", "outbox_events_due", "outbox_events_topic", "outbox_events_order"
+	claim := func(st statement, topic topics.Topic, index string) planned {
+		return planned{
+			sql:   p.store.sql(st),
+			args:  p.store.topicClaimArgs(Claimant{"r", uuid.New(), time.Hour}, []DueTopic{{Topic: topic, Limit: 10}}, 1<<20),
+			reads: []string{index, byID, "notifications_pkey", "notification_outcomes_pkey"},
+			pages: 400,
+		}
+	}
+	plans := map[string]planned{
+		"topics":           {sql: p.store.sql(dueTopicsSQL), args: []any{"", topicPageSize}, reads: []string{byTopic}, pages: 60},
+		"first outcome":    {sql: p.store.sql(firstDueOutcomeSQL), args: []any{2, 4}, reads: []string{byTime}, pages: 120},
+		"by topic":         claim(claimByTopicSQL, topics.Topic{Name: "t1"}, byTopic),
+		"newest by topic":  claim(claimNewestByTopicSQL, topics.Topic{Name: "t1"}, byTopic),
+		"by status":        claim(claimByStatusSQL, topics.Sent, byTime),
+		"newest by status": claim(claimNewestByStatusSQL, topics.Sent, byTime),
+		"order in use":     {sql: p.store.sql(orderInUseSQL), reads: []string{byKey, "outbox_signals_pkey"}, pages: 10},
+		"promote": {
+			sql: p.store.sql(promoteHeadsSQL), args: []any{cursorTime(Cursor{}), pgUUID(uuid.Nil), planBatch},
+			reads: []string{byKey, byID, "outbox_signals_pkey"}, pages: 1200,
+		},
+		"sweep": {sql: p.store.sql(signalHeadsSQL), args: []any{pgUUID(uuid.Nil), planBatch}, reads: []string{byKey}, pages: 250},
+		"successors": {
+			sql: p.store.sql(successorsSQL), args: successorArgs([]ClaimedEvent{{ID: first, OrderKey: anID}}, planBatch, 1<<20),
+			reads: []string{byKey}, pages: 120,
+		},
+		"end runs": {
+			sql: p.store.sql(endRunsSQL), args: endRunsArgs([]EventRun{{IDs: []uuid.UUID{first, second}, Token: p.token}}),
+			reads: []string{byID}, pages: 100,
+		},
+	}
+
+	p.check(t, "stale", plans)
+	p.analyze(t)
+	p.check(t, "analyzed", plans)
 }

@@ -51,7 +51,7 @@ func newPlanTables(t *testing.T) *planTables {
 func planTableNames() []string {
 	return []string{
 		"notifications", "notification_queue", "notification_outcomes", "notification_attempts", "rate_limit_reservations",
-		"outbox_events", "operations", "channel_states", "webhook_endpoints", "claim_marks", "outcome_minutes",
+		"outbox_events", "outbox_signals", "operations", "channel_states", "webhook_endpoints", "claim_marks", "outcome_minutes",
 	}
 }
 

@@ -76,6 +76,8 @@ func checkPattern(pattern string) error {
 	switch {
 	case pattern == "":
 		return errors.New("must not have an empty item")
+	case pattern[0] == '-':
+		return errors.New("must not have an item that starts with --")
 	case strings.ContainsFunc(pattern, unicode.IsControl):
 		return errors.New("must not have control characters")
 	case strings.ContainsFunc(pattern, unicode.IsSpace):

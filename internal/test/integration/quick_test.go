@@ -70,6 +70,8 @@ var quick = []string{
 	"TestJobsAreListedFoundAndCancelledByUser",
 
 	// Events
+	"TestRelaysTakeOnlyTheirTopics",
+	"TestFailingEventHoldsBackOnlyItsKey",
 	"TestEveryFinalStatusWritesOneEventWithTheSpecifiedBody",
 	"TestEveryRequestGetsOneEvent",
 	"TestPublishTxStoresTheEventWithTheTransaction",

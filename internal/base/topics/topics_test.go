@@ -1,0 +1,81 @@
+package topics
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func parse(t *testing.T, text string) Filter {
+	t.Helper()
+	filter, err := Parse(text)
+	require.NoError(t, err)
+	return filter
+}
+
+func TestTheLastMatchingPatternDecides(t *testing.T) {
+	t.Parallel()
+	paid, viewed := Topic{Name: "order.paid"}, Topic{Name: "order.viewed"}
+	theirs, ours := Topic{Name: "contact.changed"}, Topic{Name: "contact.changed", Own: true}
+	all := []Topic{paid, viewed, theirs, ours}
+
+	for text, want := range map[string][]Topic{
+		"":                        all,
+		"order":                   nil,
+		"order.*, -order.viewed":  {paid},
+		"*,-order.*,order.viewed": {viewed, theirs, ours},
+		"@application":            {paid, viewed, theirs},
+		"@notifyq":                {ours},
+		"contact.changed":         {theirs, ours},
+	} {
+		var taken []Topic
+		for _, topic := range all {
+			if parse(t, text).Takes(topic) {
+				taken = append(taken, topic)
+			}
+		}
+		require.Equal(t, want, taken, text)
+	}
+}
+
+func TestLikelyMistakesAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{" ", "a,", "a b", "*.paid", "order.>", "order.#", "-a", "@app", "a\x00", "\xff", strings.Repeat("a", MaxBytes+1)} {
+		_, err := Parse(text)
+		require.Error(t, err, "%q", text)
+	}
+}
+
+func TestOverlaps(t *testing.T) {
+	t.Parallel()
+	for pair, want := range map[[2]string]bool{
+		{"", "a"}:                             true,
+		{"order.*", "order.eu.*"}:             true,
+		{"order.*,-order.eu.*", "order.eu.*"}: false,
+		{"@notifyq", "@application"}:          false,
+		{"@notifyq", "order.*"}:               false,
+		{"@notifyq", "notification.*"}:        true,
+		{"@application", "notification.sent"}: false,
+	} {
+		require.Equal(t, want, parse(t, pair[0]).Overlaps(parse(t, pair[1])), pair)
+	}
+}
+
+func FuzzAFilterAndItsRestDivideAllTopics(f *testing.F) {
+	f.Add("order.*,-order.viewed", "order.viewed", false)
+	f.Add("@notifyq", "a", true)
+	f.Add("*,--a", "-a", false)
+	f.Add("", "a", false)
+	f.Fuzz(func(t *testing.T, text, name string, own bool) {
+		filter, err := Parse(text)
+		if err != nil || len(text) > MaxBytes/2 {
+			return
+		}
+
+		rest := parse(t, filter.Rest().String())
+		topic := Topic{Name: name, Own: own}
+		require.NotEqual(t, filter.Takes(topic), rest.Takes(topic))
+		require.False(t, filter.Overlaps(rest))
+	})
+}
