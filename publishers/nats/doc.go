@@ -23,6 +23,8 @@
 //	Notifyq-Key           the key, if there is one
 //	Nats-Expected-Stream  Config.Stream, if it is set
 //
+// Event.Headers are added unchanged. They must follow the rules of notifyq.Client.PublishTx, so they cannot replace these.
+//
 // A subject must be 1 to 512 bytes of dot-separated UTF-8 tokens, without spaces, control characters or wildcards (*
 // and >). A topic must not produce a reserved subject ($JS.API.…, _INBOX.…). Topics and keys must not have
 // surrounding spaces or control characters, which headers do not preserve. An event that violates these rules is
@@ -43,7 +45,7 @@
 // # Outcomes
 //
 //	condition                                               outcome
-//	invalid subject, topic or key                           permanent, not sent
+//	invalid subject, topic, key or headers                  permanent, not sent
 //	disconnected, or the publisher is closed                unavailable: the relay pauses
 //	context done before Start                               not sent
 //	65,536 acknowledgements outstanding for 200 ms          not sent
@@ -68,5 +70,5 @@
 //     also deduplicate by Nats-Msg-Id.
 //   - Use NATS Server 2.11 or later. Older clusters could report a message as a duplicate without having stored it.
 //   - max_payload defaults to 1 MiB and includes headers, so an event body close to 1 MiB may be too large.
-//   - Events are not ordered, even if they have the same key.
+//   - Events with the same key are in order only if they set Event.Ordered.
 package nats

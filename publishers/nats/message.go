@@ -2,6 +2,7 @@ package nats
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -10,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 )
 
 // Message headers. The event ID is sent in Nats-Msg-Id.
@@ -51,12 +53,18 @@ func (p *Publisher) buildMessage(event notifyq.Event) (*natsgo.Msg, error) {
 	if !isHeaderSafe(event.Key) {
 		return nil, errKeyHeader
 	}
+	if rule := eventheader.Check(event.Headers); rule != "" {
+		return nil, fmt.Errorf("the headers %s", rule)
+	}
 
 	header := natsgo.Header{
 		jetstream.MsgIDHeader: {event.ID.String()},
 		HeaderTopic:           {event.Topic},
 	}
 
+	for name, value := range event.Headers {
+		header[name] = []string{value}
+	}
 	if event.Key != "" {
 		header[HeaderKey] = []string{event.Key}
 	}

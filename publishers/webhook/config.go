@@ -49,7 +49,7 @@ type Config struct {
 	// secret. The default is "default".
 	Name string
 
-	// ContentType is the Content-Type header. The default is application/json.
+	// ContentType is the Content-Type of events whose Headers have none. The default is application/json.
 	ContentType string
 
 	// UserAgent is the User-Agent header. The default is "notifyq".

@@ -15,13 +15,15 @@
 //	X-Webhook-Event-Id    the same value as webhook-id
 //	X-Webhook-Topic       the event's topic
 //	X-Webhook-Key         the event's key, unless it is empty or not a valid header value
-//	Content-Type          application/json, or as configured
+//	Content-Type          the event's, or Config.ContentType
 //	User-Agent            notifyq, or as configured
 //
-// Header names are case-insensitive, and HTTP/2 sends them in lowercase. The topic and key are sent as UTF-8 and are
-// not signed, so put any data that the receiver must trust in the body. A topic that is empty or has control
-// characters or surrounding spaces is a permanent error. Receivers verify requests with notifyq.VerifyWebhook or any
-// Standard Webhooks library.
+// Event.Headers are added. They must follow the rules of notifyq.Client.PublishTx, so they can replace only Content-Type.
+//
+// Header names are case-insensitive, and HTTP/2 sends them in lowercase. The topic and key are sent as UTF-8. They and
+// Event.Headers are not signed, so put any data that the receiver must trust in the body. A topic that is empty or has
+// control characters or surrounding spaces is a permanent error. Receivers verify requests with notifyq.VerifyWebhook or
+// any Standard Webhooks library.
 //
 // To rotate a secret, list the new secret before the old one, update the receivers, and then remove the old one.
 //
@@ -37,7 +39,7 @@
 //	blocked address; DNS, connection or TLS failure    not sent
 //	context done before connecting                     not sent
 //	timeout, lost connection or malformed response     unknown
-//	the topic is not a valid header value              permanent
+//	invalid topic or headers                           permanent
 //
 // Retry-After may be whole seconds or an HTTP date, which is compared with the response's Date header. Invalid, past
 // and repeated values are ignored. The relay's backoff is always the minimum delay. A run of 429, 502 or 504
@@ -57,7 +59,7 @@
 //
 // # Caveats
 //
-//   - Events are delivered at least once and are not ordered.
+//   - Events are delivered at least once, and in order only if they set Event.Ordered.
 //   - With http://, events are sent in cleartext. The signature still detects tampering.
 //   - Requests are not compressed, and responses are not decompressed.
 package webhook

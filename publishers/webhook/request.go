@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
@@ -26,6 +29,9 @@ func (p *Publisher) buildRequest(ctx context.Context, event notifyq.Event) (*htt
 	if !isHeaderSafe(event.Topic) {
 		return nil, errTopic
 	}
+	if rule := eventheader.Check(event.Headers); rule != "" {
+		return nil, fmt.Errorf("webhook: the headers %s", rule)
+	}
 
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(bytes.Clone(event.Body)))
 	if err != nil {
@@ -34,10 +40,10 @@ func (p *Publisher) buildRequest(ctx context.Context, event notifyq.Event) (*htt
 
 	id := event.ID.String()
 	req.Header = http.Header{
-		"Content-Type": {p.cfg.ContentType},
-		"User-Agent":   {p.cfg.UserAgent},
-		headerEventID:  {id},
-		headerTopic:    {event.Topic},
+		eventheader.ContentType: {p.cfg.ContentType},
+		"User-Agent":            {p.cfg.UserAgent},
+		headerEventID:           {id},
+		headerTopic:             {event.Topic},
 		// Writing to the map directly keeps the standard's header case over HTTP/1.1, for receivers
 		// that are case-sensitive.
 		signature.HeaderID:        {id},
@@ -45,6 +51,12 @@ func (p *Publisher) buildRequest(ctx context.Context, event notifyq.Event) (*htt
 		signature.HeaderSignature: {signature.Sign(p.keys, id, event.AttemptedAt, event.Body)},
 	}
 
+	for name, value := range event.Headers {
+		if strings.EqualFold(name, eventheader.ContentType) {
+			name = eventheader.ContentType // replaces the default
+		}
+		req.Header[name] = []string{value}
+	}
 	if isHeaderSafe(event.Key) {
 		req.Header[headerKey] = []string{event.Key}
 	}

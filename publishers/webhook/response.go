@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/internal/wire/retryafter"
 )
 
@@ -88,6 +89,11 @@ func (p *Publisher) readErrorText(body io.Reader, e notifyq.Event) string {
 	raw, _ := io.ReadAll(io.LimitReader(body, maxTextBytes)) // keep what was read before an error
 
 	private := append([][]byte{e.Body, []byte(e.Key)}, p.secretValues...)
+	for name, value := range e.Headers {
+		if !strings.EqualFold(name, eventheader.ContentType) { // which explains a 415
+			private = append(private, []byte(value))
+		}
+	}
 	text := withoutEchoes(raw, private...)
 
 	text = strings.ToValidUTF8(text, "\uFFFD")
