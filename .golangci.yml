@@ -123,6 +123,7 @@ linters:
           files:
             - $all
             - "!$test"
+            - "!**/internal/test/contract/**"
             - "!**/internal/test/dbtest/**"
             - "!**/internal/test/exampledb/**"
             - "!**/internal/test/manual/**"

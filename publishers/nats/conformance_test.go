@@ -2,6 +2,7 @@ package nats
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/contract"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -41,16 +43,35 @@ func (h *harness) Received() []notifyq.Event {
 		id, err := uuid.Parse(msg.Header.Get(jetstream.MsgIDHeader))
 		require.NoError(h.t, err)
 		h.received = append(h.received, notifyq.Event{
-			ID: id, Topic: msg.Header.Get(HeaderTopic), Key: msg.Header.Get(HeaderKey), Body: msg.Data,
+			ID:      id,
+			Topic:   msg.Header.Get(HeaderTopic),
+			Key:     msg.Header.Get(HeaderKey),
+			Body:    msg.Data,
+			Headers: joinValues(msg.Header),
 		})
 	}
 	return slices.Clone(h.received)
 }
 
+func joinValues(header map[string][]string) map[string]string {
+	joined := make(map[string]string, len(header))
+	for name, values := range header {
+		joined[name] = strings.Join(values, ",")
+	}
+	return joined
+}
+
+func openHarness(t *testing.T) notifyqtest.PublisherHarness {
+	b, p := between(t)
+	return &harness{broker: b, proxy: p, publisher: connect(t, p.url())}
+}
+
 func TestContract(t *testing.T) {
 	t.Parallel()
-	notifyqtest.TestPublisher(t, func(t *testing.T) notifyqtest.PublisherHarness {
-		b, p := between(t)
-		return &harness{broker: b, proxy: p, publisher: connect(t, p.url())}
-	})
+	notifyqtest.TestPublisher(t, openHarness)
+}
+
+func TestSystemRelayContract(t *testing.T) {
+	t.Parallel()
+	contract.Run(t, openHarness)
 }

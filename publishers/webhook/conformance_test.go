@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/contract"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -106,12 +108,19 @@ func (h *harness) handle(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
+	if r.Header.Get(headerTopic) == contract.UnroutedTopic {
+		now = notifyqtest.Rejects
+	}
 	switch now {
 	case notifyqtest.Accepts:
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.received = append(h.received, notifyq.Event{
-			ID: uuid.MustParse(r.Header.Get("webhook-id")), Topic: r.Header.Get(headerTopic), Key: r.Header.Get(headerKey), Body: body,
+			ID:      uuid.MustParse(r.Header.Get("webhook-id")),
+			Topic:   r.Header.Get(headerTopic),
+			Key:     r.Header.Get(headerKey),
+			Body:    body,
+			Headers: joinValues(r.Header),
 		})
 	case notifyqtest.Rejects: // and echoes the request, as some receivers do
 		w.WriteHeader(http.StatusUnprocessableEntity)
@@ -123,6 +132,14 @@ func (h *harness) handle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func joinValues(header map[string][]string) map[string]string {
+	joined := make(map[string]string, len(header))
+	for name, values := range header {
+		joined[name] = strings.Join(values, ",")
+	}
+	return joined
+}
+
 func TestContract(t *testing.T) {
 	t.Parallel()
 	notifyqtest.TestPublisher(t, func(t *testing.T) notifyqtest.PublisherHarness { return openHarness(t, false) })
@@ -131,4 +148,9 @@ func TestContract(t *testing.T) {
 func TestContractOverHTTP2(t *testing.T) {
 	t.Parallel()
 	notifyqtest.TestPublisher(t, func(t *testing.T) notifyqtest.PublisherHarness { return openHarness(t, true) })
+}
+
+func TestSystemRelayContract(t *testing.T) {
+	t.Parallel()
+	contract.Run(t, func(t *testing.T) notifyqtest.PublisherHarness { return openHarness(t, false) })
 }

@@ -3,7 +3,7 @@ package webhook
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { dbtest.Main(m) }
