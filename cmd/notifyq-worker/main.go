@@ -3,18 +3,21 @@
 package main
 
 import (
+	"log/slog"
 	"os"
 
 	"github.com/notifyq/notifyq/cmd/internal/app"
+	"github.com/notifyq/notifyq/cmd/internal/broker"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 )
 
 func main() {
 	os.Exit(app.Main(app.Process{
-		Role:    settings.RoleWorker,
-		Args:    os.Args[1:],
-		Environ: os.Environ(),
-		Stdout:  os.Stdout,
-		Stderr:  os.Stderr,
+		Role:       settings.RoleWorker,
+		Args:       os.Args[1:],
+		Environ:    os.Environ(),
+		Stdout:     os.Stdout,
+		Stderr:     os.Stderr,
+		OpenBroker: func(url string, log *slog.Logger) (app.Broker, error) { return broker.Open(url, log) },
 	}))
 }

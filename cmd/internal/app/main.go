@@ -34,6 +34,9 @@ type Process struct {
 
 	// Dev runs the whole system in one process. Nil: the binary has no -dev.
 	Dev func(ctx context.Context, d Development) error
+
+	// OpenBroker is set only in notifyq-worker, so that the other binaries link no broker's client.
+	OpenBroker OpenBroker
 }
 
 // Development is the input to -dev. The settings have no DATABASE_URL unless the user set one.
@@ -166,11 +169,12 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	p.warnUnchecked(ctx, log, s)
 
 	node, err := NewNode(ctx, NodeConfig{
-		Name:     p.name(),
-		Settings: s,
-		Logger:   log,
-		API:      p.Role == settings.RoleAPI,
-		Worker:   p.Role == settings.RoleWorker,
+		Name:       p.name(),
+		Settings:   s,
+		Logger:     log,
+		API:        p.Role == settings.RoleAPI,
+		Worker:     p.Role == settings.RoleWorker,
+		OpenBroker: p.OpenBroker,
 	})
 	if err != nil {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)

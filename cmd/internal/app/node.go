@@ -46,8 +46,11 @@ type NodeConfig struct {
 	// API serves the API routes in addition to health and metrics.
 	API bool
 
-	// Worker delivers notifications.
+	// Worker delivers notifications and publishes events.
 	Worker bool
+
+	// OpenBroker is required for a worker with OUTBOX_BROKER_URL.
+	OpenBroker OpenBroker
 
 	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker. It also reloads and previews templates.
 	Inbox bool
@@ -64,7 +67,9 @@ type Node struct {
 	pools   []*pgxpool.Pool // every pool to close
 	client  *notifyq.Client
 	keys    *auth.Ring // nil without the API
-	worker  *worker    // nil without the worker
+	worker  *worker    // nil without the worker, and with Settings.OutboxOnly
+	relays  []*relay   // those that run outside the worker
+	broker  Broker     // nil without OUTBOX_BROKER_URL
 	health  *health.Checker
 	metrics *scrape.Handler
 	handler http.Handler
@@ -111,12 +116,11 @@ func (n *Node) assemble(ctx context.Context) error {
 	}
 
 	if n.cfg.Worker {
-		n.worker, err = newWorker(s, n.pool, n.client, n.attachHooks, n.metrics.Collector, n.log)
-		if err != nil {
+		if err := n.initWork(); err != nil {
 			return err
 		}
 
-		checks.Beating = n.worker.isPolling
+		checks.Beating = n.isPolling
 		if setting := s.NamedBy(settings.ProviderMock); setting != "" {
 			checks.Note = setting + "=mock delivers nothing"
 			n.log.Warn("worker.delivers_nothing", "provider", settings.ProviderMock)
@@ -131,6 +135,30 @@ func (n *Node) assemble(ctx context.Context) error {
 
 	n.handler = n.metrics.InstrumentHandler(withTrace(routes))
 	return nil
+}
+
+// initWork creates the worker and the relays.
+func (n *Node) initWork() error {
+	s := n.cfg.Settings
+	if !s.OutboxOnly {
+		worker, err := newWorker(s, n.pool, n.client, n.attachHooks, n.metrics.Collector, n.log)
+		if err != nil {
+			return err
+		}
+		n.worker = worker
+	}
+
+	return n.initRelays()
+}
+
+// isPolling reports whether the worker and all relays have polled recently.
+func (n *Node) isPolling() bool {
+	for _, r := range n.relays {
+		if !r.isPolling() {
+			return false
+		}
+	}
+	return n.worker == nil || n.worker.isPolling()
 }
 
 // initClients loads the templates, and creates the clients for the queue and for users. replica may be nil.
@@ -354,6 +382,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	wg.Go(func() { n.health.Watch(serveCtx) })
 	wg.Go(func() { n.expectReports(serveCtx) })
 	wg.Go(func() { n.register(workCtx) })
+	wg.Go(func() { n.checkBroker(workCtx) })
 
 	if n.cfg.OnReady != nil {
 		wg.Go(func() {
@@ -379,7 +408,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 		stopWork()
 	})
 
-	workErr := n.runWorker(workCtx)
+	workErr := n.work(workCtx)
 
 	stopWork()
 	stopServing()
@@ -424,13 +453,34 @@ func (n *Node) serveMetrics(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
+// work runs the worker and the relays, if there are any, until ctx ends. When one of them fails, the others stop too.
+func (n *Node) work(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+
+	migrateCommand := n.cfg.Name + " migrate up"
+	errs := make([]error, len(n.relays))
+	var relays sync.WaitGroup
+	for i, r := range n.relays {
+		relays.Go(func() {
+			defer stop()
+			errs[i] = r.run(ctx, migrateCommand)
+		})
+	}
+
+	err := n.runWorker(ctx, migrateCommand)
+	stop()
+	relays.Wait()
+	return errors.Join(err, errors.Join(errs...))
+}
+
 // runWorker runs the worker, if there is one, until ctx ends.
-func (n *Node) runWorker(ctx context.Context) error {
+func (n *Node) runWorker(ctx context.Context, migrateCommand string) error {
 	if n.worker == nil {
 		<-ctx.Done()
 		return nil
 	}
-	if err := n.worker.run(ctx, n.cfg.Name+" migrate up"); err != nil {
+	if err := n.worker.run(ctx, migrateCommand); err != nil {
 		return fmt.Errorf("worker: %w", err)
 	}
 	return nil
@@ -459,10 +509,17 @@ func (n *Node) serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// Close closes the providers and pools. Run calls it.
+// Close closes the providers, the broker and the pools. Run calls it.
 func (n *Node) Close() {
 	if n.worker != nil {
 		n.worker.providers.Close()
 	}
+
+	var closing sync.WaitGroup
+	if n.broker != nil {
+		closing.Go(func() { dbpool.Within(closeTimeout, n.broker.Close) })
+	}
+
 	closePools(n.pools...)
+	closing.Wait()
 }

@@ -81,6 +81,7 @@ func newWorker(
 			return nil, err
 		}
 		w.cfg.Relay = webhookRelay(s)
+		w.cfg.Relay.Topics = s.WebhookTopics()
 	}
 
 	w.cfg.TenantWebhooks, err = tenantWebhooks(s)
@@ -124,6 +125,7 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		RecoveryInterval:        s.RecoveryInterval,
 		ShutdownTimeout:         s.WorkerShutdownTimeout,
 		LowPriorityShare:        s.LowPriorityShare,
+		RecordEvents:            s.BrokerTakesJobEvents(),
 		RequestEvents:           s.RequestEvents,
 		MaxUnansweredCalls:      s.MaxUnansweredCalls,
 		ReportWait:              s.ReportWait,
@@ -179,19 +181,25 @@ func (w *worker) renew() error {
 func (w *worker) run(ctx context.Context, migrateCommand string) error {
 	defer w.closeIdle()
 
+	run := func() error { return w.current.Load().Run(ctx) }
+	return runWithSchema(ctx, w.log, migrateCommand, run, w.renew)
+}
+
+// runWithSchema calls run, and then renew and run again for as long as the schema is incompatible.
+func runWithSchema(ctx context.Context, log *slog.Logger, migrateCommand string, run, renew func() error) error {
 	for {
-		err := w.current.Load().Run(ctx)
+		err := run()
 		if ctx.Err() != nil || !errors.Is(err, notifyq.ErrSchema) {
 			return err
 		}
 
 		var schemaErr *schema.Error
-		run := migrateCommand
+		command := migrateCommand
 		if errors.As(err, &schemaErr) {
-			run = schemaErr.Command(migrateCommand)
+			command = schemaErr.Command(migrateCommand)
 		}
 
-		w.log.ErrorContext(ctx, "worker.schema_unfit", "error", err, "run", run,
+		log.ErrorContext(ctx, "worker.schema_unfit", "error", err, "run", command,
 			"retryInMs", schemaPause.Milliseconds())
 		select {
 		case <-ctx.Done():
@@ -199,7 +207,7 @@ func (w *worker) run(ctx context.Context, migrateCommand string) error {
 		case <-time.After(schemaPause):
 		}
 
-		if err := w.renew(); err != nil {
+		if err := renew(); err != nil {
 			return err
 		}
 	}

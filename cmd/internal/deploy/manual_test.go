@@ -112,7 +112,7 @@ func logged(t *testing.T) (all, warnings []string) {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && slices.Contains([]string{".git", "testdata", "examples", "deploy", "nats"}, entry.Name()) {
+		if entry.IsDir() && slices.Contains([]string{".git", "testdata", "examples", "deploy"}, entry.Name()) {
 			return fs.SkipDir // the binaries do not use these packages
 		}
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -76,6 +76,13 @@ func (c *checker) check() {
 // checkWorker validates the settings that only a worker uses.
 func (c *checker) checkWorker() {
 	s := c.settings
+	c.checkBroker()
+	if s.OutboxOnly {
+		c.checkWebhook()
+		c.warnOfUnusedDelivery()
+		return
+	}
+
 	c.checkProvider()
 	c.checkDelivery()
 	c.checkVendors()
@@ -172,8 +179,9 @@ func (c *checker) checkWebhook() {
 		c.addProblem("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")
 	case secretGiven && !urlGiven && !c.opts.Dev: // -dev's demo receiver uses it
 		c.addProblem("WEBHOOK_URL", "is required with WEBHOOK_SECRET")
-	case c.settings.RequestEvents && !urlGiven && noTenantWebhooks && !c.opts.Dev:
-		c.addProblem("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, because nothing else publishes the events")
+	case c.settings.RequestEvents && !urlGiven && noTenantWebhooks && !c.opts.Dev && !c.settings.brokerTakes(requestFinished):
+		c.addProblem("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, or request.finished in "+
+			"OUTBOX_BROKER_TOPICS, because nothing else publishes the events")
 	}
 
 	publishes := urlGiven || c.given["ENCRYPTION_KEYS"] != ""

@@ -18,6 +18,7 @@ func (r Role) Binary() string { return "notifyq-" + string(r) }
 var groupReaders = map[string]Role{
 	groupWorker:        RoleWorker,
 	groupWebhook:       RoleWorker,
+	groupBroker:        RoleWorker,
 	groupRetention:     RoleWorker,
 	groupReportSources: RoleAPI,
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/reports"
@@ -124,6 +125,10 @@ type Settings struct {
 	WebhookEventDetails bool
 	WebhookAllowCIDRs   []netip.Prefix
 
+	BrokerURL    string
+	BrokerTopics string // empty if no process has a broker
+	OutboxOnly   bool   // a worker with a broker and no provider, which runs only relays
+
 	Reports reports.Config // only the secrets
 
 	TenantWebhookAllowCIDRs    []netip.Prefix
@@ -195,7 +200,7 @@ const (
 // reads reports whether a group's settings are loaded.
 func (o Options) reads(group string) bool {
 	if o.Channel != "" {
-		return group != groupDatabase && group != groupHTTP && group != groupWebhook && group != groupReportSources
+		return !slices.Contains([]string{groupDatabase, groupHTTP, groupWebhook, groupBroker, groupReportSources}, group)
 	}
 	return o.Only == "" || string(o.Only) == group || (o.Only == PartSchema && group == groupDatabase)
 }
@@ -276,7 +281,9 @@ func (c *checker) readDelivery(table []setting) []setting {
 	c.read(rows)
 	s.setOverrides(owns, c.given["PROVIDER_TIMEOUT_MS"] != "")
 
-	if c.given["PROVIDER"] == "" && s.hasOwnProvider() && !c.opts.Dev {
+	noDefault := c.given["PROVIDER"] == "" && !c.opts.Dev
+	s.OutboxOnly = noDefault && c.opts.delivers() && c.hasBroker() && len(s.Own) == 0
+	if noDefault && (s.hasOwnProvider() || s.OutboxOnly) {
 		s.Provider = "" // unconfigured channels must not fall back to the mock
 	}
 
@@ -339,6 +346,10 @@ func (s *Settings) deriveDefaults(given map[string]string) {
 	}
 	if !set("PROVIDER_TIMEOUT_MS") {
 		s.ProviderTimeout = defaultTimeoutOf(s.Provider)
+	}
+
+	if s.BrokerURL != "" {
+		s.BrokerTopics = cmp.Or(s.BrokerTopics, topics.Application)
 	}
 
 	if !set("MAX_RETRY_DELAY_MS") {

@@ -184,7 +184,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 97)
+	require.Len(t, names, 99)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

@@ -15,6 +15,7 @@ const (
 	groupWorker    = "Worker"
 	groupProvider  = "Provider"
 	groupWebhook   = "Webhook"
+	groupBroker    = "Message broker"
 	groupRetention = "Retention"
 	groupUsers     = "Users"
 )
@@ -36,6 +37,7 @@ func table(s *Settings) []setting {
 		workerRows(s),
 		providerRows(s),
 		webhookRows(s),
+		brokerRows(s),
 		reportSourceRows(s),
 		retentionRows(s),
 		userRows(s),
@@ -55,7 +57,7 @@ func databaseRows(s *Settings) []setting {
 		row("DATABASE_HINTS", string(notifyq.HintsAuto), enum(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
 			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus").readBy(RoleWorker),
 		row("DATABASE_POOL_MAX", "10", integer(&s.DatabasePoolMax, 1, 1000),
-			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 1 with REQUEST_EVENTS, 2 with WEBHOOK_URL and 2 once a tenant has a webhook endpoint"),
+			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 1 with REQUEST_EVENTS, 2 with WEBHOOK_URL, 3 with OUTBOX_BROKER_URL and 2 once a tenant has a webhook endpoint"),
 	)
 }
 
@@ -139,7 +141,7 @@ func workerRows(s *Settings) []setting {
 		row("AUTO_SUPPRESS", "false", boolean(&s.AutoSuppress),
 			"suppress a recipient after a definite refusal, such as an unknown mailbox, a dead token or STOP"),
 		row("REQUEST_EVENTS", "false", boolean(&s.RequestEvents),
-			"publish a request.finished event with the outcome of each idempotency key; requires WEBHOOK_URL or ENCRYPTION_KEYS"),
+			"publish a request.finished event with the outcome of each idempotency key; requires WEBHOOK_URL, ENCRYPTION_KEYS or that topic in OUTBOX_BROKER_TOPICS"),
 		row("REPORT_WAIT_MS", "auto", reportWait(&s.ReportWait),
 			"how long a retry after an unknown outcome waits for a delivery report; auto is 15 s on channels that receive reports"),
 		row("DISABLE_HIGH_PRIORITY_SLOT", "false", boolean(&s.DisableHighPrioritySlot),
@@ -159,7 +161,7 @@ func providerRows(s *Settings) []setting {
 	rows := group(
 		groupProvider,
 		row("PROVIDER", "", enum(&s.Provider, providerNames()...),
-			"default provider; notifyq-worker requires it unless every channel has its own, and -dev defaults to mock, which delivers nothing"),
+			"default provider; notifyq-worker requires it unless every channel has its own or OUTBOX_BROKER_URL is set, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
 	)
@@ -218,14 +220,14 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_SECRET", "", webhookSecrets(&s.WebhookSecrets),
 			"webhook signing secrets, newest first; notifyq-api reads them only with DEMO").asSecret().readBy(bothRoles),
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
-			"how often an idle relay polls for due events"),
+			"how often an idle relay polls for due events, also for a broker"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
 		row("WEBHOOK_MAX_ATTEMPTS", "10", integer(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
 			"number of failed attempts after which an event is parked"),
 		row("WEBHOOK_JOB_BACKOFF", "true", boolean(&s.WebhookJobBackoff),
 			"apply a changed BASE_RETRY_DELAY_MS or MAX_RETRY_DELAY_MS to webhooks too; false keeps their three-day schedule"),
 		row("WEBHOOK_EVENT_DETAILS", "false", boolean(&s.WebhookEventDetails),
-			"add the job's tenant, channel, idempotency key, user, group, category and reason to webhook bodies"),
+			"add the job's tenant, channel, idempotency key, user, group, category and reason to the bodies of job events"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),

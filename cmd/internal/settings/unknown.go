@@ -25,7 +25,7 @@ const (
 )
 
 // ownPrefixes are unlikely to be used by other programs.
-var ownPrefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_", "REPORTS_"}
+var ownPrefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_", "REPORTS_", "OUTBOX_BROKER_"}
 
 // wrongNames maps names that other programs use to the settings that take their place. It omits the names of required
 // settings, whose absence is an error anyway.
@@ -55,6 +55,8 @@ var wrongNames = func() map[string]string {
 		"RATE_LIMIT_MAX":                 "RATE_LIMIT",
 		"WEBHOOK_URL":                    "WEBHOOK WEBHOOK_ENDPOINT",
 		"WEBHOOK_SECRET":                 "WEBHOOK_SIGNING_SECRET",
+		"OUTBOX_BROKER_URL":              "OUTBOX_BROKER OUTBOX_URL",
+		"OUTBOX_BROKER_TOPICS":           "OUTBOX_TOPICS",
 		"RETENTION_DAYS":                 "JOB_RETENTION_DAYS",
 		"RECIPIENT_COUNTRY":              "DEFAULT_COUNTRY",
 		"WORKER_POLL_INTERVAL_MS":        "POLL_INTERVAL POLL_INTERVAL_MS",

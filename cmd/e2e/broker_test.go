@@ -1,0 +1,231 @@
+package e2e_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/nats-io/nats-server/v2/server"
+	natsgo "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/kafkatest"
+	"github.com/notifyq/notifyq/migrate"
+)
+
+const natsPassword = "canary-password"
+
+// natsServer has the user shop, and the stream SHOP for shop.order.* and shop.notification.*.
+type natsServer struct {
+	t       *testing.T
+	address string
+	stream  jetstream.Stream
+}
+
+func startNATS(t *testing.T) *natsServer {
+	t.Helper()
+	running, err := server.NewServer(&server.Options{
+		Host:      "127.0.0.1",
+		Port:      server.RANDOM_PORT,
+		Username:  "shop",
+		Password:  natsPassword,
+		JetStream: true,
+		StoreDir:  t.TempDir(),
+		NoLog:     true,
+		NoSigs:    true,
+
+		AuthTimeout: patience.Seconds(),
+	})
+	require.NoError(t, err)
+	running.Start()
+	t.Cleanup(func() {
+		running.Shutdown()
+		running.WaitForShutdown()
+	})
+	require.True(t, running.ReadyForConnections(patience))
+
+	n := &natsServer{t: t, address: running.Addr().String()}
+	conn, err := natsgo.Connect(n.url(natsPassword), natsgo.Timeout(patience))
+	require.NoError(t, err)
+	t.Cleanup(conn.Close)
+
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(patience))
+	require.NoError(t, err)
+	n.stream, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"shop.order.*", "shop.notification.*"}})
+	require.NoError(t, err)
+	return n
+}
+
+func (n *natsServer) url(password string) string { return "nats://shop:" + password + "@" + n.address }
+
+func (n *natsServer) setting() string {
+	return "OUTBOX_BROKER_URL=" + n.url(natsPassword) + "?stream=SHOP&subject_prefix=shop."
+}
+
+// subjects returns the number of stored messages by subject.
+func (n *natsServer) subjects() map[string]uint64 {
+	info, err := n.stream.Info(n.t.Context(), jetstream.WithSubjectFilter(">"))
+	require.NoError(n.t, err)
+	return info.State.Subjects
+}
+
+// withoutAPI returns a system that starts only the workers that the test asks for.
+func withoutAPI(t *testing.T, db *dbtest.DB) *system {
+	s := &system{t: t, db: db, environ: []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0"}}
+	t.Cleanup(func() { requireEndOf(t, s.processes) })
+	return s
+}
+
+// publish writes ordered events with one key, whose bodies count from 1.
+func (s *system) publish(topic string, count int) {
+	s.t.Helper()
+	_, err := s.db.Pool.Exec(s.t.Context(), "select "+s.table("publish")+`($1, n::text, key => $1, ordered => true,
+		headers => '{"Content-Type": "text/plain"}') from generate_series(1, $2::int) n`, topic, count)
+	require.NoError(s.t, err)
+}
+
+// events counts the outbox's rows that meet a condition.
+func (s *system) events(condition string) (count int) {
+	s.t.Helper()
+	require.NoError(s.t, s.db.Pool.QueryRow(s.t.Context(), "select count(*) from "+s.table("outbox_events")+" where "+condition).Scan(&count))
+	return count
+}
+
+func (s *system) awaitPublished(count int) {
+	s.t.Helper()
+	until(s.t, "the events are published", func() bool { return s.events("published_at is not null") == count })
+}
+
+// awaitLine waits for a log entry with this message, and returns the first.
+func (p *process) awaitLine(msg string) string {
+	p.t.Helper()
+	until(p.t, p.name+" logs "+msg, func() bool { return p.logged(msg, "") > 0 })
+
+	_, rest, _ := strings.Cut(p.log(), `"msg":"`+msg+`"`)
+	entry, _, _ := strings.Cut(rest, "\n")
+	return entry
+}
+
+func (p *process) awaitReady() {
+	p.t.Helper()
+	until(p.t, p.name+" is ready", func() bool { return statusOf(p.t, p.base()+"/readyz") == http.StatusOK })
+}
+
+// The receiver fails the test if it gets an application's event.
+func TestSystemBrokerAndWebhookEachGetTheirOwnEvents(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	receiver := newReceiver(t)
+	s := assemble(t, 1, append(receiver.settings(), broker.setting())...)
+	s.worker("OUTBOX_BROKER_URL=", "OUTBOX_BROKER_TOPICS=@application").awaitReady()
+	worker := s.workers[0]
+	worker.awaitLine("broker.checked")
+
+	s.publish("order.paid", 20)
+	s.publish("invoice.sent", 1) // no stream has this subject
+	receiver.awaits(s.as(shop).schedule("ann").ID, 1)
+	s.awaitPublished(21)
+	require.Equal(t, map[string]uint64{"shop.order.paid": 20}, broker.subjects())
+
+	require.Regexp(t, `"topic":"invoice.sent".*no stream`, worker.awaitLine("broker.publish_failed"))
+	require.NotContains(t, worker.log(), natsPassword)
+}
+
+func TestSystemBrokerThatIsDownDoesNotStopNotifications(t *testing.T) {
+	begin(t)
+	cluster := kafkatest.Start(t, kfake.SeedTopics(3, "orders"))
+	cluster.Stop()
+	s := assemble(t, 1, "OUTBOX_BROKER_URL="+cluster.URL()+"?topic=order.*:orders")
+	worker := s.workers[0]
+	require.Contains(t, worker.awaitLine("broker.check_failed"), "OUTBOX_BROKER_URL: kafka: ")
+
+	s.publish("order.paid", 3)
+	worker.awaitLine("relay.publisher_unavailable")
+	c := s.as(shop)
+	c.ends(c.schedule("ann").ID, "SENT")
+	worker.awaitReady()
+	require.Equal(t, 3, s.events("true"), "a broker alone must not turn on job events")
+
+	cluster.Restart()
+	s.awaitPublished(3)
+	var bodies []string
+	for _, record := range cluster.Records("orders") {
+		bodies = append(bodies, string(record.Value))
+		require.Equal(t, "text/plain", kafkatest.Header(record, "Content-Type"))
+	}
+	require.Equal(t, []string{"1", "2", "3"}, bodies)
+}
+
+// The worker that delivers has no broker, and records the events for the one that has no provider.
+func TestSystemBrokerTakesJobEventsIfItsTopicsAskForThem(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	s := assemble(t, 1, "OUTBOX_BROKER_TOPICS=*")
+	s.worker("PROVIDER=", broker.setting())
+
+	s.as(shop).schedule("ann")
+	s.awaitPublished(1)
+	require.Equal(t, map[string]uint64{"shop.notification.sent": 1}, broker.subjects())
+}
+
+func TestSystemWorkerWithoutAProviderOnlyRelays(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	db := &dbtest.DB{URL: dbtest.NewDatabase(t), Schema: "notifyq"}
+	var err error
+	db.Pool, err = pgxpool.New(t.Context(), db.URL)
+	require.NoError(t, err)
+	t.Cleanup(db.Pool.Close)
+	s := withoutAPI(t, db)
+
+	worker := s.worker(broker.setting())
+	worker.awaitLine("worker.schema_unfit")
+	require.Equal(t, http.StatusServiceUnavailable, statusOf(t, worker.base()+"/readyz"))
+	_, err = migrate.Up(t.Context(), db.Pool, migrate.Options{Schema: db.Schema})
+	require.NoError(t, err)
+	worker.awaitReady()
+
+	s.publish("order.paid", 2)
+	until(t, "the metrics count the events", func() bool {
+		return strings.Contains(s.probe(worker).get("/metrics").body, `notifyq_relay_outcomes_total{outcome="published"} 2`)
+	})
+
+	worker.stopping()
+	require.Zero(t, worker.code())
+	require.Equal(t, 1, worker.logged("relay.drained", ""))
+	require.Zero(t, worker.logged("worker.started", ""))
+
+	_, err = db.Pool.Exec(t.Context(), "update "+s.table("outbox_events")+" set published_at = published_at - interval '2 days'")
+	require.NoError(t, err)
+	s.worker(broker.setting(), "EVENT_RETENTION_DAYS=1")
+	until(t, "old events are deleted", func() bool { return s.events("true") == 0 })
+}
+
+func TestSystemWrongBrokerSettingsGetARemedyWithoutTheSecret(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	cluster := kafkatest.Start(t)
+	s := withoutAPI(t, dbtest.New(t))
+
+	for address, want := range map[string]string{
+		broker.url("canary-typo"):                  "check the user and password",
+		broker.url(natsPassword) + "?stream=SHOPS": "does not exist; create it",
+		"tls://shop:canary@" + broker.address:      "use nats://",
+		cluster.URL() + "?topic=orders":            "does not exist; create it",
+	} {
+		worker := s.worker("OUTBOX_BROKER_URL=" + address)
+		require.Contains(t, worker.awaitLine("broker.check_failed"), want)
+		worker.stopping()
+		require.Zero(t, worker.code())
+		require.NotContains(t, worker.log(), "canary")
+	}
+
+	worker := launch(t, "notifyq-worker", append(s.environ, "OUTBOX_BROKER_URL=amqp://shop:canary@"+broker.address))
+	require.Equal(t, 2, worker.code())
+	require.Contains(t, worker.stderr.String(), "notifyq-worker: OUTBOX_BROKER_URL: must name an exchange")
+	require.NotContains(t, worker.stderr.String()+worker.log(), "canary")
+}

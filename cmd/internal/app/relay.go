@@ -1,0 +1,144 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq"
+)
+
+// Broker publishes to the server at OUTBOX_BROKER_URL. Ping's error states a remedy, and has no secret.
+type Broker interface {
+	notifyq.Publisher
+	Ping(ctx context.Context) error
+	Close()
+}
+
+// OpenBroker fails for an invalid URL, but not for a broker that is down. Its error omits the URL.
+type OpenBroker func(url string, log *slog.Logger) (Broker, error)
+
+// brokerCheckTimeout exceeds the publishers' own timeouts, whose errors are more specific.
+const brokerCheckTimeout = time.Minute
+
+// initRelays creates the relays that run outside the worker. The webhook's does so only if there is no worker.
+func (n *Node) initRelays() error {
+	s := n.cfg.Settings
+	if s.BrokerURL == "" {
+		return nil
+	}
+
+	broker, err := n.cfg.OpenBroker(s.BrokerURL, n.log)
+	if err != nil {
+		return fmt.Errorf("OUTBOX_BROKER_URL: %w", err)
+	}
+	n.broker = broker
+
+	cfg := notifyq.RelayConfig{
+		Publisher:    broker,
+		Topics:       s.BrokerTopics,
+		PollInterval: s.WebhookPollInterval,
+		EventDetails: s.WebhookEventDetails,
+	}
+	if !s.OutboxOnly {
+		return n.addRelay(cfg)
+	}
+
+	// A worker would also recover and expire other workers' jobs, and might not record their events. So none runs here, and
+	// this relay deletes old events.
+	n.log.Info("worker.outbox_only")
+	cfg.EventRetention = time.Duration(s.EventRetentionDays) * day
+	cfg.ParkedRetention = time.Duration(s.ParkedEventRetentionDays) * day
+	if err := n.addRelay(cfg); err != nil {
+		return err
+	}
+
+	return n.addWebhookRelay()
+}
+
+func (n *Node) addWebhookRelay() error {
+	s := n.cfg.Settings
+	if s.WebhookURL == "" {
+		return nil
+	}
+
+	publisher, err := newPublisher(s)
+	if err != nil {
+		return err
+	}
+
+	cfg := webhookRelay(s)
+	cfg.Publisher = publisher
+	cfg.Topics = s.WebhookTopics()
+	return n.addRelay(cfg)
+}
+
+func (n *Node) addRelay(cfg notifyq.RelayConfig) error {
+	cfg.Schema = n.cfg.Settings.DatabaseSchema
+	cfg.ShutdownTimeout = n.cfg.Settings.WorkerShutdownTimeout
+	cfg.Client = n.client
+	cfg.Logger = n.log
+
+	r := &relay{cfg: cfg, pool: n.pool}
+	if err := r.renew(); err != nil {
+		return err
+	}
+
+	n.metrics.Collector.AddRelay(r.stats)
+	n.relays = append(n.relays, r)
+	return nil
+}
+
+// checkBroker reports a wrong setting before the first event. The process keeps running, so that notifications are still delivered.
+func (n *Node) checkBroker(ctx context.Context) {
+	if n.broker == nil {
+		return
+	}
+
+	pingCtx, cancel := context.WithTimeout(ctx, brokerCheckTimeout)
+	defer cancel()
+
+	err := n.broker.Ping(pingCtx)
+	if err == nil {
+		n.log.InfoContext(ctx, "broker.checked")
+		return
+	}
+
+	if ctx.Err() == nil {
+		n.log.ErrorContext(ctx, "broker.check_failed", "error", "OUTBOX_BROKER_URL: "+err.Error())
+	}
+}
+
+// relay wraps a notifyq.Relay and replaces it until the schema is compatible.
+type relay struct {
+	cfg     notifyq.RelayConfig
+	pool    *pgxpool.Pool
+	current atomic.Pointer[notifyq.Relay]
+}
+
+// renew creates the next relay, because a relay can run only once.
+func (r *relay) renew() error {
+	next, err := notifyq.NewRelay(r.pool, r.cfg)
+	if err != nil {
+		return err
+	}
+	r.current.Store(next)
+	return nil
+}
+
+// run runs the relay until ctx is done and it has drained. It waits for a compatible schema.
+func (r *relay) run(ctx context.Context, migrateCommand string) error {
+	run := func() error { return r.current.Load().Run(ctx) }
+	if err := runWithSchema(ctx, r.cfg.Logger, migrateCommand, run, r.renew); err != nil {
+		return fmt.Errorf("relay: %w", err)
+	}
+	return nil
+}
+
+func (r *relay) stats() notifyq.RelayStats { return r.current.Load().Stats() }
+
+func (r *relay) isPolling() bool { return polledRecently(r.stats().PolledAt, r.cfg.PollInterval) }

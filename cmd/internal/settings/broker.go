@@ -1,0 +1,187 @@
+package settings
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
+)
+
+// The kinds of broker.
+const (
+	BrokerNATS     = "nats"
+	BrokerKafka    = "kafka"
+	BrokerRabbitMQ = "rabbitmq"
+)
+
+const (
+	maxBrokerURLBytes = 8192
+	// maxBrokerTopicsBytes keeps the webhook's filter, which adds a sign to each item, within topics.MaxBytes.
+	maxBrokerTopicsBytes = 2048
+)
+
+var requestFinished = topics.Topic{Name: notifyq.TopicRequestFinished, Own: true}
+
+func brokerRows(s *Settings) []setting {
+	return group(
+		groupBroker,
+		row("OUTBOX_BROKER_URL", "", brokerURL(&s.BrokerURL),
+			"NATS, Kafka or RabbitMQ server that receives the application's events; without a provider, the worker only publishes events").asSecret(),
+		row("OUTBOX_BROKER_TOPICS", "", brokerTopics(&s.BrokerTopics),
+			"topics that go to the broker and not to WEBHOOK_URL; defaults to @application with OUTBOX_BROKER_URL; set it on workers without that URL too"),
+	)
+}
+
+// BrokerOf returns the kind of broker that a URL's scheme selects, or "".
+func BrokerOf(url string) string {
+	scheme, _, found := strings.Cut(url, "://")
+	if !found {
+		return ""
+	}
+
+	switch scheme {
+	case "nats", "tls":
+		return BrokerNATS
+	case "kafka", "kafkas":
+		return BrokerKafka
+	case "amqp", "amqps":
+		return BrokerRabbitMQ
+	default:
+		return ""
+	}
+}
+
+// brokerURL leaves the rest of the URL to the publisher, which only notifyq-worker links.
+func brokerURL(into *string) value {
+	return checkedString(into, "nats://host:4222, kafka://host:9092 or amqp://user:password@host?exchange=name", func(given string) error {
+		if BrokerOf(given) == "" {
+			return errors.New("must begin with nats:// or tls:// for NATS, kafka:// or kafkas:// for Kafka, or amqp:// or amqps:// for RabbitMQ")
+		}
+		if len(given) > maxBrokerURLBytes {
+			return fmt.Errorf("must be at most %d bytes", maxBrokerURLBytes)
+		}
+		return nil
+	})
+}
+
+func brokerTopics(into *string) value {
+	return checkedString(into, "such as order.*,-order.viewed,@notifyq", func(given string) error {
+		if len(given) > maxBrokerTopicsBytes {
+			return fmt.Errorf("must be at most %d bytes", maxBrokerTopicsBytes)
+		}
+
+		// The parser's errors would quote a URL that was put here by mistake.
+		if strings.Contains(given, "://") {
+			return errors.New("must list topics; the broker's address belongs in OUTBOX_BROKER_URL")
+		}
+
+		filter, err := topics.Parse(given)
+		if err != nil {
+			return err
+		}
+
+		// These indicate a placeholder, another syntax for lists or a pasting error.
+		if strings.ContainsAny(given, `<[;|"'`) || strings.ContainsFunc(given, func(r rune) bool { return !strconv.IsPrint(r) }) {
+			return errors.New("must separate topics with commas, and have no quotes, brackets or invisible characters")
+		}
+		if takesNothing(filter) {
+			return errors.New("must not exclude every topic that it lists; the last pattern that matches decides")
+		}
+		return nil
+	})
+}
+
+func takesNothing(filter topics.Filter) bool { return !filter.Overlaps(topics.Filter{}) }
+
+func (s Settings) brokerFilter() topics.Filter {
+	filter, _ := topics.Parse(s.BrokerTopics) // validated when it was read
+	return filter
+}
+
+func (s Settings) brokerTakes(topic topics.Topic) bool {
+	return s.BrokerTopics != "" && s.brokerFilter().Takes(topic)
+}
+
+// BrokerTakesJobEvents reports whether the broker's topics include any outcome of a job.
+func (s Settings) BrokerTakesJobEvents() bool {
+	return slices.ContainsFunc(topics.Outcomes(), s.brokerTakes)
+}
+
+// WebhookTopics returns the webhook's RelayConfig.Topics: all that the broker does not take.
+func (s Settings) WebhookTopics() string {
+	if s.BrokerTopics == "" {
+		return ""
+	}
+	return s.brokerFilter().Rest().String()
+}
+
+// hasBroker is also true for an invalid URL, so that its error is not followed by others.
+func (c *checker) hasBroker() bool {
+	return c.settings.BrokerURL != "" || !c.valid("OUTBOX_BROKER_URL")
+}
+
+func (c *checker) checkBroker() {
+	s := c.settings
+	if s.BrokerTopics == "" || !c.valid("OUTBOX_BROKER_URL", "OUTBOX_BROKER_TOPICS", "WEBHOOK_URL") {
+		return
+	}
+
+	if c.opts.Dev {
+		c.warn("-dev ignores OUTBOX_BROKER_URL and OUTBOX_BROKER_TOPICS, and sends all events to the webhook; only notifyq-worker reaches a broker")
+		s.BrokerURL = ""
+		s.BrokerTopics = ""
+		return
+	}
+
+	if s.WebhookURL != "" {
+		if takesNothing(s.brokerFilter().Rest()) {
+			c.warn("WEBHOOK_URL receives no events, because OUTBOX_BROKER_TOPICS takes every topic")
+		}
+		return
+	}
+
+	if !s.OutboxOnly {
+		c.checkBrokerWithoutWebhook()
+	}
+}
+
+// checkBrokerWithoutWebhook compares the events that a worker would write with those that the broker takes.
+func (c *checker) checkBrokerWithoutWebhook() {
+	s := c.settings
+	if s.BrokerTakesJobEvents() {
+		isLeft := func(topic topics.Topic) bool { return !s.brokerTakes(topic) }
+		if slices.ContainsFunc(topics.Outcomes(), isLeft) {
+			c.warn("OUTBOX_BROKER_TOPICS takes only some of the jobs' events, and the others wait for another relay; add notification.*")
+		}
+		return
+	}
+
+	wantsRequests := s.RequestEvents && s.brokerTakes(requestFinished)
+	if wantsRequests && len(s.EncryptionKeys) > 0 {
+		c.addProblem("OUTBOX_BROKER_TOPICS", "must include notification.* with ENCRYPTION_KEYS, or request.finished goes only to tenants' endpoints")
+	}
+	if !wantsRequests && s.BrokerURL == "" {
+		c.warn("OUTBOX_BROKER_TOPICS is ignored because neither OUTBOX_BROKER_URL nor WEBHOOK_URL is set")
+	}
+}
+
+// warnOfUnusedDelivery lists the settings whose owner probably forgot PROVIDER, or expects maintenance from this process.
+func (c *checker) warnOfUnusedDelivery() {
+	needWorker := []string{"REQUEST_EVENTS", "ENCRYPTION_KEYS", "RETENTION_DAYS", "ARCHIVE_DIR", "AUDIT_RETENTION_DAYS", "USERS"}
+
+	var unused []string
+	for _, row := range table(c.settings) {
+		isSet := c.given[row.name] != "" && c.given[row.name] != row.defaultText
+		if isSet && (row.belongsToProvider() || slices.Contains(needWorker, row.name)) {
+			unused = append(unused, row.name)
+		}
+	}
+
+	if len(unused) > 0 {
+		c.warn("without PROVIDER, this worker only publishes events, and ignores " + strings.Join(unused, ", "))
+	}
+}
