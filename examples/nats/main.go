@@ -1,5 +1,5 @@
-// Command nats demonstrates the transactional outbox with NATS JetStream. A shop writes an order and its event in one
-// transaction, a relay publishes the event, and a consumer deduplicates it.
+// Command nats demonstrates the transactional outbox with NATS JetStream. A shop writes an order and its two events in one
+// transaction, a relay publishes them in order, and a consumer deduplicates them.
 //
 //	go run ./examples/nats
 //
@@ -71,6 +71,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 
 	relay, err := notifyq.NewRelay(db.pool, notifyq.RelayConfig{
 		Publisher: publisher,
+		Topics:    "@application",
 		Schema:    db.schema,
 		Client:    client,
 		Logger:    logger,
@@ -92,7 +93,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 
-	return receive(ctx, broker, out, 2)
+	return receive(ctx, broker, out, 4)
 }
 
 // shop is the application that publishes order events.
@@ -103,13 +104,13 @@ type shop struct {
 
 var errOutOfStock = errors.New("out of stock")
 
-// sell places three orders. The third rolls back after its event is written.
+// sell places three orders. The third rolls back after its events are written.
 func (s *shop) sell(ctx context.Context, out io.Writer) error {
 	for i, item := range []string{"tea", "cups", "a kettle"} {
 		id := i + 1
 		err := s.placeOrder(ctx, id, item)
 		if errors.Is(err, errOutOfStock) {
-			fmt.Fprintf(out, "order %d: %s, %v: the order and its event were rolled back\n", id, item, err)
+			fmt.Fprintf(out, "order %d: %s, %v: the order and its events were rolled back\n", id, item, err)
 			continue
 		}
 		if err != nil {
@@ -123,7 +124,7 @@ func (s *shop) sell(ctx context.Context, out io.Writer) error {
 }
 
 func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
-	err := pgx.BeginFunc(ctx, s.db.pool, func(tx pgx.Tx) error {
+	return pgx.BeginFunc(ctx, s.db.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "insert into "+s.db.orders+" (id, item) values ($1, $2)", id, item); err != nil {
 			return err
 		}
@@ -133,12 +134,17 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 			return err
 		}
 
-		_, err = s.client.PublishTx(ctx, tx, notifyq.Event{
-			Topic: "order.placed",
-			Key:   fmt.Sprintf("order-%d", id),
-			Body:  body,
-		})
-		if err != nil {
+		placed := notifyq.Event{
+			Topic:   "order.placed",
+			Key:     fmt.Sprintf("order-%d", id),
+			Body:    body,
+			Headers: map[string]string{"Content-Type": "application/json"},
+			Ordered: true,
+		}
+		paid := placed
+		paid.Topic = "order.paid"
+
+		if _, err := s.client.PublishManyTx(ctx, tx, []notifyq.Event{placed, paid}); err != nil {
 			return err
 		}
 
@@ -147,10 +153,4 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-
-	s.client.Wake() // publish now instead of at the next poll
-	return nil
 }
