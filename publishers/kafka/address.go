@@ -76,8 +76,8 @@ func parseBrokers(list string) ([]string, error) {
 
 	var brokers []string
 	for host := range strings.SplitSeq(list, ",") {
-		u, err := url.Parse("https://" + host) // url.Parse is strict about colons for this scheme
-		if err != nil {
+		u, err := url.Parse("https://" + strings.TrimSpace(host)) // url.Parse is strict about colons for this scheme
+		if err != nil || !consistsOf(u.Hostname(), nameCharacters+":") {
 			return nil, invalid("URL", "must list the brokers as host:port, separated by commas")
 		}
 		if u.Hostname() == "" {

@@ -40,9 +40,7 @@ func (a *attempt) Wait(ctx context.Context) error {
 		case refusesBatch(d.err) && d.producer == p.batched:
 			d, err = a.resendAlone(ctx)
 		default:
-			if isMissingTopic(d.err) {
-				p.monitor.forget(a.message.topic)
-			}
+			p.monitor.recordFailure(a.message.topic, d.err)
 			return p.settings.recordError(a.message.topic, d.err)
 		}
 

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -10,10 +9,6 @@ import (
 )
 
 const (
-	// A relay has at most 64 MiB in flight. The limit for each topic leaves room for others while one is stuck.
-	maxTopicBufferBytes = 128 << 20
-	maxBufferBytes      = 512 << 20
-
 	// staleAfter limits how late a record can arrive after its last attempt. It exceeds a relay's longest pause, 30 s.
 	staleAfter = time.Minute
 
@@ -22,25 +17,18 @@ const (
 	maxRemembered = 1 << 16
 )
 
-var errBufferFull = errors.New("kafka: too many records are waiting for an acknowledgement")
-
 // buffer tracks the records that the clients hold, so that all attempts of an event share one. Otherwise, each attempt during an
 // outage would add a copy.
 type buffer struct {
-	maxTopicBytes int
-	maxBytes      int
-	staleAfter    time.Duration
+	staleAfter time.Duration
 
 	mu         sync.Mutex
 	deliveries map[messageID]*delivery
-	topicBytes map[string]int
-	bytes      int
 }
 
 // delivery is a record that was passed to a client.
 type delivery struct {
 	id       messageID
-	bytes    int
 	producer *producer
 	client   *kgo.Client
 	withdraw context.CancelFunc // the client ignores this if the record may have been sent
@@ -53,13 +41,7 @@ type delivery struct {
 }
 
 func newBuffer() *buffer {
-	return &buffer{
-		maxTopicBytes: maxTopicBufferBytes,
-		maxBytes:      maxBufferBytes,
-		staleAfter:    staleAfter,
-		deliveries:    map[messageID]*delivery{},
-		topicBytes:    map[string]int{},
-	}
+	return &buffer{staleAfter: staleAfter, deliveries: map[messageID]*delivery{}}
 }
 
 // join returns the delivery of m, and starts one with p if there is none. The caller must call leave.
@@ -72,7 +54,6 @@ func (b *buffer) join(ctx context.Context, m *message, p *producer) (*delivery, 
 	ctx, withdraw := context.WithCancel(context.WithoutCancel(ctx))
 	fresh := &delivery{
 		id:       m.messageID,
-		bytes:    m.memoryBytes(),
 		producer: p,
 		client:   client,
 		withdraw: withdraw,
@@ -80,34 +61,25 @@ func (b *buffer) join(ctx context.Context, m *message, p *producer) (*delivery, 
 		attempts: 1,
 	}
 
-	d, err := b.findOrAdd(fresh)
-	if err != nil {
-		return nil, err
-	}
-
+	d := b.findOrAdd(fresh)
 	if d == fresh {
 		client.TryProduce(ctx, m.record(), func(_ *kgo.Record, err error) { b.finish(d, err) })
 	}
 	return d, nil
 }
 
-func (b *buffer) findOrAdd(d *delivery) (*delivery, error) {
+func (b *buffer) findOrAdd(d *delivery) *delivery {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	if earlier := b.deliveries[d.id]; earlier != nil {
 		earlier.attempts++
 		earlier.stopExpiry()
-		return earlier, nil
-	}
-	if b.topicBytes[d.id.topic]+d.bytes > b.maxTopicBytes || b.bytes+d.bytes > b.maxBytes {
-		return nil, errBufferFull
+		return earlier
 	}
 
 	b.deliveries[d.id] = d
-	b.topicBytes[d.id.topic] += d.bytes
-	b.bytes += d.bytes
-	return d, nil
+	return d
 }
 
 // leave ends an attempt's wait, and reports whether d has a result.
@@ -140,12 +112,6 @@ func (b *buffer) finish(d *delivery, err error) {
 	d.err = err
 	close(d.done)
 	d.stopExpiry()
-
-	b.bytes -= d.bytes
-	b.topicBytes[d.id.topic] -= d.bytes
-	if b.topicBytes[d.id.topic] == 0 {
-		delete(b.topicBytes, d.id.topic)
-	}
 
 	isLateAck := err == nil && d.attempts == 0
 	if !isLateAck || len(b.deliveries) > maxRemembered {

@@ -12,8 +12,14 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
-// flushTimeout is how long a replaced client can finish its healthy partitions.
-const flushTimeout = time.Second
+const (
+	// flushTimeout is how long a replaced client can finish its healthy partitions.
+	flushTimeout = time.Second
+
+	// A relay has at most 64 MiB in flight. The rest is for records that outlive their attempts.
+	maxBufferedBytes   = 512 << 20
+	maxBufferedRecords = 1 << 20
+)
 
 // partitioner hashes keys as the Java client does.
 func partitioner() kgo.Partitioner { return kgo.StickyKeyPartitioner(nil) }
@@ -27,7 +33,8 @@ func (s *settings) newClient(brokers ...string) (*kgo.Client, error) {
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.RecordPartitioner(partitioner()),
 		kgo.ProducerBatchMaxBytes(s.maxBytes),
-		kgo.MaxBufferedRecords(maxBufferBytes / recordOverheadBytes),
+		kgo.MaxBufferedBytes(maxBufferedBytes),
+		kgo.MaxBufferedRecords(maxBufferedRecords),
 
 		// Not every consumer can read the client's default, Snappy.
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
@@ -64,6 +71,7 @@ type producer struct {
 
 	mu     sync.Mutex
 	client *kgo.Client // nil until it is needed
+	seed   string
 	closed bool
 }
 
@@ -74,12 +82,19 @@ func (p *producer) current() (*kgo.Client, error) {
 	if p.closed {
 		return nil, errClosed
 	}
-	if p.client != nil {
-		return p.client, nil
-	}
+
+	// A client keeps asking its seeds in turn, so a silent one would delay new topics and leaders by 10 s.
+	seed := p.cluster.lastAnswered()
 
 	var err error
-	p.client, err = p.cluster.settings.newClient(p.cluster.addresses()...)
+	switch {
+	case p.client == nil:
+		p.client, err = p.cluster.settings.newClient(seed)
+	case p.seed != seed:
+		err = p.client.UpdateSeedBrokers(seed)
+	}
+
+	p.seed = seed
 	return p.client, err
 }
 

@@ -32,21 +32,28 @@ type cluster struct {
 	mu         sync.Mutex
 	clients    map[string]*kgo.Client // by address
 	advertised []string
+	answered   string // the address that last answered
 	closed     bool
+}
+
+// answer is a broker's metadata.
+type answer struct {
+	address  string
+	metadata *kmsg.MetadataResponse
 }
 
 // describe returns the metadata of the named topics. It fails only if no broker can take records.
 func (c *cluster) describe(ctx context.Context, names []string) (map[string]kmsg.MetadataResponseTopic, error) {
-	metadata, err := c.askAny(ctx, c.addresses(), names)
+	first, err := c.askAny(ctx, c.addresses(), names)
 	if err != nil {
 		return nil, c.settings.connectionError(err)
 	}
-	if err := c.checkAdvertised(ctx, metadata.Brokers); err != nil {
+	if err := c.checkAdvertised(ctx, first); err != nil {
 		return nil, err
 	}
 
 	topics := map[string]kmsg.MetadataResponseTopic{}
-	for _, topic := range metadata.Topics {
+	for _, topic := range first.metadata.Topics {
 		if topic.Topic != nil {
 			topics[*topic.Topic] = topic
 		}
@@ -55,12 +62,16 @@ func (c *cluster) describe(ctx context.Context, names []string) (map[string]kmsg
 }
 
 // checkAdvertised tries the addresses that the brokers announce. Records go there, whatever the URL says.
-func (c *cluster) checkAdvertised(ctx context.Context, brokers []kmsg.MetadataResponseBroker) error {
+func (c *cluster) checkAdvertised(ctx context.Context, first answer) error {
 	var addresses []string
-	for _, broker := range brokers {
+	for _, broker := range first.metadata.Brokers {
 		addresses = append(addresses, net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port))))
 	}
-	c.setAdvertised(addresses)
+
+	c.update(first.address, addresses)
+	if slices.Contains(addresses, first.address) {
+		return nil
+	}
 
 	if _, err := c.askAny(ctx, addresses, nil); err != nil {
 		const remedy = "set the brokers' advertised.listeners to addresses that this process can reach"
@@ -70,8 +81,8 @@ func (c *cluster) checkAdvertised(ctx context.Context, brokers []kmsg.MetadataRe
 }
 
 // askAny returns the first answer. If there is none, it prefers an error that shows a wrong setting.
-func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (*kmsg.MetadataResponse, error) {
-	answers := make(chan *kmsg.MetadataResponse, len(addresses))
+func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (answer, error) {
+	answers := make(chan answer, len(addresses))
 	failures := make(chan error, len(addresses))
 	cause := errNoBrokers
 
@@ -81,18 +92,18 @@ func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (*kmsg
 			address := addresses[asked]
 			asked++
 			go func() {
-				answer, err := c.ask(ctx, address, topics)
+				metadata, err := c.ask(ctx, address, topics)
 				if err != nil {
 					failures <- err
 					return
 				}
-				answers <- answer
+				answers <- answer{address: address, metadata: metadata}
 			}()
 		}
 
 		select {
-		case answer := <-answers:
-			return answer, nil
+		case first := <-answers:
+			return first, nil
 		case err := <-failures:
 			failed++
 			if failed == 1 || wrongSetting(err) != nil {
@@ -101,7 +112,7 @@ func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (*kmsg
 		case <-time.After(hedgeAfter):
 		}
 	}
-	return nil, cause
+	return answer{}, cause
 }
 
 func (c *cluster) ask(ctx context.Context, address string, topics []string) (*kmsg.MetadataResponse, error) {
@@ -120,11 +131,11 @@ func (c *cluster) ask(ctx context.Context, address string, topics []string) (*km
 	defer cancel()
 
 	broker := client.SeedBrokers()[0]
-	answer, err := request.RequestWith(ctx, broker)
+	metadata, err := request.RequestWith(ctx, broker)
 	if isDisconnect(err) { // the broker may have restarted since the last request
 		return request.RequestWith(ctx, broker)
 	}
-	return answer, err
+	return metadata, err
 }
 
 func (c *cluster) clientFor(address string) (*kgo.Client, error) {
@@ -147,13 +158,13 @@ func (c *cluster) clientFor(address string) (*kgo.Client, error) {
 	return client, nil
 }
 
-// addresses returns the URL's brokers, and then the others that the cluster last listed.
+// addresses returns the address that last answered, the URL's brokers, and the others that the cluster listed.
 func (c *cluster) addresses() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	addresses := slices.Clone(c.settings.brokers)
-	for _, address := range c.advertised {
+	addresses := []string{c.answered}
+	for _, address := range slices.Concat(c.settings.brokers, c.advertised) {
 		if !slices.Contains(addresses, address) {
 			addresses = append(addresses, address)
 		}
@@ -161,14 +172,21 @@ func (c *cluster) addresses() []string {
 	return addresses
 }
 
-// setAdvertised also closes the clients of brokers that have left.
-func (c *cluster) setAdvertised(addresses []string) {
+func (c *cluster) lastAnswered() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.answered
+}
+
+// update also closes the clients of brokers that have left.
+func (c *cluster) update(answered string, advertised []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.advertised = addresses
+	c.answered = answered
+	c.advertised = advertised
 	for address, client := range c.clients {
-		if !slices.Contains(addresses, address) && !slices.Contains(c.settings.brokers, address) {
+		if !slices.Contains(advertised, address) && !slices.Contains(c.settings.brokers, address) {
 			client.Close()
 			delete(c.clients, address)
 		}
@@ -183,9 +201,16 @@ func (c *cluster) isClosed() bool {
 
 func (c *cluster) close() {
 	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+
+	c.disconnect()
+}
+
+func (c *cluster) disconnect() {
+	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.closed = true
 	for _, client := range c.clients {
 		client.Close()
 	}

@@ -26,7 +26,7 @@
 //	invalid name for a Kafka topic, or a reserved header      permanent, not sent
 //	no broker answers, or TLS or the login fails              unavailable: the relay pauses
 //	the key's partition has no leader                         not sent
-//	128 MiB are unacknowledged for the topic, or 512 in all   not sent
+//	512 MiB are waiting for an acknowledgement                not sent
 //	the topic is missing or forbidden, or another refusal     rejected
 //	the record is too large or invalid                        permanent, rejected
 //	the context ends or a fault begins during the wait        unknown

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	maxTopicBytes = 249
-	topicRule     = "1 to 249 ASCII letters, digits, dots, hyphens or underscores, not starting with __"
+	nameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-" // of topics and hosts
+	maxTopicBytes  = 249
+	topicRule      = "1 to 249 ASCII letters, digits, dots, hyphens or underscores, not starting with __"
 )
 
 // mapping maps patterns, such as order.paid, order.* or *, to Kafka topics.
@@ -79,5 +80,7 @@ func isTopicName(name string) bool {
 	if name == "." || name == ".." || strings.HasPrefix(name, "__") {
 		return false
 	}
-	return strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
+	return consistsOf(name, nameCharacters)
 }
+
+func consistsOf(text, characters string) bool { return strings.Trim(text, characters) == "" }

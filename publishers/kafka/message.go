@@ -20,9 +20,6 @@ const (
 	HeaderKey   = "Notifyq-Key" // absent if the event has no key
 )
 
-// recordOverheadBytes estimates the memory that a buffered record needs beside its content.
-const recordOverheadBytes = 512
-
 var (
 	errTopicName = errors.New("kafka: a Kafka topic must have " + topicRule + "; map the event's topic with ?topic= in the URL")
 	errReserved  = errors.New("kafka: a header's name must not begin with Notifyq-")
@@ -78,12 +75,4 @@ func (m *message) addHeader(name, value string) {
 // record returns a new record on each call, because the client modifies it.
 func (m *message) record() *kgo.Record {
 	return &kgo.Record{Topic: m.topic, Key: m.key, Value: m.value, Headers: m.headers}
-}
-
-func (m *message) memoryBytes() int {
-	size := recordOverheadBytes + len(m.key) + len(m.value)
-	for _, header := range m.headers {
-		size += len(header.Key) + len(header.Value)
-	}
-	return size
 }

@@ -113,7 +113,15 @@ func (m *monitor) load(ctx context.Context, topic string, status *topicStatus) {
 	delete(m.loading, topic)
 }
 
-func (m *monitor) forget(topic string) {
+// recordFailure forgets a topic's status if a record's error contradicts it.
+func (m *monitor) recordFailure(topic string, err error) {
+	switch {
+	case wrongSetting(err) != nil:
+		m.cluster.disconnect() // open connections outlast a revoked login or an expired certificate
+	case !isMissingTopic(err):
+		return
+	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.latest, topic)

@@ -8,6 +8,7 @@ import (
 	"net"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/notifyq/notifyq"
 )
@@ -16,6 +17,7 @@ const noLeader = "has no leader; start a broker that holds an in-sync replica"
 
 var (
 	errClosed       = errors.New("kafka: the publisher is closed")
+	errBufferFull   = errors.New("kafka: too many records are waiting for an acknowledgement")
 	errNoAck        = errors.New("kafka: no acknowledgement; check that the partition's leader is reachable and has min.insync.replicas")
 	errBatchRefused = errors.New("kafka: the record's batch was refused; check that max_message_bytes is within the topic's limit")
 )
@@ -42,11 +44,13 @@ func needsNewClient(err error) bool {
 // recordError classifies the failure of a record. If refusesBatch(err), the record must have been alone.
 func (s *settings) recordError(topic string, err error) error {
 	if wrong := wrongSetting(err); wrong != nil {
-		return wrong
+		return notifyq.Unavailable(wrong)
 	}
 
 	refusal, ok := errors.AsType[*kerr.Error](err)
 	switch {
+	case errors.Is(err, kgo.ErrMaxBuffered):
+		return notifyq.NotSent(errBufferFull)
 	case !ok:
 		return fmt.Errorf("kafka: publish: %w", withoutAddresses(err))
 	case isTooLarge(err):

@@ -40,7 +40,7 @@ func New(cfg Config) (*Publisher, error) {
 		return nil, err
 	}
 
-	c := &cluster{settings: s, clients: map[string]*kgo.Client{}}
+	c := &cluster{settings: s, answered: s.brokers[0], clients: map[string]*kgo.Client{}}
 	return &Publisher{
 		settings: s,
 		seed:     maphash.MakeSeed(),
@@ -89,9 +89,6 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	}
 
 	d, err := p.buffer.join(ctx, m, p.batched)
-	if errors.Is(err, errBufferFull) {
-		return nil, notifyq.NotSent(err)
-	}
 	if err != nil {
 		return nil, notifyq.Unavailable(err)
 	}

@@ -62,6 +62,13 @@ func (c *Cluster) Stop() {
 	}
 }
 
+// Disconnect closes the open connections, and leaves the brokers running. A control function may call it.
+func (c *Cluster) Disconnect() {
+	for _, p := range c.ports {
+		p.disconnect()
+	}
+}
+
 // Restart stops the brokers if they run, and starts them with their data. Faults and control functions are lost.
 func (c *Cluster) Restart() {
 	c.t.Helper()

@@ -3,6 +3,7 @@ package kafkatest
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 )
 
@@ -10,6 +11,9 @@ import (
 type port struct {
 	socket  net.Listener
 	current atomic.Pointer[listener]
+
+	mu    sync.Mutex
+	conns []net.Conn
 }
 
 func (p *port) open() net.Listener {
@@ -26,6 +30,10 @@ func (p *port) serve() {
 			return
 		}
 
+		p.mu.Lock()
+		p.conns = append(p.conns, conn)
+		p.mu.Unlock()
+
 		l := p.current.Load()
 		context.AfterFunc(l.ctx, func() { conn.Close() })
 		select {
@@ -33,6 +41,16 @@ func (p *port) serve() {
 		case <-l.ctx.Done():
 		}
 	}
+}
+
+func (p *port) disconnect() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, conn := range p.conns {
+		conn.Close()
+	}
+	p.conns = nil
 }
 
 // listener is one broker's use of a port. Closing it also closes its connections.
