@@ -40,6 +40,10 @@ func (a *attempt) Wait(ctx context.Context) error {
 		case refusesBatch(d.err) && d.producer == p.batched:
 			d, err = a.resendAlone(ctx)
 		default:
+			if needsNewClient(ctx, d.client, d.err) {
+				d.producer.replace(d.client)
+			}
+
 			p.monitor.recordFailure(a.message.topic, d.err)
 			return p.settings.recordError(a.message.topic, d.err)
 		}

@@ -102,10 +102,6 @@ func (b *buffer) leave(d *delivery) bool {
 }
 
 func (b *buffer) finish(d *delivery, err error) {
-	if needsNewClient(err) {
-		d.producer.replace(d.client)
-	}
-
 	b.mu.Lock()
 	defer b.mu.Unlock()
 

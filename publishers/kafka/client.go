@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -96,6 +98,22 @@ func (p *producer) current() (*kgo.Client, error) {
 
 	p.seed = seed
 	return p.client, err
+}
+
+// needsNewClient reports whether client would repeat err after its cause is gone. It remembers the ID of a deleted topic, and
+// that it was refused a producer ID.
+func needsNewClient(ctx context.Context, client *kgo.Client, err error) bool {
+	if errors.Is(err, kerr.UnknownTopicID) {
+		return true
+	}
+
+	refusal, ok := errors.AsType[*kerr.Error](err)
+	if !ok {
+		return false
+	}
+
+	_, _, err = client.ProducerID(ctx)
+	return errors.Is(err, refusal)
 }
 
 // replace closes client in the background, unless it has already been replaced. Its remaining records fail.

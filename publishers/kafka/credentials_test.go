@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -234,11 +235,19 @@ func TestRevokedLoginPausesTheRelay(t *testing.T) {
 	// Ping's connection stays open, so the cluster looks healthy at first.
 	refuseLogins(cluster, kmsg.SASLAuthenticate, kerr.SaslAuthenticationFailed)
 	e := newEvent("orders")
-	for range 2 {
-		err := publish(t, p, e)
-		require.ErrorContains(t, err, "refused the login")
-		require.True(t, notifyq.IsUnavailable(err))
-	}
+	err := publish(t, p, e)
+	require.ErrorContains(t, err, "refused the login")
+	require.True(t, notifyq.IsUnavailable(err))
+
+	// Soon, events fail before they are buffered.
+	require.Eventually(t, func() bool {
+		pending, err := p.Start(t.Context(), e)
+		if err == nil {
+			_ = pending.Wait(t.Context())
+			return false
+		}
+		return notifyq.IsUnavailable(err) && strings.Contains(err.Error(), "refused the login")
+	}, patience, 10*time.Millisecond)
 	require.Contains(t, log.String(), "refused the login")
 
 	cluster.Restart()

@@ -35,12 +35,6 @@ func isMissingTopic(err error) bool {
 	return errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)
 }
 
-// needsNewClient reports whether a client would repeat err after its cause is gone. It remembers the ID of a deleted topic, and
-// that it was refused a producer ID.
-func needsNewClient(err error) bool {
-	return errors.Is(err, kerr.UnknownTopicID) || errors.Is(err, kerr.ClusterAuthorizationFailed)
-}
-
 // recordError classifies the failure of a record. If refusesBatch(err), the record must have been alone.
 func (s *settings) recordError(topic string, err error) error {
 	if wrong := wrongSetting(err); wrong != nil {

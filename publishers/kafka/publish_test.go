@@ -263,18 +263,23 @@ func TestForbiddenTopicDoesNotHoldBackOthers(t *testing.T) {
 	require.EqualValues(t, 1, cluster.PartitionInfo("orders", 0).HighWatermark)
 }
 
-func TestPublisherWorksOnceTheUserMayProduce(t *testing.T) {
+func TestPublisherRecoversFromARefusedProducerID(t *testing.T) {
 	t.Parallel()
-	cluster := kafkatest.Start(t, kfake.SeedTopics(1, "orders"))
-	denied := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.InitProducerID}, Err: kerr.ClusterAuthorizationFailed, Count: -1})
-	p := connect(t, cluster.URL())
+	for refusal, text := range map[*kerr.Error]string{
+		kerr.ClusterAuthorizationFailed: "this user may not produce; add an ACL",
+		kerr.UnknownServerError:         "UNKNOWN_SERVER_ERROR",
+	} {
+		cluster := kafkatest.Start(t, kfake.SeedTopics(1, "orders"))
+		fault := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.InitProducerID}, Err: refusal, Count: -1})
+		p := connect(t, cluster.URL())
 
-	e := newEvent("orders")
-	require.ErrorContains(t, publish(t, p, e), "this user may not produce; add an ACL")
+		e := newEvent("orders")
+		require.ErrorContains(t, publish(t, p, e), text)
 
-	denied.Remove()
-	require.NoError(t, publish(t, p, e))
-	requireStored(t, cluster.Records("orders"), e)
+		fault.Remove()
+		require.NoError(t, publish(t, p, e))
+		requireStored(t, cluster.Records("orders"), e)
+	}
 }
 
 func TestCloseEndsAttempts(t *testing.T) {
