@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
+	"github.com/notifyq/notifyq/internal/test/rabbittest"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -131,7 +132,7 @@ func TestSystemBrokerAndWebhookEachGetTheirOwnEvents(t *testing.T) {
 	s.awaitPublished(21)
 	require.Equal(t, map[string]uint64{"shop.order.paid": 20}, broker.subjects())
 
-	require.Regexp(t, `"topic":"invoice.sent".*no stream`, worker.awaitLine("broker.publish_failed"))
+	require.Regexp(t, `"topic":"invoice.sent".*no stream.*check that a stream`, worker.awaitLine("broker.publish_failed"))
 	require.NotContains(t, worker.log(), natsPassword)
 }
 
@@ -228,4 +229,32 @@ func TestSystemWrongBrokerSettingsGetARemedyWithoutTheSecret(t *testing.T) {
 	require.Equal(t, 2, worker.code())
 	require.Contains(t, worker.stderr.String(), "notifyq-worker: OUTBOX_BROKER_URL: must name an exchange")
 	require.NotContains(t, worker.stderr.String()+worker.log(), "canary")
+}
+
+func TestSystemWorkerPublishesToRabbitMQ(t *testing.T) {
+	exchange := rabbittest.NewExchange(t)
+	begin(t)
+	s := withoutAPI(t, dbtest.New(t))
+	s.publish("order.paid", 3)
+
+	for address, want := range map[string]string{
+		strings.Replace(exchange.URL(), rabbittest.Password, "canary", 1): "check the user and password",
+		exchange.URL() + "-missing":                                       "exchange",
+	} {
+		worker := s.worker("OUTBOX_BROKER_URL=" + address)
+		require.Contains(t, worker.awaitLine("broker.check_failed"), want)
+		worker.stopping()
+		require.Zero(t, worker.code())
+		require.NotRegexp(t, "canary|"+rabbittest.Password, worker.log())
+	}
+	require.Zero(t, s.events("published_at is not null"))
+
+	s.worker("OUTBOX_BROKER_URL=" + exchange.URL()).awaitLine("broker.checked")
+	s.awaitPublished(3)
+	var bodies []string
+	for _, message := range exchange.Messages(t) {
+		bodies = append(bodies, string(message.Body))
+		require.Equal(t, "text/plain", message.ContentType)
+	}
+	require.Equal(t, []string{"1", "2", "3"}, bodies)
 }
