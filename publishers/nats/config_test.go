@@ -148,3 +148,21 @@ func TestNetworkErrorsNameNoHost(t *testing.T) {
 	}, patience, time.Millisecond)
 	require.True(t, errors.Is(p.unavailableError(p.link.Load()), errNotConnected))
 }
+
+func TestConnectionErrorsHaveARemedy(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, func(o *server.Options) { o.Username, o.Password = "relay", "right" })
+	address := b.srv.Addr().String()
+
+	awaitError(t, connect(t, "nats://relay:wrong@"+address), "check the user and password")
+	awaitError(t, connect(t, "tls://relay:right@"+address), "turn on TLS in the server")
+	awaitError(t, connect(t, "nats://"+address, offline), "check the host and port")
+}
+
+func awaitError(t *testing.T, p *Publisher, text string) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		_, err := p.Start(t.Context(), event())
+		return notifyq.IsUnavailable(err) && strings.Contains(err.Error(), text)
+	}, patience, time.Millisecond, text)
+}

@@ -59,10 +59,11 @@
 //	acknowledged                                            accepted
 //	acknowledged as a duplicate of an earlier attempt       accepted
 //
-// Publishing without permission gets no reply, so the outcome is unknown after AckTimeout; the server's error goes to
-// Config.Logger. A server announces a lowered max_payload only to new connections and disconnects clients that exceed
-// it. An oversized event then causes one reconnect, with an unknown outcome for all in-flight events, before it is
-// parked.
+// The user needs permission to publish to the subjects, and to subscribe to _INBOX.>. Otherwise there is no reply, so the
+// outcome is unknown after AckTimeout; the server's error goes to Config.Logger.
+//
+// A server announces a lowered max_payload only to new connections and disconnects clients that exceed it. An oversized
+// event then causes one reconnect, with an unknown outcome for all in-flight events, before it is parked.
 //
 // # Caveats
 //

@@ -36,6 +36,8 @@ type link struct {
 	downCause atomic.Pointer[error] // why it is not up, if that is known
 	dead      chan struct{}         // closed when the client has closed the connection for good
 	lost      chan struct{}         // closed when no more acknowledgements can arrive
+
+	denials atomic.Int64 // the permission violations that the server has reported
 }
 
 // dial opens a connection. If no server responds, it returns and keeps connecting in the background.
@@ -118,6 +120,7 @@ func (l *link) wrapHandlers(options *natsgo.Options) {
 	disconnected := options.DisconnectedErrCB
 	failed := options.ReconnectErrCB
 	closed := options.ClosedCB
+	serverError := options.AsyncErrorCB
 
 	options.ConnectedCB = func(c *natsgo.Conn) {
 		l.onConnect()
@@ -139,6 +142,21 @@ func (l *link) wrapHandlers(options *natsgo.Options) {
 		l.onClose(c.LastError())
 		callHandler(closed, c)
 	}
+	options.AsyncErrorCB = func(c *natsgo.Conn, sub *natsgo.Subscription, err error) {
+		l.onServerError(err)
+		if serverError != nil {
+			serverError(c, sub, err)
+		}
+	}
+}
+
+func (l *link) onServerError(err error) {
+	switch {
+	case errors.Is(err, natsgo.ErrPermissionViolation):
+		l.denials.Add(1)
+	case isLoginError(err): // the client reports no other error for such a reconnect
+		l.recordFailure(err)
+	}
 }
 
 func (l *link) onConnect() {
@@ -158,7 +176,7 @@ func (l *link) recordFailure(err error) {
 		return // we closed the connection
 	}
 
-	err = withoutAddresses(err)
+	err = withRemedy(withoutAddresses(err))
 	last := l.downCause.Swap(&err)
 	if last == nil || (*last).Error() != err.Error() {
 		l.log.Warn("nats.not_connected", "error", err)

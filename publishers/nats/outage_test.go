@@ -149,6 +149,7 @@ func TestCredentialsRefusedForAWhile(t *testing.T) {
 	require.False(t, p.link.Load().conn.IsClosed())
 	_, err := p.Start(t.Context(), event())
 	requireClass(t, "unavailable", err)
+	awaitError(t, p, "check the user and password")
 
 	b.reload(func(o *server.Options) { o.Password = "old" })
 	publishSoon(t, p, event())

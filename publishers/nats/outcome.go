@@ -2,6 +2,7 @@ package nats
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -14,11 +15,14 @@ import (
 
 var (
 	errClosed      = errors.New("nats: the publisher is closed")
-	errNoStream    = errors.New("nats: no stream matches the subject")
+	errNoStream    = errors.New("nats: no stream matches the subject; create a stream that covers it, and check that JetStream is on")
 	errWrongStream = errors.New("nats: acknowledged by an unexpected stream")
 	errLost        = errors.New("nats: the connection was closed before an acknowledgement")
 	errNoAck       = errors.New("nats: timed out waiting for an acknowledgement")
 )
+
+// errCodeStreamNotMatch is the server's answer to a wrong Nats-Expected-Stream. The client has no constant for it.
+const errCodeStreamNotMatch jetstream.ErrorCode = 10060
 
 // startError classifies an error from passing a message to the client.
 func startError(err error, limit func() int64) error {
@@ -42,10 +46,14 @@ func startError(err error, limit func() int64) error {
 // ackError classifies a failed acknowledgement.
 func ackError(err error) error {
 	if refusal, ok := errors.AsType[*jetstream.APIError](err); ok {
-		if refusal.ErrorCode == jetstream.JSErrCodeStreamMessageExceedsMaximum {
+		switch refusal.ErrorCode {
+		case jetstream.JSErrCodeStreamMessageExceedsMaximum:
 			return notifyq.Permanent(notifyq.Rejected(refusal))
+		case errCodeStreamNotMatch:
+			return notifyq.Rejected(fmt.Errorf("%w; configure the stream that covers the subject, or correct the subject's prefix", refusal))
+		default:
+			return notifyq.Rejected(refusal)
 		}
-		return notifyq.Rejected(refusal)
 	}
 
 	switch {
@@ -60,19 +68,30 @@ func ackError(err error) error {
 
 // pendingAck is a message awaiting its acknowledgement.
 type pendingAck struct {
-	future jetstream.PubAckFuture
-	lost   <-chan struct{} // closed when the connection is gone
-	stream string          // the only one that may acknowledge, or empty
+	future  jetstream.PubAckFuture
+	link    *link
+	stream  string // the only one that may acknowledge, or empty
+	denials int64  // the link's count before the message was sent
 }
 
 // Wait returns nil once the message is stored, by this attempt or an earlier one.
 func (p *pendingAck) Wait(ctx context.Context) error {
+	err := p.wait(ctx)
+
+	// The server does not say which message it denied, so the outcome remains unknown.
+	if errors.Is(err, errNoAck) && p.link.denials.Load() > p.denials {
+		return fmt.Errorf("%w; the server denied a permission, so allow the user to publish to the subject and to subscribe to _INBOX.>", err)
+	}
+	return err
+}
+
+func (p *pendingAck) wait(ctx context.Context) error {
 	select {
 	case ack := <-p.future.Ok():
 		return p.checkAck(ack)
 	case err := <-p.future.Err():
 		return ackError(err)
-	case <-p.lost:
+	case <-p.link.lost:
 	case <-ctx.Done():
 	}
 
@@ -95,6 +114,26 @@ func (p *pendingAck) checkAck(ack *jetstream.PubAck) error {
 		return errWrongStream
 	}
 	return nil
+}
+
+// withRemedy adds what to check after a connection error.
+func withRemedy(err error) error {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	switch {
+	case isLoginError(err):
+		return fmt.Errorf("%w; check the user and password, the token or the credentials file", err)
+	case untrusted:
+		return fmt.Errorf("%w; check the trusted CAs and the host's name", err)
+	case errors.Is(err, natsgo.ErrSecureConnWanted):
+		return fmt.Errorf("%w; turn on TLS in the server, or use nats:// without certificates", err)
+	default:
+		// Until its first connection, the client reports a refused login only if that was the first error.
+		return fmt.Errorf("%w; check the host and port, that NATS is running, and the login", err)
+	}
+}
+
+func isLoginError(err error) bool {
+	return errors.Is(err, natsgo.ErrAuthorization) || errors.Is(err, natsgo.ErrAuthExpired) || errors.Is(err, natsgo.ErrAuthRevoked)
 }
 
 // withoutAddresses removes hosts and addresses from a network error.

@@ -56,7 +56,9 @@ func TestUnexpectedStreamIsRejected(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	p := connect(t, b.url(), func(c *Config) { c.Stream = "ANOTHER" })
-	requireClass(t, "rejected", publish(t, p, event()))
+	err := publish(t, p, event())
+	requireClass(t, "rejected", err)
+	require.ErrorContains(t, err, "configure the stream that covers the subject")
 	b.requireStored()
 }
 

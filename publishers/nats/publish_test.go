@@ -172,3 +172,34 @@ func TestPrefixMayBeReserved(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "body", string(entry.Value()))
 }
+
+func TestEventCannotSetTransportHeaders(t *testing.T) {
+	t.Parallel()
+	p := connect(t, "nats://127.0.0.1:1", offline)
+	for _, headers := range []map[string]string{
+		{"Nats-Msg-Id": "another"},
+		{"nats-rollup": "all"},
+		{"KV-Operation": "PURGE"},
+		{HeaderKey: "another"},
+		{"A": "b\r\nNats-Rollup: all"},
+		{"Nats-Rollup: all\r\nA": "b"},
+	} {
+		e := event()
+		e.Headers = headers
+		_, err := p.Start(t.Context(), e)
+		requireClass(t, "not sent, permanent", err)
+	}
+}
+
+// The server searches the header block as text.
+func TestHeaderThatQuotesTheIDHeaderDoesNotDefeatDeduplication(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	p := connect(t, b.url())
+	all := events(2)
+	for _, e := range append(all, all...) {
+		e.Headers = map[string]string{"A": "Nats-Msg-Id: x", "A-Nats-Msg-Id": "x"}
+		require.NoError(t, publish(t, p, e))
+	}
+	b.requireStored(all...)
+}

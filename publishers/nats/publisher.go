@@ -78,6 +78,8 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 		return nil, p.unavailableError(l)
 	}
 
+	denials := l.denials.Load()
+
 	// Disable the client's retries. The relay retries, and a client retry during a disconnect can deadlock.
 	future, err := l.js.PublishMsgAsync(msg, jetstream.WithRetryAttempts(0))
 	if err != nil {
@@ -85,7 +87,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	}
 
 	msg.Data = nil // it has been copied, and the future outlives a Wait that gives up
-	return &pendingAck{future: future, lost: l.lost, stream: p.cfg.Stream}, nil
+	return &pendingAck{future: future, link: l, stream: p.cfg.Stream, denials: denials}, nil
 }
 
 // unavailableError returns the error for an event that cannot be sent because there is no connection.
