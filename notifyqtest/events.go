@@ -3,6 +3,7 @@ package notifyqtest
 import (
 	"bytes"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
@@ -22,6 +23,7 @@ type Publisher struct {
 // Start implements notifyq.Publisher.
 func (p *Publisher) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	e.Body = bytes.Clone(e.Body)
+	e.Headers = maps.Clone(e.Headers)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -62,7 +62,8 @@ type PublisherHarness interface {
 	// may be acknowledged later or never.
 	Behave(Behaviour)
 	// Received returns the accepted events in order, with at least ID and Body set. It includes duplicates unless the
-	// receiver deduplicates by ID. Events received while Silent are optional.
+	// receiver deduplicates by ID. Events received while Silent are optional. Headers are checked unless they are nil;
+	// they may have additional entries, and names in any case.
 	Received() []notifyq.Event
 }
 
@@ -79,12 +80,13 @@ type PublisherHarness interface {
 //
 //   - every attempt carries the event's ID and exact body, and Wait returns nil only after an acknowledgement;
 //   - Start does not wait for the acknowledgement, and Wait reports an unknown outcome when its context is done;
-//   - a rejection returns notifyq.Rejected, and an already cancelled context sends nothing and returns
-//     notifyq.NotSent;
+//   - a rejection returns notifyq.Rejected, although a notifyq.PublisherFunc may return an unclassified error;
+//   - an already cancelled context sends nothing and returns notifyq.NotSent;
 //   - an unavailable receiver causes a timely error, and the same publisher recovers when the receiver returns;
 //   - 100 concurrent events each arrive once;
 //   - malformed topics, keys and bodies cause no panic or hang, and do not affect later events;
-//   - errors do not contain the event's body or key, and Body is neither modified nor retained;
+//   - errors do not contain the event's body or key, Body is neither modified nor retained, and Headers are
+//     not modified;
 //   - no goroutines leak.
 func TestPublisher(t *testing.T, open func(t *testing.T) PublisherHarness) {
 	for _, check := range publisherChecks() {

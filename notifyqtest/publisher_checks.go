@@ -148,6 +148,8 @@ func checkCancelled(tr *publisherTrial) {
 }
 
 func checkRejected(tr *publisherTrial) {
+	_, isFunc := tr.publisher.(notifyq.PublisherFunc) // which need not classify its errors
+
 	tr.Behave(Rejects)
 	for range 3 {
 		e := newAwkwardEvent()
@@ -158,6 +160,7 @@ func checkRejected(tr *publisherTrial) {
 		switch {
 		case err == nil:
 			tr.faultf("Wait returned nil although the receiver rejected the event")
+		case isFunc && !notifyq.IsNotSent(err):
 		case !notifyq.IsRejected(err):
 			tr.faultf("the receiver rejected the event: want notifyq.Rejected, got: %w", err)
 		}

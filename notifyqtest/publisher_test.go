@@ -98,6 +98,44 @@ func TestReferencePublisher(t *testing.T) {
 	TestPublisher(t, func(*testing.T) PublisherHarness { return newMemory() })
 }
 
+// plainFunc is a memory behind a function that sends no headers and classifies no errors. Its harness reports only IDs and bodies.
+type plainFunc struct{ *memory }
+
+func (p plainFunc) Publisher() notifyq.Publisher {
+	return notifyq.PublisherFunc(func(ctx context.Context, e notifyq.Event) error {
+		pending, err := p.Start(ctx, notifyq.Event{ID: e.ID, Body: e.Body})
+		if err == nil {
+			err = pending.Wait(ctx)
+		}
+		if err != nil {
+			return errors.New(err.Error())
+		}
+		return nil
+	})
+}
+
+func TestPlainFunctionPasses(t *testing.T) {
+	t.Parallel()
+	for _, check := range publisherChecks() {
+		synctest.Test(t, func(t *testing.T) {
+			require.NoError(t, check.run(t.Context(), plainFunc{newMemory()}, hurried()), check.name)
+		})
+	}
+}
+
+func TestChangedHeadersAreCaught(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*memory, *notifyq.Event){
+		"the receiver got the header": func(_ *memory, e *notifyq.Event) { e.Headers = map[string]string{} },
+		"changed the event's Headers": func(_ *memory, e *notifyq.Event) { e.Headers["Id"] = e.ID.String() },
+	} {
+		p := sends(change)
+		p.memory = newMemory()
+		check := publisherCheck{try: checkAccepted}
+		require.ErrorContains(t, check.run(t.Context(), p, defaultLimits()), want)
+	}
+}
+
 // broken is a memory whose publisher breaks the contract in one way.
 type broken struct {
 	*memory

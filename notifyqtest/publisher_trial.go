@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 )
 
 // canary is in every body and key, and must be in no error.
@@ -98,12 +100,18 @@ func newEvent(topic, key string, body []byte) event {
 			Topic:       topic,
 			Key:         key,
 			Body:        bytes.Clone(body),
+			Headers:     eventHeaders(),
 			CreatedAt:   now,
 			Attempt:     1,
 			AttemptedAt: now,
 		},
 		wantBody: body,
 	}
+}
+
+// eventHeaders returns the headers of every test event.
+func eventHeaders() map[string]string {
+	return map[string]string{eventheader.ContentType: "application/octet-stream", "Schema-Version": "2"}
 }
 
 // newAwkwardEvent has content that breaks encoders, trimmers and line readers.
@@ -157,6 +165,9 @@ func (tr *publisherTrial) wait(ctx context.Context, e event, pending notifyq.Pen
 
 	if !bytes.Equal(e.Body, e.wantBody) {
 		tr.faultf("the publisher changed the event's Body")
+	}
+	if !maps.Equal(e.Headers, eventHeaders()) {
+		tr.faultf("the publisher changed the event's Headers")
 	}
 
 	for i := range e.Body {
@@ -219,6 +230,17 @@ func (tr *publisherTrial) expectReceived(e event) {
 	for _, got := range copies {
 		if !bytes.Equal(got.Body, e.wantBody) {
 			tr.faultf("the receiver got the wrong body:\n got %q\nwant %q", truncateForLog(got.Body), truncateForLog(e.wantBody))
+		}
+		if got.Headers != nil {
+			tr.expectHeaders(got)
+		}
+	}
+}
+
+func (tr *publisherTrial) expectHeaders(got notifyq.Event) {
+	for name, want := range eventHeaders() {
+		if value, _ := eventheader.Get(got.Headers, name); value != want {
+			tr.faultf("the receiver got the header %s with %q, want %q", name, value, want)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -37,7 +38,8 @@ const (
 //
 // Jobs scheduled for later wait until they expire or [Advance] makes them due. The jobs of a tenant that is paused or
 // over its quota stay pending. So do jobs over a budget, jobs with a user unless cfg.Resolve succeeds, and templated
-// jobs unless cfg.Prepare renders them.
+// jobs unless cfg.Prepare renders them. Events stay pending if cfg.Relay.Topics excludes them, or if they are ordered
+// behind an event that is not published.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
@@ -212,11 +214,8 @@ func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cf
 	if cfg.Publisher == nil {
 		return false, nil
 	}
-	events, err := queue.EventsDueSoon(ctx, pool, dueSoonMargin)
-	if err != nil {
-		return false, err
-	}
-	return events > 0, nil
+	filter, _ := topics.Parse(cfg.Relay.Topics) // NewWorker has checked it
+	return queue.EventsDueSoon(ctx, pool, dueSoonMargin, filter)
 }
 
 func hooksOf(cfg *notifyq.WorkerConfig) store.Hooks {

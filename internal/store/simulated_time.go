@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -205,15 +207,32 @@ func (s *Store) DueSoon(
 	return n, err
 }
 
+// One snapshot covers both tables, because a relay exchanges a signal for a due event, and that event for a signal.
 var eventsDueSoonSQL = register(`
-select count(*) + (select count(*) from @outbox_signals)
+select exists (select from @outbox_signals),
+       coalesce(array_agg(distinct {topic}) filter (where e.topic is not null), '{}'),
+       coalesce(array_agg(distinct e.status) filter (where e.status is not null), '{}')
   from @outbox_events e
  where e.published_at is null and e.parked_at is null
-   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`)
+   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`,
+	"{topic}", indexedTopicSQL)
 
-// EventsDueSoon counts events that are claimed or due within d. It scans all pending events, so use it only in tests.
-func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration) (int, error) {
-	var n int
-	err := q.QueryRow(ctx, s.sql(eventsDueSoonSQL), micros(d)).Scan(&n)
-	return n, err
+// EventsDueSoon reports whether a relay with filter has a signal to handle, or an event that is claimed or due within d. It scans
+// all pending events, so use it only in tests.
+func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration, filter topics.Filter) (bool, error) {
+	var signals bool
+	var names []string
+	var statuses []int16
+	if err := q.QueryRow(ctx, s.sql(eventsDueSoonSQL), micros(d)).Scan(&signals, &names, &statuses); err != nil {
+		return false, err
+	}
+
+	var due []topics.Topic
+	for _, name := range names {
+		due = append(due, topicFromIndex(name))
+	}
+	for _, status := range statuses {
+		due = append(due, outcomeTopics[status])
+	}
+	return signals || slices.ContainsFunc(due, filter.Takes), nil
 }

@@ -3160,7 +3160,10 @@ returning e.id;
 select statement_timestamp();
 
 -- name: store.eventsDueSoonSQL
-select count(*) + (select count(*) from "notifyq".outbox_signals)
+select exists (select from "notifyq".outbox_signals),
+       coalesce(array_agg(distinct (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C") filter (where e.topic is not null), '{}'),
+       coalesce(array_agg(distinct e.status) filter (where e.status is not null), '{}')
   from "notifyq".outbox_events e
  where e.published_at is null and e.parked_at is null
    and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond');

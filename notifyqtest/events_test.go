@@ -1,0 +1,90 @@
+package notifyqtest_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
+)
+
+// publishOrdered writes an ordered event for each body, which is also its header Step.
+func (w *world) publishOrdered(topic, key string, bodies ...string) {
+	w.t.Helper()
+	var events []notifyq.Event
+	for _, body := range bodies {
+		events = append(events, notifyq.Event{
+			Topic:   topic,
+			Key:     key,
+			Body:    []byte(body),
+			Headers: map[string]string{"Step": body},
+			Ordered: true,
+		})
+	}
+
+	require.NoError(w.t, pgx.BeginFunc(w.t.Context(), w.Pool, func(tx pgx.Tx) error {
+		_, err := w.client.PublishManyTx(w.t.Context(), tx, events)
+		return err
+	}))
+}
+
+func steps(events []notifyq.Event) (all []string) {
+	for _, e := range events {
+		all = append(all, e.Headers["Step"])
+	}
+	return all
+}
+
+func TestRunDuePublishesOrderedEvents(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	publisher := &notifyqtest.Publisher{Answer: func(e notifyq.Event) error {
+		switch {
+		case string(e.Body) == "refused":
+			return notifyq.Permanent(errors.New("too large"))
+		case string(e.Body) == "retried" && e.Attempt == 1:
+			return errors.New("try again")
+		case string(e.Body) == "postponed" && e.Attempt == 1:
+			return notifyq.RetryAfter(errors.New("busy"), time.Hour)
+		}
+		return nil
+	}}
+	w.cfg.Publisher = publisher
+	w.publishOrdered("order", "a", "first", "retried", "postponed", "last")
+	w.publishOrdered("invoice", "b", "refused", "blocked")
+
+	w.after(time.Minute) // moves the signals too
+	require.Equal(t, []string{"first", "retried", "retried", "postponed"}, steps(publisher.Of("order")))
+
+	w.after(time.Hour)
+	require.Equal(t, []string{"postponed", "last"}, steps(publisher.Of("order"))[4:])
+	require.Equal(t, []string{"refused"}, steps(publisher.Of("invoice")))
+}
+
+func TestRunDueLeavesOtherTopics(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	publisher := &notifyqtest.Publisher{}
+	w.cfg.Publisher = publisher
+	w.cfg.RecordEvents = true
+	w.schedule("job")
+	w.publishOrdered("order", "a", "created")
+	w.publishOrdered("invoice", "a", "issued")
+	w.publishOrdered("order", "a", "paid")
+
+	w.cfg.Relay.Topics = "order"
+	w.after(0)
+	require.Equal(t, []string{"created"}, steps(publisher.Events()))
+
+	w.cfg.Relay.Topics = "@application"
+	w.after(0)
+	require.Equal(t, []string{"created", "issued", "paid"}, steps(publisher.Events()))
+
+	w.cfg.Relay.Topics = "@notifyq"
+	w.after(0)
+	require.Len(t, publisher.Of(notifyq.TopicSent), 1)
+}
