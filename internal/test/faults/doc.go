@@ -19,6 +19,7 @@
 //	mixed.go                             the workload and checks of -day mixed
 //	route.go                             the primary provider, faults and checks of -day failover
 //	booking*.go                          the scenarios, faults and checks of -day booking
+//	outbox*.go                           the processes, writers and checks of -outbox
 //	callers.go                           the API clients
 //	tenants*.go                          the tenants and checks of -features
 //	users.go                             the notices and checks of -features

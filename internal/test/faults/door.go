@@ -25,27 +25,36 @@ type door struct {
 }
 
 func newDoor(ctx context.Context, handler http.Handler) (*door, error) {
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	fd, port, err := reservePort()
 	if err != nil {
 		return nil, err
 	}
 
 	d := &door{handler: handler, keeper: fd}
+	d.address = (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}).String()
+	if err := d.open(ctx); err != nil {
+		return nil, errors.Join(err, syscall.Close(fd))
+	}
+	return d, nil
+}
+
+// reservePort binds a socket to a loopback port without listening. The caller must close fd.
+func reservePort() (fd, port int, err error) {
+	fd, err = syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0, 0, err
+	}
+
 	err = errors.Join(
-		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1), // lets the server bind the same port
+		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1), // lets a server bind the same port
 		syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}),
 	)
 
 	bound, nameErr := syscall.Getsockname(fd)
 	if err = errors.Join(err, nameErr); err != nil {
-		return nil, errors.Join(err, syscall.Close(fd))
+		return 0, 0, errors.Join(err, syscall.Close(fd))
 	}
-
-	d.address = (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: bound.(*syscall.SockaddrInet4).Port}).String()
-	if err := d.open(ctx); err != nil {
-		return nil, errors.Join(err, syscall.Close(fd))
-	}
-	return d, nil
+	return fd, bound.(*syscall.SockaddrInet4).Port, nil
 }
 
 func (d *door) open(ctx context.Context) error {

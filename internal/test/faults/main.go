@@ -14,6 +14,8 @@ import (
 )
 
 func main() {
+	runChild()
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := command(ctx, os.Args[1:])
 	stop()
@@ -52,9 +54,14 @@ func command(ctx context.Context, args []string) error {
 
 	flags.DurationVar(&cfg.Ages, "age", 0, "with -day, backdate pending jobs as if the incident had lasted this much longer")
 	poisoned := flags.Int("poisoned", 0, poisonHelp)
+	outbox := flags.Bool("outbox", false, outboxHelp)
 
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+
+	if *outbox {
+		return commandOutbox(ctx, cfg, flags)
 	}
 
 	if len(days) > 0 || *poisoned != 0 {

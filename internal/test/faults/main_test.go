@@ -16,6 +16,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	runChild()
 	dbtest.AtOnce(4)
 	dbtest.Main(m)
 }

@@ -28,6 +28,25 @@ func (s *server) restart(ctx context.Context, end func() error, away time.Durati
 	return s.up(ctx)
 }
 
+// kill sends SIGKILL to the postmaster and its children, and starts the server again after a delay.
+func (s *server) kill(ctx context.Context, away time.Duration) error {
+	var pids []int
+	err := s.admin.QueryRow(ctx, `
+		select split_part(pg_read_file('postmaster.pid'), e'\n', 1)::int || array(select pid from pg_stat_activity)`).Scan(&pids)
+	if err != nil {
+		return err
+	}
+	signalAll(pids, syscall.SIGKILL)
+
+	// PostgreSQL refuses to start until any backend that began after the query has exited too.
+	for range 10 {
+		if err = s.restart(ctx, s.db.Crash, away); err == nil {
+			break
+		}
+	}
+	return err
+}
+
 // killBackend kills one backend. The server then terminates all others, including ours, and runs crash recovery.
 func (s *server) killBackend(ctx context.Context, f fault) error {
 	ours, err := s.admin.Acquire(ctx)
