@@ -21,6 +21,7 @@ var (
 // channel carries one message at a time. RabbitMQ answers an oversized or forbidden message by closing its channel, without
 // identifying the message. Any others on that channel would fail too, although some of them were stored.
 type channel struct {
+	conn     *amqp.Connection
 	client   *amqp.Channel
 	returned chan amqp.Return
 	closed   chan *amqp.Error
@@ -36,6 +37,7 @@ func openChannel(conn *amqp.Connection) (*channel, error) {
 	}
 
 	return &channel{
+		conn:     conn,
 		client:   client,
 		returned: client.NotifyReturn(make(chan amqp.Return, 1)),
 		closed:   client.NotifyClose(make(chan *amqp.Error, 1)),
@@ -82,8 +84,9 @@ func (c *channel) outcome(acked bool) error {
 		return notifyq.Rejected(errNacked)
 	}
 
+	// A connection's error reaches all of its channels, and says nothing about this message.
 	reply := <-c.closed
-	if reply == nil {
+	if reply == nil || c.conn.IsClosed() {
 		return errLost
 	}
 

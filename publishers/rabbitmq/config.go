@@ -20,10 +20,9 @@ import (
 )
 
 const (
-	maxURLBytes     = 8192
-	maxNameBytes    = 255       // the length of an AMQP short string
-	maxChannels     = 2047      // RabbitMQ's default channel_max
-	maxMessageBytes = 512 << 20 // RabbitMQ's highest max_message_size
+	maxURLBytes  = 8192
+	maxNameBytes = 255  // the length of an AMQP short string
+	maxChannels  = 2047 // RabbitMQ's default channel_max
 )
 
 // Config configures a Publisher. Only URL is required. Printing a Config omits the credentials.
@@ -42,7 +41,10 @@ func (c Config) String() string {
 	if err != nil {
 		return ""
 	}
-	return t.scheme + "://" + t.address + "/" + url.PathEscape(t.vhost) + "?exchange=" + url.QueryEscape(t.exchange)
+
+	server := url.URL{Scheme: t.scheme, Host: t.address}
+	vhost := strings.ReplaceAll(url.PathEscape(t.vhost), "@", "%40")
+	return server.String() + "/" + vhost + "?exchange=" + url.QueryEscape(t.exchange)
 }
 
 // Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
@@ -68,8 +70,7 @@ type target struct {
 	keyFile    string
 	serverName string
 
-	maxBodyBytes int
-	maxChannels  int
+	maxChannels int
 }
 
 // parseURL replaces the client's parser, which defaults to guest at localhost and ignores unknown parameters. Its errors never
@@ -77,6 +78,9 @@ type target struct {
 func parseURL(raw string) (*target, error) {
 	if raw == "" || len(raw) > maxURLBytes {
 		return nil, invalidURL("must be 1 to 8,192 bytes")
+	}
+	if strings.TrimSpace(raw) != raw {
+		return nil, invalidURL("must not begin or end with a space or a line break")
 	}
 
 	const malformed = "is malformed; special characters in the user, password, virtual host and parameters must be percent-encoded"
@@ -94,10 +98,9 @@ func parseURL(raw string) (*target, error) {
 	}
 
 	t := &target{
-		vhost:        cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"),
-		user:         u.User.Username(),
-		maxBodyBytes: maxMessageBytes,
-		maxChannels:  maxChannels,
+		vhost:       cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"),
+		user:        u.User.Username(),
+		maxChannels: maxChannels,
 	}
 	t.password, _ = u.User.Password()
 	if err := t.setAddress(u); err != nil {
@@ -160,13 +163,11 @@ func (t *target) setParameter(name, value string) (err error) {
 		t.keyFile = value
 	case "server_name_indication":
 		t.serverName = value
-	case "max_message_bytes":
-		t.maxBodyBytes, err = parseNumber(name, value, maxMessageBytes)
 	case "channel_max":
 		t.maxChannels, err = parseNumber(name, value, maxChannels)
 	default:
 		return invalidURL("has an unknown parameter; use exchange, auth_mechanism, cacertfile, certfile, keyfile, " +
-			"server_name_indication, max_message_bytes or channel_max")
+			"server_name_indication or channel_max")
 	}
 	return err
 }
@@ -229,7 +230,9 @@ func (t *target) loadTLS() (*tls.Config, error) {
 		if err != nil {
 			return nil, invalidURL("must have a readable certfile and keyfile with a PEM certificate and its unencrypted key")
 		}
-		cfg.Certificates = []tls.Certificate{cert}
+
+		// By default, a certificate from an authority that the broker does not list is withheld, which hides the cause.
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 	}
 
 	return cfg, nil

@@ -22,47 +22,60 @@ var (
 
 // connection is a connection to the broker with a pool of channels.
 type connection struct {
-	client  *amqp.Connection
-	socket  *socket
+	client *amqp.Connection
+	socket *socket
+
+	closed  chan *amqp.Error
+	alarms  chan amqp.Blocking
 	blocked atomic.Bool
 
-	inUse   chan struct{} // a semaphore for the channels
-	idle    chan *channel
-	reclaim chan struct{} // asks an attempt that has timed out to give up its channel
+	inUse     chan struct{} // a semaphore for the channels
+	idle      chan *channel
+	reclaim   chan struct{} // asks an attempt that has timed out to give up its channel
+	requested atomic.Int64  // how many channels the broker was asked to open
 }
 
 func newConnection(client *amqp.Connection, s *socket) *connection {
 	return &connection{
 		client:  client,
 		socket:  s,
+		closed:  client.NotifyClose(make(chan *amqp.Error, 1)),
+		alarms:  client.NotifyBlocked(make(chan amqp.Blocking, 4)),
 		inUse:   make(chan struct{}, client.Config.ChannelMax),
 		idle:    make(chan *channel, client.Config.ChannelMax),
 		reclaim: make(chan struct{}),
 	}
 }
 
-// watch follows resource alarms until the connection or ctx ends, and returns the cause. It calls ready once it cannot miss one.
-func (c *connection) watch(ctx context.Context, log *slog.Logger, ready func()) error {
-	closed := c.client.NotifyClose(make(chan *amqp.Error, 1))
-	alarms := c.client.NotifyBlocked(make(chan amqp.Blocking, 4))
-	ready()
-
+// watch follows resource alarms until the connection or ctx ends, and returns the cause.
+func (c *connection) watch(ctx context.Context, log *slog.Logger) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return errClosed
-		case reply := <-closed:
+		case reply := <-c.closed:
 			if reply != nil && reply.Code == amqp.NotAllowed {
 				return errChannelLimit
 			}
 			return errDisconnected
-		case alarm := <-alarms:
-			c.blocked.Store(alarm.Active)
+		case alarm := <-c.alarms:
+			if c.blocked.Swap(alarm.Active) == alarm.Active || c.client.IsClosed() {
+				continue
+			}
+
 			if alarm.Active {
 				log.Warn("rabbitmq.blocked", "error", errBlocked)
+			} else {
+				log.Info("rabbitmq.unblocked")
 			}
 		}
 	}
+}
+
+// fewerChannels returns the next limit to try after errChannelLimit. The broker does not announce the limit of a user or node.
+func (c *connection) fewerChannels() int {
+	refused := min(c.requested.Load(), int64(cap(c.inUse)))
+	return max(1, int(refused/2))
 }
 
 // close ends the connection and every call that waits on it, even if the broker does not respond.
@@ -80,18 +93,31 @@ func (c *connection) acquire(ctx context.Context) (*channel, error) {
 		return nil, err
 	}
 
-	select {
-	case ch := <-c.idle:
+	if ch := c.takeIdle(); ch != nil {
 		return ch, nil
-	default:
 	}
 
+	c.requested.Add(1)
 	ch, err := openChannel(c.client)
 	if err != nil {
 		<-c.inUse
 		return nil, notifyq.Unavailable(errDisconnected)
 	}
 	return ch, nil
+}
+
+// takeIdle returns an open channel from the pool, or nil.
+func (c *connection) takeIdle() *channel {
+	for {
+		select {
+		case ch := <-c.idle:
+			if !ch.client.IsClosed() {
+				return ch
+			}
+		default:
+			return nil
+		}
+	}
 }
 
 // reserve waits until a channel may be used. If all are taken, it reclaims one, or a queue that never confirms could keep them all.

@@ -59,7 +59,7 @@ func (s *socket) Write(b []byte) (int, error) { return s.stream.Write(b) }
 func (s *socket) Close() error { return s.tcp.Close() }
 
 // dial connects and logs in. Its error is Unavailable unless a setting is likely to be wrong.
-func dial(ctx context.Context, t *target) (*connection, error) {
+func dial(ctx context.Context, t *target, channels int) (*connection, error) {
 	tlsConfig, err := t.loadTLS()
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func dial(ctx context.Context, t *target) (*connection, error) {
 	}
 
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
-	client, err := s.handshake(ctx, t)
+	client, err := s.handshake(ctx, t, channels)
 	if !stop() {
 		return nil, unreachable(context.Cause(ctx))
 	}
@@ -91,7 +91,7 @@ func dial(ctx context.Context, t *target) (*connection, error) {
 	return newConnection(client, s), nil
 }
 
-func (s *socket) handshake(ctx context.Context, t *target) (*amqp.Connection, error) {
+func (s *socket) handshake(ctx context.Context, t *target, channels int) (*amqp.Connection, error) {
 	if secure, ok := s.stream.(*tls.Conn); ok {
 		if err := secure.HandshakeContext(ctx); err != nil {
 			return nil, err
@@ -103,7 +103,7 @@ func (s *socket) handshake(ctx context.Context, t *target) (*amqp.Connection, er
 	client, err := amqp.Open(s, amqp.Config{
 		SASL:       []amqp.Authentication{t.login()},
 		Vhost:      t.vhost,
-		ChannelMax: uint16(t.maxChannels),
+		ChannelMax: uint16(channels),
 		Heartbeat:  heartbeat,
 		Properties: properties,
 		Locale:     "en_US",

@@ -15,7 +15,6 @@
 //	cacertfile              a PEM file of trusted certificates, instead of the system's
 //	certfile, keyfile       the PEM files of a client certificate
 //	server_name_indication  the name in the broker's certificate, if it is not the host
-//	max_message_bytes       the largest body to send; by default, the broker decides
 //	channel_max             the most channels to open, 1 to 2,047; by default, the broker decides
 //
 // The files are read again for each connection, so certificates can be renewed without a restart.
@@ -42,6 +41,7 @@
 //
 //   - RabbitMQ does not deduplicate. Consumers must do so by message_id.
 //   - If one of several queues refuses a message, each retry reaches the other queues again.
-//   - Each event in flight uses a channel. If the broker limits the channels of a user or node, set channel_max.
+//   - Each event in flight uses a channel. If the broker limits the channels of a user or node, set channel_max. Otherwise, the
+//     broker disconnects the publisher, which reconnects with fewer channels and repeats the unconfirmed events.
 //   - The URL has one host. Reach a cluster through a load balancer or a DNS name with several addresses.
 package rabbitmq

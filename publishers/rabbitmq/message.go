@@ -3,7 +3,6 @@ package rabbitmq
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"strings"
 
@@ -50,9 +49,6 @@ type identity struct {
 func (p *Publisher) buildMessage(e notifyq.Event) (*message, error) {
 	if len(e.Topic) > maxNameBytes {
 		return nil, errTopicLength
-	}
-	if len(e.Body) > p.target.maxBodyBytes {
-		return nil, fmt.Errorf("rabbitmq: the body has %d bytes, but max_message_bytes is %d", len(e.Body), p.target.maxBodyBytes)
 	}
 
 	msg := &message{

@@ -144,7 +144,7 @@ func (p *Publisher) Ping(ctx context.Context) error {
 		return notifyq.Unavailable(errClosed)
 	}
 
-	conn, err := dial(ctx, p.target)
+	conn, err := dial(ctx, p.target, p.target.maxChannels)
 	if err != nil {
 		return err
 	}
@@ -172,23 +172,28 @@ func (p *Publisher) keepConnected(ctx context.Context) {
 	defer p.setDown(ctx, errClosed)
 
 	wait := minReconnectWait
-	for ctx.Err() == nil {
-		conn, err := dial(ctx, p.target)
+	channels := p.target.maxChannels
+	for ; ctx.Err() == nil; timing.Sleep(ctx, timing.Jitter(wait, rand.Float64())) {
+		conn, err := dial(ctx, p.target, channels)
 		if err != nil {
 			p.setDown(ctx, err)
 			markDialed()
 			wait = min(2*wait, maxReconnectWait)
-		} else {
-			cause := conn.watch(ctx, p.log, func() {
-				p.setUp(conn)
-				markDialed()
-			})
-			p.setDown(ctx, cause)
-			conn.close()
-			wait = minReconnectWait
+			continue
 		}
 
-		timing.Sleep(ctx, timing.Jitter(wait, rand.Float64()))
+		p.setUp(conn)
+		markDialed()
+		cause := conn.watch(ctx, p.log)
+		p.setDown(ctx, cause)
+		conn.close()
+
+		// With as many channels as before, the broker would disconnect again, and each time unconfirmed events would be repeated.
+		wait = minReconnectWait
+		channels = p.target.maxChannels
+		if errors.Is(cause, errChannelLimit) {
+			channels = conn.fewerChannels()
+		}
 	}
 }
 
@@ -198,7 +203,7 @@ func (p *Publisher) setUp(conn *connection) {
 	p.downCause = nil
 	p.mu.Unlock()
 
-	p.log.Info("rabbitmq.connected")
+	p.log.Info("rabbitmq.connected", "maxChannels", cap(conn.inUse))
 }
 
 // setDown records why there is no connection, and logs consecutive identical causes once.

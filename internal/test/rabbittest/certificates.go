@@ -19,7 +19,7 @@ import (
 // client.key.
 func WriteCertificates(dir string) error {
 	ca, err := issue(filepath.Join(dir, "ca"), nil, &x509.Certificate{
-		Subject:               pkix.Name{CommonName: "test authority"},
+		Subject:               pkix.Name{CommonName: "test authority " + rand.Text()},
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign,

@@ -4,8 +4,8 @@
 //	publisher, err := rabbitmq.New(rabbitmq.Config{URL: exchange.URL()})
 //	messages := exchange.Messages(t)
 //
-// A test skips unless NOTIFYQ_TEST_RABBITMQ names the directory of conda-forge's rabbitmq-server. List it in .ci/skips, and in
-// the step brokers of .ci/release. The tests of a binary share one server, which ends with their process.
+// A test skips unless NOTIFYQ_TEST_RABBITMQ names the directory of conda-forge's rabbitmq-server. List it in .ci/skips among
+// the tests of the step brokers. The tests of a binary share one server, which ends with their process.
 package rabbittest
 
 import (
