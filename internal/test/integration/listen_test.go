@@ -147,6 +147,14 @@ func TestEventOfAnotherProcessIsPublishedWithoutWaitingForAPoll(t *testing.T) {
 		ids := there.publish(1)
 		there.client.Wake()
 		b.awaitPublished(ids...)
+
+		b.awaitPublished(there.publish(1)...)
+		b.awaitPublished(there.publish(2, orderedBy("a"))...)
+
+		b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+			require.NoError(t, tx.QueryRow(t.Context(), b.sql(`select @publish('t', 'x'), @wake()`)).Scan(&id, nil))
+		})
+		b.awaitPublished(id)
 	}
 }
 

@@ -60,6 +60,9 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 	require.NoError(b.t, err)
 	_, err = b.client.PublishTx(ctx, tx, notifyq.Event{Topic: "t", Body: []byte("x")})
 	require.NoError(b.t, err)
+	ordered := notifyq.Event{Topic: "t", Key: `o'k"\{,}`, Body: []byte("\x00"), Headers: map[string]string{"A": `'"\`}, Ordered: true}
+	_, err = b.client.PublishManyTx(ctx, tx, []notifyq.Event{ordered, ordered})
+	require.NoError(b.t, err)
 	require.NoError(b.t, tx.Commit(ctx))
 	require.Equal(b.t, []byte("\x00'\\\xff"), one[[]byte](b, `select body from @outbox_events where id = $1`, event))
 	_, err = b.client.Cancel(ctx, ids[1], notifyq.Operation{})
@@ -92,7 +95,7 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 		b.await(id, notifyq.StatusSent)
 	}
 	require.Eventually(b.t, func() bool { return b.count("@outbox_events where published_at is null") == 0 }, patience, poll)
-	require.Equal(b.t, 32, b.count("@outbox_events"), "two of our own, and one for each job that was not cancelled")
+	require.Equal(b.t, 34, b.count("@outbox_events"), "four of our own, and one for each job that was not cancelled")
 	require.NoError(b.t, w.stop())
 	close(tries)
 	for d := range tries {

@@ -75,6 +75,7 @@ var quick = []string{
 	"TestEveryFinalStatusWritesOneEventWithTheSpecifiedBody",
 	"TestEveryRequestGetsOneEvent",
 	"TestPublishTxStoresTheEventWithTheTransaction",
+	"TestPublishInSQLMatchesTheLibrary",
 	"TestWorkerWithAPublisherPublishesJobOutcomes",
 	"TestEventIsParkedAfterItsAttemptsAndRedrivenUnderItsID",
 	"TestGoneReceiverIsDisabledAndMissesNothing",

@@ -96,6 +96,10 @@ func (b *bundle) runEverything() (stop func()) {
 	b.await(dead, notifyq.StatusDeadLettered)
 	own, bad := b.publish(1)[0], b.publish(1, withTopic("parked"))[0]
 	b.awaitPublished(own)
+	b.awaitPublished(b.publish(2, orderedBy("a"))...)
+	inSQL, err := b.publishInSQL(b.Pool, notifyq.Event{Topic: "t", Key: "a", Body: []byte("x"), Ordered: true})
+	require.NoError(t, err)
+	b.awaitPublished(inSQL)
 	b.awaitEvent(bad, func(e eventRow) bool { return e.Parked })
 
 	require.NoError(t, b.client.RedriveEvent(ctx, bad, by))

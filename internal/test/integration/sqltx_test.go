@@ -25,6 +25,7 @@ type callersTx struct {
 	schedule         func(ns ...notifyq.Notification) ([]notifyq.Scheduled, error)
 	cancel           func(id uuid.UUID) (notifyq.Job, error)
 	publish          func(e notifyq.Event) (uuid.UUID, error)
+	publishMany      func(events []notifyq.Event) ([]uuid.UUID, error)
 	wake             func() error
 	commit, rollback func() error
 }
@@ -44,10 +45,11 @@ func beginPgx(b *bundle, client *notifyq.Client, options string) callersTx {
 		cancel: func(id uuid.UUID) (notifyq.Job, error) {
 			return client.CancelTx(ctx, tx, id, notifyq.Operation{Reason: `o'"\`})
 		},
-		publish:  func(e notifyq.Event) (uuid.UUID, error) { return client.PublishTx(ctx, tx, e) },
-		wake:     func() error { return client.WakeTx(ctx, tx) },
-		commit:   func() error { return tx.Commit(ctx) },
-		rollback: func() error { return tx.Rollback(ctx) },
+		publish:     func(e notifyq.Event) (uuid.UUID, error) { return client.PublishTx(ctx, tx, e) },
+		publishMany: func(events []notifyq.Event) ([]uuid.UUID, error) { return client.PublishManyTx(ctx, tx, events) },
+		wake:        func() error { return client.WakeTx(ctx, tx) },
+		commit:      func() error { return tx.Commit(ctx) },
+		rollback:    func() error { return tx.Rollback(ctx) },
 	}
 }
 
@@ -59,8 +61,9 @@ func overSQL(ctx context.Context, client *notifyq.Client, tx notifyq.SQLTx) call
 		cancel: func(id uuid.UUID) (notifyq.Job, error) {
 			return client.CancelSQLTx(ctx, tx, id, notifyq.Operation{Reason: `o'"\`})
 		},
-		publish: func(e notifyq.Event) (uuid.UUID, error) { return client.PublishSQLTx(ctx, tx, e) },
-		wake:    func() error { return client.WakeSQLTx(ctx, tx) },
+		publish:     func(e notifyq.Event) (uuid.UUID, error) { return client.PublishSQLTx(ctx, tx, e) },
+		publishMany: func(events []notifyq.Event) ([]uuid.UUID, error) { return client.PublishManySQLTx(ctx, tx, events) },
+		wake:        func() error { return client.WakeSQLTx(ctx, tx) },
 	}
 }
 

@@ -10,6 +10,7 @@
 //	notices_test.go        the steps of notices and inboxes
 //	timing_test.go         users' frequencies and quiet hours
 //	bulk_test.go           bulk retractions, and cancellation by filter
+//	outbox_test.go         the application's ordered events, and their relay
 //	runner_test.go         plays a script: workers, simulated time and the final drain
 //	providers_test.go      the fake providers
 //	ledger_test.go         what happened, and which settings were in force

@@ -162,6 +162,7 @@ func generate(seed uint64) script {
 	g.addBulk()
 	g.addTiming()
 	g.addContent()
+	g.addOutbox()
 	return g.script
 }
 

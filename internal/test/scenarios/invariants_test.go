@@ -58,6 +58,7 @@ var invariants = []struct {
 	{"primary-first", heldPairsTryThePrimary},
 	{"prompt", dueJobsAreCalled},
 	{"failover", refusedJobsReturnToTheFirstProvider},
+	{"outbox", eventsArriveInOrder},
 }
 
 func (l *ledger) check() (found []violation) {

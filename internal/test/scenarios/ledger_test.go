@@ -23,16 +23,17 @@ type ledger struct {
 	advanced time.Duration
 	running  bool
 
-	setup       step
-	settings    settings // in force now
-	history     []settingsAt
-	runs        []*run
-	requests    []*request
-	calls       []*call
-	reports     []*report
-	withdrawals []*withdrawal
-	actions     []action
-	reached     []string // situations that only a step can see
+	setup              step
+	settings           settings // in force now
+	history            []settingsAt
+	runs               []*run
+	requests           []*request
+	calls              []*call
+	reports            []*report
+	withdrawals        []*withdrawal
+	actions            []action
+	published, relayed []notifyq.Event // the application's events, as committed and as acknowledged
+	reached            []string        // situations that only a step can see
 	// lostClaims are the jobs that a crash left claimed without a call. Recovery cannot know that they were not sent.
 	lostClaims []uuid.UUID
 

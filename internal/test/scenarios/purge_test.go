@@ -56,5 +56,7 @@ func (r *runner) forget(tenant string) {
 	r.purged = tenant
 	r.requests = slices.DeleteFunc(r.requests, func(req *request) bool { return req.text("tenant") == tenant })
 	r.calls = slices.DeleteFunc(r.calls, func(c *call) bool { return c.Tenant == tenant })
+	r.published = slices.DeleteFunc(r.published, func(e notifyq.Event) bool { return e.Tenant == tenant })
+	r.relayed = slices.DeleteFunc(r.relayed, func(e notifyq.Event) bool { return e.Tenant == tenant })
 	r.reports = slices.DeleteFunc(r.reports, func(rep *report) bool { return rep.about.Tenant == tenant })
 }

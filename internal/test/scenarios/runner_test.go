@@ -98,6 +98,9 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 	if err := r.drain(ctx); err != nil {
 		return nil, fmt.Errorf("drain: %w", err)
 	}
+	if err := r.drainOutbox(ctx); err != nil {
+		return nil, fmt.Errorf("outbox: %w", err)
+	}
 	if found, err := r.check(ctx); err != nil || len(found) > 0 || r.backup == nil {
 		return found, err
 	}

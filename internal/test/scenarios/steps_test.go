@@ -27,6 +27,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"crash":   (*runner).crash,
 	"advance": (*runner).advance,
 	"backup":  (*runner).backUp,
+	"relay":   (*runner).relay,
 
 	"cancel":        (*runner).cancel,
 	"cancel-by-key": (*runner).cancelByKey,
@@ -158,13 +159,21 @@ func (r *runner) schedule(ctx context.Context, s step) (scheduled notifyq.Schedu
 	if !s.has("tx") {
 		return r.app.Schedule(ctx, n)
 	}
+	var events []notifyq.Event
 	err = dbpool.RetryConflicts(ctx, func() error {
 		return pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) (err error) {
+			if events, err = r.publishBeside(ctx, tx, s); err != nil {
+				return err
+			}
 			scheduled, err = r.app.ScheduleTx(ctx, tx, n)
 			return err
 		})
 	})
-	return scheduled, err
+	if err != nil {
+		return scheduled, err
+	}
+	r.published = append(r.published, events...)
+	return scheduled, nil
 }
 
 // ignore returns nil for the expected errors.
