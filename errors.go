@@ -36,6 +36,14 @@ var (
 	ErrLeaseLost = errors.New("lease lost")
 )
 
+// Errors of the actions on one event.
+var (
+	// ErrNotDiscardable means that the event is published, or has neither failed nor been parked.
+	ErrNotDiscardable = errors.New("only an unpublished event that has failed or is parked can be discarded")
+	// ErrEventInFlight means that a relay is sending the event. Try again when the attempt has ended, within RelayConfig.Lease.
+	ErrEventInFlight = errors.New("a relay is sending the event")
+)
+
 // ErrNotPending means that [Client.SendNow] found the job expired or in another status. The current job is returned with the error.
 var ErrNotPending = errors.New("only a pending notification can be sent now")
 
@@ -139,6 +147,8 @@ func isSentinel(err error) bool {
 		ErrKeyReused,
 		ErrNotFound,
 		ErrNotParked,
+		ErrNotDiscardable,
+		ErrEventInFlight,
 		ErrNotCancellable,
 		ErrNotPending,
 		ErrNotRedrivable,

@@ -107,7 +107,8 @@ type Problem struct {
 // # What the checks examine
 //
 //   - Of channel_paused, no_worker, circuit_open and channel_lagging, a channel has only the first that applies.
-//   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case.
+//   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case. It is
+//     not reported while a relay runs and the schema has no jobs.
 //   - channel_lagging counts held jobs only in their tenant's report, and those of single recipients only from five
 //     recipients. Jobs that are deferred by a paused group, a recipient's rate limit or quiet hours are not due, so
 //     they raise no problem. Neither does a fallback until its primary has failed, unless more than 1,000 such
@@ -122,6 +123,10 @@ type Problem struct {
 //   - budget_exhausted is critical if jobs are due and the reserve is used too, or if one source has 5,000 due jobs or
 //     half a budget outside the reserve. A tenant sees it only while its own jobs wait, and without figures.
 //   - events_lagging also appears if a finished request has waited a minute for its event.
+//   - no_relay examines 1,000 topics and the 1,000 events that have been due longest. If no relay runs at all, it appears once
+//     an event is a minute old.
+//   - workers_outdated needs a relay with topics, or an event with headers or order. It examines the first 1,000 pending events
+//     and the latest 1,000 published ones.
 //
 // jobs_failed examines the latest 10,000 failures and lists the 20 largest groups. It recommends no redrive for jobs
 // that expired, failed over an hour ago or may already have been delivered. It never counts these failed jobs:
@@ -140,7 +145,7 @@ const (
 	ProblemWritesBlocked    ProblemCode = "writes_blocked"    // a table is locked, or the database is read-only
 	ProblemNoWorker         ProblemCode = "no_worker"         // no worker is running for Channel, or at all
 	ProblemWorkersOffline   ProblemCode = "workers_offline"   // workers were killed or are frozen
-	ProblemWorkersOutdated  ProblemCode = "workers_outdated"  // not reported by this version
+	ProblemWorkersOutdated  ProblemCode = "workers_outdated"  // older workers or relays ignore the outbox's topics, headers and order
 	ProblemChannelPaused    ProblemCode = "channel_paused"    // an operator paused the channel
 	ProblemCircuitOpen      ProblemCode = "circuit_open"      // a circuit is open, and nothing on the channel succeeds
 	ProblemChannelLagging   ProblemCode = "channel_lagging"   // due jobs are not claimed in time
@@ -154,6 +159,16 @@ const (
 	ProblemEventsFailing    ProblemCode = "events_failing"    // publishing keeps failing
 	ProblemEventsLagging    ProblemCode = "events_lagging"    // due events are not claimed in time
 	ProblemEventsParked     ProblemCode = "events_parked"     // events are no longer retried
+)
+
+// Problems with the relays of the outbox.
+//
+// Publishers differ if their Go types do, or if notifyq's own have no address in common. Two values of one custom type, or two of
+// [PublisherFunc], count as the same. Two webhooks with different URLs are a [ProblemSettingsDiffer].
+const (
+	ProblemPublishersCompete ProblemCode = "publishers_compete" // relays with different publishers can take the same events
+	ProblemNoRelay           ProblemCode = "no_relay"           // no running relay takes a topic that has due events
+	ProblemKeysBlocked       ProblemCode = "keys_blocked"       // an ordered event is parked, or has failed three times
 )
 
 // Problems of jobs that wait for their tenant's limits, and therefore do not count as lag; see [TenantLimits].

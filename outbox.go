@@ -325,31 +325,128 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 	return e
 }
 
-// RedriveEvent makes a parked event due immediately, with the same ID and a reset attempt count. It returns
-// [ErrNotFound] if the event does not exist and [ErrNotParked] if it is not parked.
+// BlockedKey is a key whose first ordered event has failed or is parked. Its later events wait until that event is published or
+// discarded.
+type BlockedKey struct {
+	Tenant  string
+	Key     string
+	Waiting int // the number of later events, capped at 1,000
+
+	// The remaining fields describe the first event.
+	EventID   uuid.UUID
+	Topic     string
+	Reason    ParkedReason // empty while the event is still retried
+	Failures  int
+	LastError string // sanitized and truncated to 4 KB
+	CreatedAt time.Time
+}
+
+// BlockedParams holds the pagination options for [Client.ListBlocked].
+type BlockedParams struct {
+	Limit  int    // default 50, 1 to 1,000
+	Cursor string // BlockedPage.Next from the previous page
+}
+
+// BlockedPage is one page of blocked keys, ordered by EventID.
+type BlockedPage struct {
+	Keys []BlockedKey
+	Next string
+}
+
+// ListBlocked returns one page of blocked keys. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) ListBlocked(ctx context.Context, p BlockedParams) (BlockedPage, error) {
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := cmp.Or(c.checkOutboxAccess(), checkPageSize(p.Limit)); err != nil {
+		return BlockedPage{}, err
+	}
+
+	after, err := parkedCursor.decode(p.Cursor)
+	if err != nil {
+		return BlockedPage{}, err
+	}
+
+	rows, err := c.store.Blocking(ctx, c.pool, after, p.Limit)
+	if err != nil {
+		return BlockedPage{}, databaseError("list", err)
+	}
+
+	page := BlockedPage{Keys: fromRows(rows, blockedFromRow)}
+	if len(rows) == p.Limit {
+		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
+	}
+	return page, nil
+}
+
+func blockedFromRow(r *store.BlockingEvent) BlockedKey {
+	return BlockedKey{
+		Tenant:    r.Tenant,
+		Key:       r.Key,
+		Waiting:   r.Waiting,
+		EventID:   r.ID,
+		Topic:     r.Topic,
+		Reason:    ParkedReason(r.Reason),
+		Failures:  r.Failures,
+		LastError: r.LastError,
+		CreatedAt: utc(r.CreatedAt),
+	}
+}
+
+// RedriveEvent makes an event due immediately, with the same ID and a reset attempt count. The event must be parked, or be
+// the first of a [BlockedKey]. Otherwise it returns [ErrNotParked]. It can also return [ErrNotFound] or [ErrEventInFlight].
 func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name:          "redrive",
 		op:            op,
 		validationErr: c.checkOutboxAccess(),
 		run: func(q store.Querier) (none, error) {
-			done, found, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
+			change, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
 			if err != nil {
 				return none{}, err
 			}
-			if !found {
-				return none{}, ErrNotFound
-			}
-			if !done {
-				return none{}, ErrNotParked
-			}
-			return none{}, nil
+			return none{}, eventChangeError(change, ErrNotParked)
 		},
 		onCommit: func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
 		wakes:    c.relayWakers,
 	})
 
 	return err
+}
+
+// DiscardEvent deletes an event that has failed or is parked. If the event is ordered, the next one of its key is published. An
+// earlier attempt with an unknown outcome may still have reached the broker.
+//
+// It returns [ErrNotFound], [ErrNotDiscardable] or [ErrEventInFlight] if it changed nothing.
+func (c *Client) DiscardEvent(ctx context.Context, id uuid.UUID, op Operation) error {
+	_, err := perform(ctx, c, ownTx, action[none]{
+		name:          "discard",
+		op:            op,
+		validationErr: c.checkOutboxAccess(),
+		run: func(q store.Querier) (none, error) {
+			change, err := c.store.DiscardEvent(ctx, q, id, store.By(op))
+			if err != nil {
+				return none{}, err
+			}
+			return none{}, eventChangeError(change, ErrNotDiscardable)
+		},
+		onCommit: func(none) { c.log.Info("event.discarded", "eventId", id, "actor", op.Actor) },
+		wakes:    c.relayWakers,
+	})
+
+	return err
+}
+
+// eventChangeError returns wrongState if the action does not apply to the event.
+func eventChangeError(change store.EventChange, wrongState error) error {
+	switch {
+	case change.Done:
+		return nil
+	case change.InFlight:
+		return ErrEventInFlight
+	case change.Found:
+		return wrongState
+	default:
+		return ErrNotFound
+	}
 }
 
 // RedriveEventsParams selects events for [Client.RedriveEvents]. The zero value redrives the first 100 parked events

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -99,7 +100,7 @@ type RelayConfig struct {
 	EventRetention time.Duration
 
 	// ParkedRetention is how long parked events are kept, at least 1 min; see WorkerConfig.ParkedRetention. The default
-	// of 0 keeps them forever.
+	// of 0 keeps them forever. Ordered events are always kept.
 	ParkedRetention time.Duration
 
 	// clock replaces the system clock in tests.
@@ -282,19 +283,28 @@ func (r *Relay) register(ctx context.Context, ownPool *pgxpool.Pool) (wait func(
 	return func() { dbpool.Within(time.Second, wg.Wait) }
 }
 
-// settings returns what must match among the relays of the outbox.
+// settings describes the relay, and returns what must match among the relays that take the same events.
 func (r *Relay) settings() []registration.Setting {
 	only := onlyEndpoint(r.cfg.Publisher)
 	all := []registration.Setting{
-		registeredSetting("WEBHOOK_EVENT_DETAILS", "EventDetails", r.cfg.EventDetails),
+		registration.New(registration.DetailsKey, r.cfg.EventDetails),
 		registeredSetting("WEBHOOK_MAX_ATTEMPTS", "MaxAttempts", cmp.Or(only.MaxAttempts, r.cfg.MaxAttempts)),
 	}
 
 	if only.Name != "" { // the target is not secret: webhook_endpoints stores it too
-		all = append(all, registeredSetting("WEBHOOK_URL", "Publisher", only.Target))
+		all = append(all, registration.New(registration.EndpointKey, only.Target))
 	}
 
-	return append(all, registration.Of(r.cfg.Publisher)...)
+	all = append(all, registration.Of(r.cfg.Publisher)...)
+	for i := range all {
+		all[i].OfRelay = true
+	}
+
+	publisherType := strings.TrimPrefix(fmt.Sprintf("%T", r.cfg.Publisher), "*")
+	return append(all, registration.Outbox(&registration.Relay{
+		Topics:    r.topics.String(),
+		Publisher: cleanText(publisherType, maxTextBytes),
+	}))
 }
 
 // eventRetentionSettings omits a zero retention, which leaves deletion to other processes.

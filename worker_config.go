@@ -229,7 +229,7 @@ type WorkerConfig struct {
 	EventRetention time.Duration
 
 	// ParkedRetention is how long parked events are kept, including those of a disabled endpoint, at least 1 min. A
-	// deleted event cannot be redriven. The default, 0, keeps them forever.
+	// deleted event cannot be redriven. The default, 0, keeps them forever. Ordered events are always kept.
 	ParkedRetention time.Duration
 
 	// AuditRetention is how long audit entries are kept, at least 24 h. The default, 0, keeps them forever. Any other

@@ -55,6 +55,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"finish_purge":          {text: "Tenant purge finished"},
 	"add_suppressions":      {text: "Suppressions added", counts: "suppression"},
 	"remove_suppressions":   {text: "Suppressions removed", counts: "suppression"},
+	"discard_event":         {text: "Event discarded"},
 	"redrive_event":         {text: "Event redriven"},
 	"redrive_events":        {text: "Events redriven in bulk", counts: "event"},
 	"enable_endpoint":       {text: "Operator endpoint enabled"},

@@ -245,6 +245,11 @@ func (s *site) webhookRoutes() map[string]func(*request) error {
 		"POST /receivers/events/resend":      requireAllTenants(requireOperator(s.redriveEvents)),
 		"POST /receivers/events/{id}/resend": requireAllTenants(requireOperator(s.redriveEvent)),
 
+		"GET /receivers/blocked":               requireAllTenants(s.serveBlockedKeys),
+		"POST /receivers/blocked/{id}/resend":  requireAllTenants(requireOperator(s.redriveBlockingEvent)),
+		"POST /receivers/blocked/{id}/discard": requireAllTenants(requireOperator(s.discardBlockingEvent)),
+		"GET /receivers/blocked/{id}/{action}": redirectUp(2),
+
 		"GET /receivers/enable":             redirectUp(1),
 		"GET /receivers/events/resend":      redirectUp(1),
 		"GET /receivers/events/{id}/resend": redirectUp(2),

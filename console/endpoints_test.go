@@ -118,3 +118,34 @@ func TestEventsAreRedrivenSinglyOrInBulk(t *testing.T) {
 	b.post("receivers/events/resend", url.Values{"PerSecond": {"0"}, "Cause": {"refused"}})
 	require.Zero(t, b.parked("strict"))
 }
+
+func TestBlockedKeysAreShownAndFreed(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	require.Contains(t, b.get("receivers/blocked"), "No key is blocked")
+	b.exec(`select @publish('order.paid', 'b', key, ordered => true)
+		from unnest(array['order-42', 'order-42', 'ann' || chr(64) || 'example.com']) key`)
+	b.exec(`update @outbox_events set failure_count = 3, last_error = 'too large', next_attempt_at = now() + interval '1 hour'
+		where seq in (select min(seq) from @outbox_events group by key)`)
+
+	body := b.get("receivers/blocked")
+	require.Regexp(t, `(?s)2 keys.*order-42.*retrying.*too large \(3 failures\).*1 event`, body)
+	require.NotContains(t, body, "ann@")
+
+	page, err := b.client.ListBlocked(t.Context(), notifyq.BlockedParams{})
+	require.NoError(t, err)
+	first, second := "receivers/blocked/"+page.Keys[0].EventID.String(), "receivers/blocked/"+page.Keys[1].EventID.String()
+	require.Contains(t, body, first+"/discard")
+
+	b.exec(`update @outbox_events set claim_token = id, locked_by = 'r' where failure_count > 0`)
+	status, body := b.post(first+"/discard", nil)
+	require.Equal(t, http.StatusConflict, status)
+	require.Contains(t, body, "relay is sending the event")
+	b.exec(`update @outbox_events set claim_token = null, locked_by = null`)
+
+	_, body = b.post(first+"/discard", nil)
+	require.Contains(t, body, "Event discarded.")
+	_, body = b.post(second+"/resend", nil)
+	require.Contains(t, body, "No key is blocked")
+	require.Contains(t, b.get("audit"), "Event discarded")
+}

@@ -122,6 +122,12 @@ func asPageError(err error) *pageError {
 			title:  "Invalid input",
 			Do:     invalid.Field + ": " + invalid.Rule,
 		}
+	case errors.Is(err, notifyq.ErrEventInFlight):
+		return &pageError{
+			status: http.StatusConflict,
+			title:  "A relay is sending the event",
+			Do:     "Try again when the attempt has ended.",
+		}
 	case isConflict(err):
 		return &pageError{
 			status: http.StatusConflict,
@@ -150,6 +156,7 @@ func isConflict(err error) bool {
 	return errors.Is(err, notifyq.ErrNotCancellable) ||
 		errors.Is(err, notifyq.ErrNotRedrivable) ||
 		errors.Is(err, notifyq.ErrNotParked) ||
+		errors.Is(err, notifyq.ErrNotDiscardable) ||
 		errors.Is(err, notifyq.ErrRedriveOver) ||
 		errors.Is(err, notifyq.ErrNotPending)
 }

@@ -102,20 +102,9 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 }
 
 func (s *site) redriveEvent(req *request) error {
-	op, err := req.operation()
-	if err != nil {
+	if err := req.changeEvent(req.client.RedriveEvent); err != nil {
 		return err
 	}
-
-	id, err := uuid.Parse(req.r.PathValue("id"))
-	if err != nil {
-		return errNoEvent
-	}
-
-	if err := req.client.RedriveEvent(req.ctx(), id, op); err != nil {
-		return replaceNotFound(err, errNoEvent)
-	}
-
 	return req.redirectWithNotice(parkedEventsURL(endpointName(req)), "event-redriven")
 }
 

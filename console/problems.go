@@ -116,6 +116,10 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return "redrives"
 	case notifyq.ProblemEndpointDisabled, notifyq.ProblemEventsParked:
 		return parkedEventsURL(p.Endpoint)
+	case notifyq.ProblemKeysBlocked:
+		return blockedKeysURL
+	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated:
+		return "" // no page has more than the advice
 	case notifyq.ProblemEventsFailing, notifyq.ProblemEventsLagging:
 		return "receivers"
 	default:

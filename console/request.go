@@ -141,6 +141,7 @@ var notices = map[string]string{
 	"webhook-replayed":  "The deliveries will be resent.",
 	"replayed-partly":   "1,000 deliveries will be resent. More are still parked.",
 	"replayed-none":     "Nothing was resent, because no delivery is parked or the selected one is being sent.",
+	"event-discarded":   "Event discarded.",
 	"event-redriven":    "Event redriven.",
 	"events-redriven":   "Events redriven (up to 1,000 at a time).",
 }

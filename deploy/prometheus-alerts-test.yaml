@@ -20,6 +20,22 @@ tests:
               summary: No notifyq worker is running in a
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoworker
 
+  - name: a relay is enough only in a namespace without jobs
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_build_info{namespace="a",instance="a:1"}', values: 1x240}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="a",instance="a:1"}', values: 1x240}
+      - {series: 'notifyq_jobs{namespace="a",instance="a:1",status="pending"}', values: 1x240}
+      - {series: 'notifyq_build_info{namespace="b",instance="b:1"}', values: 1x240}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="b",instance="b:1"}', values: 1x240}
+      - {series: 'notifyq_jobs{namespace="b",instance="b:1",status="pending"}', values: 0x240}
+    alert_rule_test:
+      - alertname: NotifyqNoWorker
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: a}
+            exp_annotations: *no_worker_in_a
+
   - name: every namespace has a worker
     interval: 30s
     input_series:

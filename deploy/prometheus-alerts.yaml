@@ -18,10 +18,11 @@ groups:
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqtargetdown
       - alert: NotifyqNoWorker
         # Fires for each namespace that had notifyq metrics in the last day, or if there are no metrics at all. Silence
-        # it for a day when you remove an installation.
+        # it for a day when you remove an installation. A relay is enough while there are no jobs.
         expr: |
           count by (namespace) (last_over_time(notifyq_build_info[1d]))
             unless on (namespace) count by (namespace) (notifyq_worker_poll_age_seconds)
+            unless on (namespace) (sum by (namespace) (notifyq_jobs) == 0 and on (namespace) notifyq_relay_poll_age_seconds)
           or absent_over_time(notifyq_build_info[1d])
         for: 5m
         labels: {severity: page}

@@ -32,6 +32,8 @@ const (
 	codeNameTaken            = "name_taken"
 	codeNotConfigured        = "not_configured"
 	codeNotParked            = "not_parked"
+	codeNotDiscardable       = "not_discardable"
+	codeEventInFlight        = "event_in_flight"
 	codeNotPending           = "not_pending"
 	codeRedriveOver          = "redrive_over"
 	codeRequestTimeout       = "request_timeout"
@@ -168,7 +170,11 @@ func problemFor(err error) *problem {
 		return conflict(codeNotConfigured,
 			"The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.")
 	case errors.Is(err, notifyq.ErrNotParked):
-		return conflict(codeNotParked, "Only a parked event can be redriven.")
+		return conflict(codeNotParked, "Only a parked event, or one that blocks its key, can be redriven.")
+	case errors.Is(err, notifyq.ErrNotDiscardable):
+		return conflict(codeNotDiscardable, "Only an unpublished event that has failed or is parked can be discarded.")
+	case errors.Is(err, notifyq.ErrEventInFlight):
+		return conflict(codeEventInFlight, "A relay is sending the event. Try again when the attempt has ended.")
 	case errors.Is(err, notifyq.ErrNotPending):
 		return conflict(codeNotPending, "Only a pending notification can be sent now, and only until it expires.")
 	case errors.Is(err, notifyq.ErrRedriveOver):
@@ -276,7 +282,9 @@ var problemCodes = []struct {
 		http.StatusConflict, codeNotConfigured,
 		"Tenant webhooks require ENCRYPTION_KEYS, users require USERS=true, and changing API keys requires a grant.",
 	},
-	{http.StatusConflict, codeNotParked, "The event is pending or published."},
+	{http.StatusConflict, codeNotParked, "The event is published, or is pending and blocks no key."},
+	{http.StatusConflict, codeNotDiscardable, "The event is published, or has neither failed nor been parked."},
+	{http.StatusConflict, codeEventInFlight, "A relay is sending the event. Retry later."},
 	{http.StatusConflict, codeRedriveOver, "The redrive is done or cancelled."},
 	{http.StatusRequestEntityTooLarge, codeBodyTooLarge, "The body exceeds the route's limit."},
 	{http.StatusUnsupportedMediaType, codeUnsupportedMediaType, "The body has the wrong content type or is compressed."},

@@ -142,6 +142,8 @@ POST   /webhook-endpoints/{name}/rotate-secret -       401    401     403      4
 POST   /webhook-endpoints/{name}/test          -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/replay        -       401    401     403      403  404     404  404   404   404
 GET    /events/parked                          -       401    401     403      403* 403     403* 403*  403*  200
+GET    /events/blocked                         -       401    401     403      403* 403     403* 403*  403*  200
+POST   /events/{id}/discard                    -       401    401     403      403  403*    403* 403*  403*  404
 POST   /events/retry                           -       401    401     403      403  403*    403* 403*  403*  200
 POST   /replay?vendorLog=true                  -       401    401     403      403  403*    403* 403*  403*  200
 POST   /events/{id}/retry                      -       401    401     403      403  403*    403* 403*  403*  404

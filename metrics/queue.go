@@ -77,7 +77,7 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 		events: newDesc("outbox_events",
 			"Outbox events by state. Parked events are no longer retried; held counts events that are parked because their endpoint is disabled.",
 			"state"),
-		oldestPending: newDesc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
+		oldestPending: newDesc("outbox_oldest_pending_seconds", "Age of the oldest pending event, including ordered events behind a blocked key."),
 		oldestDue: newDesc("outbox_oldest_due_seconds",
 			"How long the oldest due event, or delivery to a tenant's endpoint, has waited to be claimed."),
 		failing: newDesc("outbox_failing_events",

@@ -421,7 +421,7 @@ CREATE TABLE operations (
     user_ref        uuid,
 
     CONSTRAINT operations_pkey PRIMARY KEY (id),
-    CONSTRAINT operations_subject CHECK ((what = ANY (ARRAY['cancel'::text, 'redrive'::text, 'reveal'::text, 'send_now'::text])) = (job_id IS NOT NULL) AND (what = ANY (ARRAY['pause'::text, 'resume'::text, 'set_budget'::text, 'delete_budget'::text])) = (channel IS NOT NULL) AND (what = 'redrive_event'::text) = (event_id IS NOT NULL) AND CASE what WHEN 'enable_endpoint'::text THEN endpoint IS NOT NULL WHEN 'redrive_events'::text THEN true ELSE endpoint IS NULL END),
+    CONSTRAINT operations_subject CHECK ((what = ANY (ARRAY['cancel'::text, 'redrive'::text, 'reveal'::text, 'send_now'::text])) = (job_id IS NOT NULL) AND (what = ANY (ARRAY['pause'::text, 'resume'::text, 'set_budget'::text, 'delete_budget'::text])) = (channel IS NOT NULL) AND (what = ANY (ARRAY['redrive_event'::text, 'discard_event'::text])) = (event_id IS NOT NULL) AND CASE what WHEN 'enable_endpoint'::text THEN endpoint IS NOT NULL WHEN 'redrive_events'::text THEN true ELSE endpoint IS NULL END),
     CONSTRAINT operations_what CHECK (what ~ '^[a-z_]{1,40}$'::text)
 );
 CREATE INDEX operations_channel ON operations (channel, at) WHERE channel IS NOT NULL;
@@ -475,6 +475,7 @@ CREATE TABLE outbox_events (
     CONSTRAINT outbox_events_parked CHECK ( CASE WHEN parked_at IS NULL THEN parked_reason IS NULL ELSE parked_reason IS NOT NULL AND (parked_reason = ANY (ARRAY['exhausted'::text, 'refused'::text, 'disabled'::text])) END)
 ) WITH (fillfactor=90, autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
+CREATE INDEX outbox_events_blocking ON outbox_events (id) WHERE order_key IS NOT NULL AND published_at IS NULL AND (parked_at IS NOT NULL OR failure_count > 0);
 CREATE INDEX outbox_events_deferred ON outbox_events (deferred_for, failure_count, created_at DESC) WHERE deferred_for IS NOT NULL AND num_nonnulls(claim_token, published_at, parked_at) = 0;
 CREATE INDEX outbox_events_due ON outbox_events (next_attempt_at, id, status) WHERE published_at IS NULL AND parked_at IS NULL;
 CREATE INDEX outbox_events_failing ON outbox_events (failure_count) WHERE published_at IS NULL AND parked_at IS NULL AND failure_count > 0;

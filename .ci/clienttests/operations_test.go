@@ -159,7 +159,7 @@ func (c *caller) job(name, members, status string) {
 const lists = `list-audit-log list-categories list-channels get-deliverability list-parked-events list-failures list-groups list-holds
 	list-limits list-notifications list-policies list-redrives get-status list-suppressions export-suppressions list-tenants list-usage
 	list-users list-webhook-endpoints list-workers search-notifications search-suppressions search-users get-default-limits
-	get-health get-livez get-readyz get-metrics`
+	list-blocked-keys get-health get-livez get-readyz get-metrics`
 
 func TestOgenDecodesEveryOperation(t *testing.T) {
 	c := newCaller(t)
@@ -225,6 +225,7 @@ func (c *caller) webhooks() {
 	c.job("parked", "", "SENT")
 	await(c.t, "a delivery is parked", func() bool { c.run("list-webhook-deliveries"); return c.member("state") == "parked" })
 	c.call("retry-event", "", "404") // the operator's endpoint accepts every event
+	c.call("discard-event", "", "404")
 	c.run(`list-webhook-endpoints get-status retry-events
 		enable-webhook-endpoint {}
 		replay-webhook-deliveries update-webhook-endpoint delete-webhook-endpoint`)

@@ -39,6 +39,7 @@ func (s *snapshot) report() Health {
 		s.limitProblems(),
 		s.policyProblems(),
 		s.hookProblems(),
+		s.relayProblems(),
 		s.eventProblems(),
 		s.webhookProblems(),
 		s.refusalProblems(),
@@ -72,6 +73,10 @@ func (s *snapshot) report() Health {
 }
 
 func (s *snapshot) workersKnown() bool { return !slices.Contains(s.unchecked, "workers") }
+
+func (s *snapshot) hasLiveWorker() bool {
+	return slices.ContainsFunc(s.workers, func(worker store.KnownWorker) bool { return worker.Alive })
+}
 
 func (s *snapshot) databaseProblems() []Problem {
 	var problems []Problem
@@ -120,7 +125,7 @@ func (s *snapshot) workerProblems() []Problem {
 	}
 
 	var problems []Problem
-	if !slices.ContainsFunc(s.workers, func(worker store.KnownWorker) bool { return worker.Alive }) {
+	if !s.hasLiveWorker() && !s.outboxOnly {
 		problems = append(problems, Problem{
 			Code:   ProblemNoWorker,
 			Level:  LevelCritical,

@@ -171,6 +171,25 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.outbox.Parked = 2 },
 		LevelWarning, operatorOnly, "2 parked events will not be retried.", "notifyq events redrive -all",
 	},
+	ProblemPublishersCompete: {
+		func(s *snapshot) {
+			s.processes = []store.Process{currentRelay("a", "main.sqs", ""), currentRelay("b", "main.sns", "order.*")}
+		},
+		LevelWarning, operatorOnly,
+		`Different publishers compete for the same events: main.sqs on relay a takes all topics, and main.sns on relay b takes "order.*".`, "",
+	},
+	ProblemNoRelay: {
+		func(s *snapshot) { s.outbox.OldestPending, s.outbox.Pending = time.Minute, 7 },
+		LevelWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
+	},
+	ProblemKeysBlocked: {
+		func(s *snapshot) { s.blockedKeys.Count = 2 },
+		LevelWarning, operatorOnly, "Ordered events are blocked for 2 keys, whose first event is parked or keeps failing.", "notifyq events -blocked",
+	},
+	ProblemWorkersOutdated: {
+		func(s *snapshot) { s.processes, s.usesHeadersOrOrder = []store.Process{olderRelay("a")}, true },
+		LevelWarning, operatorOnly, "The outbox uses topics, headers or order, which the earlier release on relay a ignores.", "",
+	},
 	ProblemBounceRate: {
 		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 250, 10, 0)} },
 		LevelCritical, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a bounce rate of 4.00%: 10 of 250 sent.`,
@@ -206,8 +225,7 @@ var problemCases = map[ProblemCode]struct {
 func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, LevelOK, healthyQueue().report().Level)
-	unused := []ProblemCode{ProblemWorkersOutdated}
-	require.ElementsMatch(t, slices.Collect(maps.Keys(problemTable)), slices.AppendSeq(unused, maps.Keys(problemCases)))
+	require.ElementsMatch(t, slices.Collect(maps.Keys(problemTable)), slices.Collect(maps.Keys(problemCases)))
 	for code, c := range problemCases {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()

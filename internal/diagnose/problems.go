@@ -92,6 +92,10 @@ const (
 	ProblemSecretUnreadable ProblemCode = "secret_unreadable"
 	ProblemNotAllowed       ProblemCode = "not_allowed"
 	ProblemWebhooksHeld     ProblemCode = "webhooks_held"
+
+	ProblemPublishersCompete ProblemCode = "publishers_compete"
+	ProblemNoRelay           ProblemCode = "no_relay"
+	ProblemKeysBlocked       ProblemCode = "keys_blocked"
 )
 
 // problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, redrives and webhook
@@ -136,6 +140,10 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemEventsLagging:   operatorOnly,
 	ProblemWebhooksHeld:    operatorOnly,
 	ProblemEventsParked:    operatorOnly,
+
+	ProblemPublishersCompete: operatorOnly,
+	ProblemNoRelay:           operatorOnly,
+	ProblemKeysBlocked:       operatorOnly,
 }
 
 func problemsForTenant(problems []Problem) []Problem {

@@ -16,6 +16,7 @@ const maxSettingProblems = 20
 type processValue struct {
 	*store.Process
 	fingerprints []string
+	ofRelay      bool
 }
 
 // settingProblems reports each setting on which running processes disagree, once.
@@ -23,7 +24,7 @@ func (s *snapshot) settingProblems() []Problem {
 	byKey := map[registration.Key][]processValue{}
 	for i := range s.processes {
 		for _, setting := range s.processes[i].Settings {
-			value := processValue{Process: &s.processes[i], fingerprints: setting.Fingerprints}
+			value := processValue{Process: &s.processes[i], fingerprints: setting.Fingerprints, ofRelay: setting.OfRelay}
 			byKey[setting.Key] = append(byKey[setting.Key], value)
 		}
 	}
@@ -35,8 +36,7 @@ func (s *snapshot) settingProblems() []Problem {
 	var problems []Problem
 	reported := map[string]bool{}
 	for _, key := range keys {
-		values := byKey[key]
-		how, do := s.disagreement(key.Rule, values)
+		values, how, do := s.firstDisagreement(key.Rule, byKey[key])
 		if how == "" || reported[key.Name] || len(problems) == maxSettingProblems {
 			continue
 		}
@@ -62,6 +62,16 @@ func (s *snapshot) settingProblems() []Problem {
 	return problems
 }
 
+// firstDisagreement also returns the values that were compared.
+func (s *snapshot) firstDisagreement(rule registration.Rule, all []processValue) (values []processValue, how, do string) {
+	for _, values := range competingValues(all) {
+		if how, do := s.disagreement(rule, values); how != "" {
+			return values, how, do
+		}
+	}
+	return nil, "", ""
+}
+
 // disagreement describes how values break their rule, and what to do. Both are empty if the processes agree.
 func (s *snapshot) disagreement(rule registration.Rule, values []processValue) (how, do string) {
 	switch rule {
@@ -77,6 +87,7 @@ func (s *snapshot) disagreement(rule registration.Rule, values []processValue) (
 		}
 	case registration.Keyring:
 		return s.missingKey(values), "Give the API and the workers the same keys. Keep every key that has encrypted a secret."
+	case registration.Describes, registration.Destination:
 	}
 
 	return "", ""

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -109,6 +110,12 @@ type snapshot struct {
 	processes    []store.Process              // only in the operator's snapshot
 	missingFiles []templateaccess.MissingFile // likewise
 	unreadable   []store.UnreadableEndpoint
+
+	// These are read only if a rule needs them.
+	outboxOnly         bool // a relay runs, and the schema has no jobs
+	usesHeadersOrOrder bool
+	dueTopics          map[topics.Topic]time.Time
+	blockedKeys        store.BlockedKeys
 
 	requestsOverdue bool
 	reputations     []store.Reputation
@@ -323,6 +330,15 @@ func (r Reader) loadProcesses(ctx context.Context, snap *snapshot) error {
 	}
 
 	snap.processes, err = r.Store.Processes(ctx, r.Pool)
+	if err != nil {
+		return err
+	}
+	if snap.hasLiveWorker() || len(snap.relays()) == 0 {
+		return nil
+	}
+
+	hasJobs, err := r.Store.HasAnyJob(ctx, r.Pool)
+	snap.outboxOnly = !hasJobs
 	return err
 }
 
@@ -344,7 +360,11 @@ func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {
 	}
 
 	snap.requestsOverdue, err = r.Store.RequestEventsOverdue(ctx, r.Pool)
-	return err
+	if err != nil {
+		return err
+	}
+
+	return r.checkRelays(ctx, snap)
 }
 
 // checkFailures keeps the failures of the requests that ended within recentWindow.

@@ -529,3 +529,13 @@ func (s *Store) RequestEventsOverdue(ctx context.Context, pool *pgxpool.Pool) (o
 	})
 	return overdue, err
 }
+
+var hasAnyJobSQL = register(`select (select n.id from @notifications n order by n.id desc limit 1) is not null`)
+
+// HasAnyJob reports whether the schema has a job in any status.
+func (s *Store) HasAnyJob(ctx context.Context, pool *pgxpool.Pool) (found bool, err error) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(hasAnyJobSQL)).QueryRow(scanInto(&found))
+	})
+	return found, err
+}

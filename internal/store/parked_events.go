@@ -96,29 +96,6 @@ func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
 	return event, nil
 }
 
-// A redriven event is due immediately, with a new retry budget. It keeps its last error.
-var redriveEventSQL = register(`
-with back as (
-    update @outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = statement_timestamp()
-     where e.id = $1 and e.parked_at is not null
-    returning e.id
-), operation as (
-    insert into @operations (id, what, event_id, actor, reason) overriding system value
-    select {operation_id}, 'redrive_event', id, $2, $3 from back
-)
-select (select count(*) from back), (select count(*) from @outbox_events where id = $1)`)
-
-// RedriveEvent redrives one parked event. It reports whether it did and whether the event exists.
-func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (done, found bool, err error) {
-	var redriven, existing int
-	err = q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason).Scan(&redriven, &existing)
-	if err != nil {
-		return false, false, err
-	}
-	return redriven > 0, existing > 0, nil
-}
-
 // The filter and cursor conditions shared by the parked event statements.
 const (
 	parkedScope = ` e.parked_at is not null

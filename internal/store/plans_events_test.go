@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // eventPlans are the relay's statements and the bulk operations on parked events.
@@ -171,6 +172,44 @@ func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
 			sql: p.store.sql(endRunsSQL), args: endRunsArgs([]EventRun{{IDs: []uuid.UUID{first, second}, Token: p.token}}),
 			reads: []string{byID}, pages: 100,
 		},
+	}
+
+	p.check(t, "stale", plans)
+	p.analyze(t)
+	p.check(t, "analyzed", plans)
+}
+
+func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
+	t.Parallel()
+	p := newPlanTables(t)
+	p.analyze(t)
+
+	waiting := level.Size(10_000, 100_000)
+	p.exec(t, `insert into @outbox_events (id, topic, key, body, order_key, seq, next_attempt_at)
+		select md5(i::text)::uuid, 'o', 'k', 'b', $2, i, 'infinity' from generate_series(1, $1::int) i`, waiting, anID)
+	p.exec(t, `insert into @outbox_events (id, topic, key, body, failure_count, published_at)
+		select gen_random_uuid(), 't' || i % 10, 'k', 'b', 1, case when i % 2 = 0 then now() end from generate_series(1, 4000) i`)
+	p.exec(t, `insert into @outbox_signals select now(), id, order_key from @outbox_events where seq <= 10`)
+
+	head := uuid.MustParse("c4ca4238a0b923820dcc509a6f75849b") // md5('1')
+	p.exec(t, `update @outbox_events set failure_count = 3, next_attempt_at = now() + '1 h' where id = $1`, head)
+
+	const byID, byTime, byKey, blocking = "outbox_events_pkey", "outbox_events_due", "outbox_events_order", "outbox_events_blocking"
+	sql, action := p.store.sql, []any{pgUUID(head), "actor", "reason"}
+	plans := map[string]planned{
+		"ordered":    {sql: sql(hasOrderedEventsSQL), reads: []string{byKey}, pages: 10},
+		"signal lag": {sql: sql(signalLagSQL), args: []any{signalLagCap}, reads: []string{byKey, "outbox_signals_pkey"}, pages: 80},
+		"count":      {sql: sql(blockedKeysSQL), args: []any{3, blockedKeysCap}, reads: []string{blocking}, pages: 10},
+		"list": {
+			sql: sql(blockingSQL), args: []any{pgUUID(uuid.Nil), planBatch, planBatch}, reads: []string{blocking, byKey}, pages: 120,
+		},
+		"oldest due": {sql: sql(oldestDueEventsSQL), args: []any{planBatch}, reads: []string{byTime}, pages: 120},
+		"features": {
+			sql: sql(sampledHeadersOrOrderSQL), args: []any{planBatch}, reads: []string{byTime, "outbox_events_published"}, pages: 240,
+		},
+		"any job": {sql: sql(hasAnyJobSQL), reads: []string{"notifications_pkey"}, pages: 10},
+		"redrive": {sql: sql(redriveEventSQL), args: action, reads: []string{byID}, pages: 100},
+		"discard": {sql: sql(discardEventSQL), args: action, reads: []string{byID}, pages: 100},
 	}
 
 	p.check(t, "stale", plans)

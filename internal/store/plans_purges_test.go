@@ -82,7 +82,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"suppressions": {"suppressions_tenant", "suppressions_pkey"}, "contents": {"contents_tenant", "contents_pkey"}, "redrives": {"redrives_pkey"},
 		"groups": {"groups_pkey"}, "policies": {"category_policies_pkey"},
 		"users": {"users_pkey"}, "contacts": {"user_contacts_pkey"}, "preferences": {"user_preferences_pkey"}, "notices": {"user_notices_pkey"},
-		"timings": {"user_timings_pkey"},
+		"timings": {"user_timings_pkey"}, "signals": {"outbox_signals_pkey", "outbox_events_order"},
 	}
 	for _, step := range purgeSteps[1:] {
 		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, cursorTime(Cursor{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}

@@ -161,6 +161,20 @@ with walk as materialized (
 )
 select count(*), $2::timestamptz, $3::uuid from walk`)
 
+// A signal has only a hash of its tenant and key, so this takes those of every key without unpublished events. No relay needs them.
+var purgeSignalsSQL = register(`
+with walk as materialized (
+    select s.created_at, s.event_id,
+           $1::text <> '' and (select e.id from @outbox_events e where e.order_key = s.order_key and e.published_at is null
+                                order by e.seq, e.id limit 1) is null as obsolete
+      from @outbox_signals s
+     where (s.created_at, s.event_id) > ($2::timestamptz, $3::uuid)
+     order by s.created_at, s.event_id limit $4
+), gone as (
+    delete from @outbox_signals s using walk where walk.obsolete and s.created_at = any(array[walk.created_at]) and s.event_id = walk.event_id
+)
+select count(*), max(created_at), (array_agg(event_id order by created_at desc, event_id desc))[1] from walk`)
+
 // A delivery does not name its tenant, so this takes those of every deleted endpoint. Nobody can read or send them.
 var purgeDeliveriesSQL = registerWalk("webhook_deliveries",
 	"{mine}", `$1::text <> '' and not exists (select from @tenant_endpoints w where w.id = x.endpoint_id offset 0)`)
@@ -197,6 +211,7 @@ const (
 var purgeSteps = []purgeStep{
 	{name: jobsStep, limit: purgeBatch},
 	{"events", registerWalk("outbox_events"), walkBatch},
+	{"signals", purgeSignalsSQL, walkBatch},
 	{"endpoints", register(byTenantTemplate, "{table}", "tenant_endpoints", "{name}", "name", "{part}", ""), purgeBatch},
 	{"deliveries", purgeDeliveriesSQL, walkBatch},
 	{"owners", registerWalk("job_owners", "{delete}", `delete from @delivery_reports r using walk where walk.mine and r.job_id = any(array[walk.id])`), walkBatch},

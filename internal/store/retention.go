@@ -412,7 +412,7 @@ func (s *Store) PruneEvents(
 // protects concurrently redriven events; the recheck is written so that it cannot use an index.
 var pruneParkedSQL = register(`
 with walk as materialized (
-    select e.id, e.parked_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
+    select e.id, e.order_key is null and e.parked_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from @outbox_events e
      where e.parked_at is not null and e.id > $1
      order by e.id
@@ -427,7 +427,7 @@ with walk as materialized (
 )
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
-// PruneParked deletes events that were parked longer than keep ago.
+// PruneParked deletes events that were parked longer than keep ago. It spares ordered events, whose successors would overtake them.
 func (s *Store) PruneParked(
 	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
 ) (Pruned, error) {

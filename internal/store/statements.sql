@@ -753,6 +753,21 @@ select count(*) from gone;
 -- name: store.bitmapsSQL
 select set_config('enable_bitmapscan', $1, true);
 
+-- name: store.blockedKeysSQL
+select count(*) filter (where e.blocked), count(*) >= $2, min(e.created_at) filter (where e.blocked)
+  from (select e.created_at, e.parked_at is not null or e.failure_count >= $1 as blocked
+          from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0) order by e.id limit $2) e;
+
+-- name: store.blockingSQL
+select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''), e.failure_count,
+       (select count(*) from (select from "notifyq".outbox_events w
+                               where w.order_key = e.order_key and (w.seq, w.id) > (e.seq, e.id) and w.published_at is null
+                               order by w.seq, w.id limit $3) w),
+       e.created_at
+  from "notifyq".outbox_events e
+ where e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0) and e.id > $1
+ order by e.id limit $2;
+
 -- name: store.bouncingScopesOfTenantSQL
 with recent as materialized (
     select c.*, case when c.category <> '' or c.group_name = '' then c.category end as kind
@@ -2394,6 +2409,42 @@ select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_
 -- name: store.discardContentsSQL
 delete from "notifyq".contents c where c.id = any($1::uuid[]);
 
+-- name: store.discardEventSQL
+with target as materialized (
+    select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
+), changed as (
+    delete from "notifyq".outbox_events e using target t where e.id = $1 and not t.in_flight returning e.id, e.order_key
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from changed where order_key is not null
+), operation as (
+    insert into "notifyq".operations (id, what, event_id, actor, reason) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_event', id, $2, $3 from changed
+)
+select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
+       (select count(*) from changed) > 0;
+
+-- name: store.discardEventSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), target as materialized (
+    select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
+), changed as (
+    delete from "notifyq".outbox_events e using target t where e.id = $1 and not t.in_flight returning e.id, e.order_key
+), signalled_rows (created_at, event_id, order_key) as materialized (
+    select * from (select (select now from shared_clock), id, order_key from changed where order_key is not null
+) r (created_at, event_id, order_key)
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select * from signalled_rows where not exists (select from "notifyq".schema_version limit 0)
+    ), operation_rows (id, what, event_id, actor, reason, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_event', id, $2, $3 from changed
+) r (id, what, event_id, actor, reason)
+), operation as (
+    insert into "notifyq".operations (id, what, event_id, actor, reason, at) overriding system value
+    select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
+       (select count(*) from changed) > 0;
+
 -- name: store.dropAttemptsSQL
 with cleared as materialized (
     select x.id
@@ -3912,6 +3963,13 @@ with recursive found (position, tenant, next) as (
      where f.position < $2::integer
 )
 select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.tenant and g.name = $1) is not null from found f where f.position > 0;
+
+-- name: store.hasAnyJobSQL
+select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
+
+-- name: store.hasOrderedEventsSQL
+select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
+         order by e.order_key limit 1) is not null;
 
 -- name: store.hashedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),
@@ -5434,6 +5492,13 @@ select pg_notify($1, $2);
 -- name: store.notifyTxSQL
 select pg_notify($1, $2), pg_notify($3, $4);
 
+-- name: store.oldestDueEventsSQL
+select coalesce((case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C", ''), coalesce(e.status, 0), e.next_attempt_at
+  from "notifyq".outbox_events e
+ where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity' and e.next_attempt_at <= statement_timestamp()
+ order by e.next_attempt_at, e.id limit $1;
+
 -- name: store.oldestDueSQL
 select c.channel, p.priority, coalesce((
            select q.next_attempt_at from "notifyq".notification_queue q
@@ -6062,7 +6127,7 @@ select (select count(*) from walk), (select count(*) from gone), (select max(id:
 
 -- name: store.pruneParkedSQL
 with walk as materialized (
-    select e.id, e.parked_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
+    select e.id, e.order_key is null and e.parked_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from "notifyq".outbox_events e
      where e.parked_at is not null and e.id > $1
      order by e.id
@@ -6395,6 +6460,19 @@ with mine as materialized (
     delete from "notifyq".finished_jobs f using mine where f.job_id = any(array[mine.id])
 )
 delete from "notifyq".notifications n using mine where n.id = any(array[mine.id]);
+
+-- name: store.purgeSignalsSQL
+with walk as materialized (
+    select s.created_at, s.event_id,
+           $1::text <> '' and (select e.id from "notifyq".outbox_events e where e.order_key = s.order_key and e.published_at is null
+                                order by e.seq, e.id limit 1) is null as obsolete
+      from "notifyq".outbox_signals s
+     where (s.created_at, s.event_id) > ($2::timestamptz, $3::uuid)
+     order by s.created_at, s.event_id limit $4
+), gone as (
+    delete from "notifyq".outbox_signals s using walk where walk.obsolete and s.created_at = any(array[walk.created_at]) and s.event_id = walk.event_id
+)
+select count(*), max(created_at), (array_agg(event_id order by created_at desc, event_id desc))[1] from walk;
 
 -- name: store.purgeStatesSQL
 with queued as (
@@ -6935,31 +7013,39 @@ with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timest
 select count(*) from (select from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7) t;
 
 -- name: store.redriveEventSQL
-with back as (
+with target as materialized (
+    select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
+), changed as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = statement_timestamp()
-     where e.id = $1 and e.parked_at is not null
+       set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, claim_token = null, locked_by = null,
+           failure_count = 0, next_attempt_at = statement_timestamp()
+      from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation as (
     insert into "notifyq".operations (id, what, event_id, actor, reason) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_event', id, $2, $3 from back
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_event', id, $2, $3 from changed
 )
-select (select count(*) from back), (select count(*) from "notifyq".outbox_events where id = $1);
+select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
+       (select count(*) from changed) > 0;
 
 -- name: store.redriveEventSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), back as (
+with shared_clock as materialized (select statement_timestamp() as now), target as materialized (
+    select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
+), changed as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = statement_timestamp()
-     where e.id = $1 and e.parked_at is not null
+       set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, claim_token = null, locked_by = null,
+           failure_count = 0, next_attempt_at = statement_timestamp()
+      from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation_rows (id, what, event_id, actor, reason, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_event', id, $2, $3 from back
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_event', id, $2, $3 from changed
 ) r (id, what, event_id, actor, reason)
 ), operation as (
     insert into "notifyq".operations (id, what, event_id, actor, reason, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
-select (select count(*) from back), (select count(*) from "notifyq".outbox_events where id = $1);
+select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
+       (select count(*) from changed) > 0;
 
 -- name: store.redriveEventsAtSQL
 with chosen as materialized (
@@ -8264,6 +8350,15 @@ select p.tenant from "notifyq".tenant_purges p where p.finished_at is null order
 select r.id, coalesce((extract(epoch from greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) - interval '5 seconds' - statement_timestamp()) * 1000000)::bigint, 0)
   from "notifyq".redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100;
 
+-- name: store.sampledHeadersOrOrderSQL
+select count(*) > 0
+  from ((select e.headers, e.order_key from "notifyq".outbox_events e where e.published_at is not null and e.topic is not null
+          order by e.published_at desc limit $1)
+        union all
+        (select e.headers, e.order_key from "notifyq".outbox_events e where e.published_at is null and e.parked_at is null
+          order by e.next_attempt_at, e.id limit $1)) e
+ where e.headers is not null or e.order_key is not null;
+
 -- name: store.saveRateBucketsSQL
 insert into "notifyq".tenant_rates (tenant, rate, tokens, filled_at, retry_at, urgent_until) select unnest($1::text[]) as tenant, unnest($2::float8[]) as rate, unnest($3::float8[]) as tokens, unnest($4::timestamptz[]) as filled_at, unnest($5::timestamptz[]) as retry_at, unnest($6::timestamptz[]) as urgent_until
 on conflict (tenant) do update
@@ -8731,6 +8826,15 @@ with shared_clock as materialized (select statement_timestamp() as now), recursi
     select * from signalled_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*) filter (where waiting), case when count(*) = $2 then max(order_key::text collate "C")::uuid end from heads;
+
+-- name: store.signalLagSQL
+select coalesce((
+    select greatest(extract(epoch from statement_timestamp() - s.created_at) * 1000000, 0)::bigint
+      from (select s.created_at, s.order_key from "notifyq".outbox_signals s where s.created_at > '-infinity' and s.created_at < 'infinity'
+             order by s.created_at limit $1) s
+     where (select coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' from "notifyq".outbox_events e where e.order_key = s.order_key and e.published_at is null
+             order by e.seq, e.id limit 1)
+     order by s.created_at limit 1), 0);
 
 -- name: store.signalsSQL
 select l.channel, array(select h.provider from "notifyq".holds h where h.channel = l.channel and h.open

@@ -152,7 +152,7 @@ func memberNames() map[statement]string {
 		names[scan.find] = name + ".find"
 		names[scan.length] = name + ".length"
 	}
-	declared := []statement{purgeDeliveriesSQL, purgeUnmatchedReportsSQL, purgeSuppressionsSQL, purgeContentsSQL}
+	declared := []statement{purgeSignalsSQL, purgeDeliveriesSQL, purgeUnmatchedReportsSQL, purgeSuppressionsSQL, purgeContentsSQL}
 	for _, step := range purgeSteps {
 		if step.name != jobsStep && !slices.Contains(declared, step.sql) {
 			names[step.sql] = "purgeSteps[" + step.name + "]"

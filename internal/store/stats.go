@@ -273,6 +273,7 @@ type Outbox struct {
 	Failing           []int64 // one count per requested threshold
 	DisabledEndpoints int64
 	DeliveryLag       time.Duration // OldestDue for tenants' deliveries
+	HasOrdered        bool          // an ordered event is unpublished
 }
 
 // Pending events are never sorted or fully scanned: counts stop at $1, and ages come from the first index entries. The
@@ -352,7 +353,18 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 			stats.DeliveryLag = fromMicros(lag)
 			return nil
 		})
+
+		b.Queue(s.sql(hasOrderedEventsSQL)).QueryRow(scanInto(&stats.HasOrdered))
 	})
+	if err != nil {
+		return stats, err
+	}
+	if !stats.HasOrdered { // a role for reports may have no privilege on the signals
+		return stats, nil
+	}
+
+	lag, err := s.signalLag(ctx, pool)
+	stats.OldestDue = max(stats.OldestDue, lag)
 	return stats, err
 }
 

@@ -77,6 +77,18 @@ begin atomic
          or (e.redrive_count = o.redrive_count and (e.status, e.attempt_count) <> (o.status, o.attempt_count)
              and (o.status <> 2 or o.reason is distinct from 'reported')))
     union all
+    select 'only an event with a topic has headers or an order, which is that of its tenant and key', e.job_id, 'event ' || e.id
+      from {{.Schema}}.outbox_events e
+     where num_nonnulls(e.headers, e.order_key, e.seq) > 0
+       and (e.topic is null or (e.order_key is null) <> (e.seq is null)
+         or e.order_key <> encode(substr(sha256(convert_to(coalesce(e.tenant, ''), 'UTF8') || decode('00', 'hex')
+                                                || convert_to(e.key, 'UTF8')), 1, 16), 'hex')::uuid)
+    union all
+    select 'an ordered event is not tried while it waits', e.job_id, 'event ' || e.id
+      from {{.Schema}}.outbox_events e
+     where e.order_key is not null and e.next_attempt_at = 'infinity'
+       and (e.failure_count > 0 or e.claim_token is not null or e.parked_at is not null)
+    union all
     select 'a slot is booked for a live job', r.job_id, 'the job is not in the queue'
       from {{.Schema}}.rate_limit_reservations r
       left join {{.Schema}}.notification_queue q on q.id = r.job_id

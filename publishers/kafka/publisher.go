@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/base/registration"
 )
 
 // Publisher sends events to Kafka. It is safe for concurrent use and can be shared by several relays.
@@ -28,7 +29,12 @@ type Publisher struct {
 
 	mu    sync.Mutex
 	turns map[string]chan struct{} // for each topic that has refused a batch
+
+	destination
 }
+
+// destination lets the health report tell this publisher from others.
+type destination = registration.Slot
 
 var _ notifyq.Publisher = (*Publisher)(nil)
 
@@ -50,7 +56,17 @@ func New(cfg Config) (*Publisher, error) {
 		batched:  &producer{cluster: c},
 		single:   &producer{cluster: c},
 		turns:    map[string]chan struct{}{},
+
+		destination: s.destination(),
 	}, nil
+}
+
+func (s *settings) destination() destination {
+	addresses := make([]string, len(s.brokers))
+	for i, broker := range s.brokers {
+		addresses[i] = fmt.Sprint(broker, s.mapping) // a map prints in the order of its keys
+	}
+	return registration.Broker("Kafka", addresses...)
 }
 
 // Ping checks the address, TLS, the login and the Kafka topics that the URL names. It writes nothing, so it cannot check the

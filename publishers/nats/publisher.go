@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/base/registration"
 )
 
 // Publisher sends events to JetStream. It is safe for concurrent use and can be shared by several relays.
@@ -23,7 +24,12 @@ type Publisher struct {
 	stop     func()
 	stopped  chan struct{}
 	done     chan struct{}
+
+	destination
 }
+
+// destination lets the health report tell this publisher from others.
+type destination = registration.Slot
 
 var _ notifyq.Publisher = (*Publisher)(nil)
 
@@ -54,6 +60,8 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 		inFlight: inFlight,
 		stopped:  make(chan struct{}),
 		done:     make(chan struct{}),
+
+		destination: cfg.destination(),
 	}
 	p.stop = sync.OnceFunc(func() { close(p.stopped) })
 	p.link.Store(l)
@@ -154,4 +162,13 @@ func (p *Publisher) redial(l *link) *link {
 		p.link.Store(next)
 		return next
 	}
+}
+
+func (c Config) destination() destination {
+	servers, _ := parseServers(c.URL) // New has validated it
+	addresses := make([]string, len(servers))
+	for i, server := range servers {
+		addresses[i] = server.Host + " " + c.SubjectPrefix
+	}
+	return registration.Broker("NATS", addresses...)
 }

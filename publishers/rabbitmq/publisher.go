@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
@@ -41,7 +42,12 @@ type Publisher struct {
 	mu        sync.Mutex
 	conn      *connection
 	downCause error // why conn is nil
+
+	destination
 }
+
+// destination lets the health report tell this publisher from others.
+type destination = registration.Slot
 
 var _ notifyq.Publisher = (*Publisher)(nil)
 
@@ -66,6 +72,8 @@ func New(cfg Config) (*Publisher, error) {
 		dialed:    make(chan struct{}),
 		stop:      stop,
 		downCause: errConnecting,
+
+		destination: registration.Broker("RabbitMQ", t.address+" "+t.vhost+" "+t.exchange),
 	}
 
 	p.running.Go(func() { p.keepConnected(ctx) })

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
 )
 
 func TestOnlyTheWorkerLinksBrokerClients(t *testing.T) {
@@ -87,4 +90,24 @@ func FuzzParseNATS(f *testing.F) {
 		require.False(t, strings.ContainsAny(cfg.URL, "?#"))
 		require.NotContains(t, address[len(cfg.URL):], "@", "a part of the login was taken for a parameter")
 	})
+}
+
+func TestBrokerRegistersItsDestinationWithoutItsLogin(t *testing.T) {
+	t.Parallel()
+	server, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	require.NoError(t, server.Close()) // a broker that is down
+
+	for _, format := range []string{"nats://%s@%s?subject_prefix=%s.", "kafka://%s@%s?sasl_mechanism=plain&topic=%s", "amqp://%s@%s?exchange=%s"} {
+		registered := func(login, place string) []registration.Setting {
+			b, err := Open(fmt.Sprintf(format, login, server.Addr(), place), slog.New(slog.DiscardHandler))
+			require.NoError(t, err, format)
+			defer b.Close()
+			return registration.Of(b)
+		}
+
+		first := registered("ann:secret", "a")
+		require.Equal(t, first, registered("bob:other", "a"), format)
+		require.NotEqual(t, first, registered("ann:secret", "b"), format)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strconv"
 
@@ -14,12 +15,14 @@ import (
 func eventsCommand() command {
 	return command{
 		name:    "events",
-		args:    "[redrive [ID…]]",
-		summary: "list or redrive parked events",
-		details: "Without arguments, lists the first 50 parked events. redrive takes event IDs, filters or -all. For the events of a\n" +
-			"disabled endpoint, use notifyq enable instead.",
+		args:    "[redrive [ID…] | discard ID…]",
+		summary: "list, redrive or discard parked events and those that block a key",
+		details: "Without arguments, lists the first 50 parked events and blocked keys. A key is blocked while its first ordered event\n" +
+			"has failed or is parked. With -o json, blocked keys need -blocked. redrive takes event IDs, or filters or -all for\n" +
+			"parked events. For the events of a disabled endpoint, use notifyq enable instead. discard deletes events that have\n" +
+			"failed or are parked, which frees their keys.",
 		example: `notifyq events redrive -endpoint default -per-second 20 -yes -reason "endpoint fixed"`,
-		access:  "access to all tenants with the scope read, or operate to redrive",
+		access:  "access to all tenants with the scope read, or operate to redrive or discard",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			var req api.RetryEvents
 			flags.StringVar(&req.Endpoint, "endpoint", "", "filter by webhook endpoint `name`")
@@ -29,6 +32,7 @@ func eventsCommand() command {
 				"redrive only events parked since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 			flags.Float64Var(&req.PerSecond, "per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
 			all := flags.Bool("all", false, "list or redrive all matching events")
+			blocked := flags.Bool("blocked", false, "list only blocked keys")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
@@ -38,10 +42,18 @@ func eventsCommand() command {
 				switch {
 				case len(args) == 0 && req != api.RetryEvents{Endpoint: req.Endpoint}:
 					return usageError("-parked-reason, -since and -per-second apply only to notifyq events redrive")
+				case *blocked && (len(args) > 0 || req.Endpoint != ""):
+					return usageError("-blocked cannot be combined with an action or -endpoint")
+				case *blocked:
+					return s.listBlockedKeys(ctx, *all)
 				case len(args) == 0:
 					return s.listEvents(ctx, req.Endpoint, *all)
+				case args[0] == "discard" && (bulk || !hasIDs):
+					return usageError("discard takes only event IDs. To find them: notifyq events")
+				case args[0] == "discard":
+					return s.discardEvents(ctx, args[1:], reason, *yes)
 				case args[0] != "redrive":
-					return usageError("unknown action %s: expected redrive", args[0])
+					return usageError("unknown action %s: expected redrive or discard", args[0])
 				case bulk == hasIDs:
 					return usageError("pass either event IDs, or filters or -all")
 				}
@@ -65,28 +77,60 @@ func eventsCommand() command {
 	}
 }
 
-func (s *session) listEvents(ctx context.Context, endpoint string, all bool) error {
-	query := url.Values{}
-	if endpoint != "" {
-		query.Set("endpoint", endpoint)
-	}
+// eventPages returns the first page of a list, or all pages. more reports whether a page was left out.
+func (s *session) eventPages(ctx context.Context, path string, query url.Values, all bool) (found []json.RawMessage, more bool, err error) {
 	if all {
 		query.Set("limit", strconv.Itoa(maxPage))
 	}
 
-	var found []json.RawMessage
 	for {
 		var page items[json.RawMessage]
-		if _, err := s.get(ctx, "/events/parked?"+query.Encode(), &page); err != nil {
-			return explainMissingRoute(err)
+		if _, err := s.get(ctx, path+"?"+query.Encode(), &page); err != nil {
+			return nil, false, err
 		}
 
 		found = append(found, page.Items...)
-		query.Set("cursor", page.NextCursor)
-
 		if page.NextCursor == "" || !all {
-			break
+			return found, page.NextCursor != "", nil
 		}
+		query.Set("cursor", page.NextCursor)
+	}
+}
+
+// listEvents lists the parked events, and then any blocked keys.
+func (s *session) listEvents(ctx context.Context, endpoint string, all bool) error {
+	if err := s.listParkedEvents(ctx, endpoint, all); err != nil {
+		return err
+	}
+	if s.json || endpoint != "" { // every line of JSON is a parked event
+		return nil
+	}
+
+	found, more, err := s.eventPages(ctx, "/events/blocked", url.Values{}, all)
+	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) { // an API of an earlier release
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if len(found) == 0 {
+		return nil
+	}
+
+	s.println("")
+	s.println("These events block their keys:")
+	return s.printBlockedKeys(found, more)
+}
+
+func (s *session) listParkedEvents(ctx context.Context, endpoint string, all bool) error {
+	query := url.Values{}
+	if endpoint != "" {
+		query.Set("endpoint", endpoint)
+	}
+
+	found, more, err := s.eventPages(ctx, "/events/parked", query, all)
+	if err != nil {
+		return explainMissingRoute(err)
 	}
 
 	header := []column{
@@ -97,27 +141,101 @@ func (s *session) listEvents(ctx context.Context, endpoint string, all bool) err
 		{name: "REASON", dropOrder: 2},
 		{name: "ERROR", minWidth: 16},
 	}
-	err := printItems(s, found, "No events are parked.", header, func(e *api.ParkedEvent) []string {
+	err = printItems(s, found, "No events are parked.", header, func(e *api.ParkedEvent) []string {
 		return []string{e.ID, s.ago(e.ParkedAt.Time), e.Topic, string(e.Endpoint), e.ParkedReason, string(e.LastError)}
 	})
 
-	if query.Get("cursor") != "" {
+	if more {
 		s.warn("More events may be parked. Add -all to list them.")
 	}
 	return err
 }
 
-// redriveEachEvent redrives the events one by one, and continues after errors.
+func (s *session) listBlockedKeys(ctx context.Context, all bool) error {
+	found, more, err := s.eventPages(ctx, "/events/blocked", url.Values{}, all)
+	if err != nil {
+		return explainMissingRoute(err)
+	}
+	return s.printBlockedKeys(found, more)
+}
+
+func (s *session) printBlockedKeys(found []json.RawMessage, more bool) error {
+	header := []column{
+		{name: "ID"},
+		{name: "TENANT", dropOrder: 2},
+		{name: "KEY", minWidth: 8},
+		{name: "TOPIC", dropOrder: 1},
+		{name: "STATE", dropOrder: 3},
+		{name: "WAITING", dropOrder: 4},
+		{name: "ERROR", minWidth: 16},
+	}
+	err := printItems(s, found, "No keys are blocked.", header, func(k *api.BlockedKey) []string {
+		state := "parked"
+		if k.ParkedReason == "" {
+			state = countNoun(k.Failures, "failure")
+		}
+
+		waiting := strconv.Itoa(k.Waiting)
+		if k.Waiting == waitingCap {
+			waiting += "+"
+		}
+		return []string{k.EventID, string(k.Tenant), k.Key, k.Topic, state, waiting, string(k.LastError)}
+	})
+
+	if more {
+		s.warn("More keys may be blocked. Add -all to list them.")
+	}
+	return err
+}
+
+// waitingCap is the API's limit for BlockedKey.Waiting.
+const waitingCap = 1000
+
+// eventAction is an action on one event.
+type eventAction struct {
+	route  string // the last segment of the path
+	result string // follows "Event ID is"
+	verb   string // follows "could not be"
+}
+
 func (s *session) redriveEachEvent(ctx context.Context, ids []string, reason string) error {
+	if err := checkEventIDs(ids); err != nil {
+		return err
+	}
+	return s.changeEachEvent(ctx, ids, reason, eventAction{route: "retry", result: "pending again", verb: "redriven"})
+}
+
+func (s *session) discardEvents(ctx context.Context, ids []string, reason *string, yes bool) error {
+	if err := checkEventIDs(ids); err != nil {
+		return err
+	}
+	if err := s.requireReason(ctx, reason); err != nil {
+		return err
+	}
+
+	if !yes {
+		if err := s.confirm(ctx, "Discard "+countNoun(len(ids), "event")+"? This cannot be undone."); err != nil {
+			return err
+		}
+	}
+
+	return s.changeEachEvent(ctx, ids, *reason, eventAction{route: "discard", result: "discarded", verb: "discarded"})
+}
+
+func checkEventIDs(ids []string) error {
 	for _, id := range ids {
 		if !isID(id) {
 			return usageError("%s is not an event ID. To find the ID: notifyq events", id)
 		}
 	}
+	return nil
+}
 
+// changeEachEvent continues after errors.
+func (s *session) changeEachEvent(ctx context.Context, ids []string, reason string, action eventAction) error {
 	failed := 0
 	for _, id := range ids {
-		raw, err := s.post(ctx, "/events/"+id+"/retry", api.Reason{Reason: reason}, &api.EventRetried{})
+		raw, err := s.post(ctx, "/events/"+id+"/"+action.route, api.Reason{Reason: reason}, &api.EventRetried{}) // both return the ID
 		if err != nil {
 			if len(ids) == 1 {
 				return err
@@ -128,13 +246,13 @@ func (s *session) redriveEachEvent(ctx context.Context, ids []string, reason str
 			continue
 		}
 
-		if err := s.printResult(raw, "Event "+id+" is pending again."); err != nil {
+		if err := s.printResult(raw, "Event "+id+" is "+action.result+"."); err != nil {
 			return err
 		}
 	}
 
 	if failed > 0 {
-		return &exitError{code: exitRemain, text: fmt.Sprintf("%d of %d events could not be redriven", failed, len(ids))}
+		return &exitError{code: exitRemain, text: fmt.Sprintf("%d of %d events could not be %s", failed, len(ids), action.verb)}
 	}
 	return nil
 }

@@ -202,6 +202,33 @@ func TestEventsAreListedAndRedrivenInBatches(t *testing.T) {
 	require.Equal(t, exitForbidden, redrive(id).code)
 }
 
+func TestBlockedKeysAreListedAndFreed(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	require.Contains(t, l.ok(t, "events", "-blocked"), "No keys are blocked.")
+	l.exec(t, `select @publish('order.paid', 'b', 'order-42', ordered => true) from generate_series(1, 3);
+		update @outbox_events set failure_count = 4, last_error = 'too large', next_attempt_at = now() + interval '1 hour'
+		 where seq = (select min(seq) from @outbox_events)`)
+
+	listed := l.ok(t, "events")
+	require.Regexp(t, `order-42 +order.paid +4 failures +2 +too large`, listed)
+	require.NotContains(t, l.ok(t, "events", "-o", "json"), "order-42")
+	require.Contains(t, l.ok(t, "events", "-blocked", "-o", "json"), `"parkedReason":null`)
+
+	id := regexp.MustCompile(`\S{36}`).FindString(listed)
+	for _, args := range [][]string{{"discard", "-yes"}, {"discard", "-yes", "-all"}, {"discard", "-yes", "x"}, {"discard", id}, {"redrive", "-all", "-yes", "-blocked"}} {
+		require.Equal(t, exitUsage, l.run(t, append([]string{"events", "-reason", "x"}, args...)...).code, args)
+	}
+
+	discard := []string{"events", "discard", id, "-yes", "-reason", "x"}
+	l.exec(t, `update @outbox_events set claim_token = id, locked_by = 'r' where failure_count > 0`)
+	require.Contains(t, l.run(t, discard...).err, "A relay is sending the event.")
+	l.exec(t, `update @outbox_events set claim_token = null, locked_by = null`)
+	require.Contains(t, l.ok(t, discard...), "Event "+id+" is discarded.")
+	require.Regexp(t, `discard_event.*`+id, l.ok(t, "audit"))
+	require.NotEqual(t, exitDone, l.run(t, discard...).code)
+}
+
 func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)

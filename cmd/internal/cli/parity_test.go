@@ -134,7 +134,9 @@ var operations = [][4]string{
 	{"WebhookEndpoints.Deliveries", "GET /webhook-endpoints/{name}/deliveries", "webhooks deliveries", "/webhooks/{name}"},
 	{"WebhookEndpoints.Replay", "POST /webhook-endpoints/{name}/replay", "webhooks replay", "/webhooks/{name}/replay"},
 	{"ListParked", "GET /events/parked", "events", "/receivers/events"},
-	{"RedriveEvent", "POST /events/{id}/retry", "events redrive", "/receivers/events/{id}/resend"},
+	{"ListBlocked", "GET /events/blocked", "events -blocked", "/receivers/blocked"},
+	{"DiscardEvent", "POST /events/{id}/discard", "events discard", "/receivers/blocked/{id}/discard"},
+	{"RedriveEvent", "POST /events/{id}/retry", "events redrive", "/receivers/events/{id}/resend, /receivers/blocked/{id}/resend"},
 	{"RedriveEvents", "POST /events/retry", "events redrive -all", "/receivers/events/resend"},
 }
 

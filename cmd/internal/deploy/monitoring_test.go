@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
@@ -108,9 +107,7 @@ func TestRunbookNamesEveryProblem(t *testing.T) {
 	codes := regexp.MustCompile(`ProblemCode = "(\w+)"`).FindAllStringSubmatch(read(t, "health.go"), -1)
 	require.Greater(t, len(codes), 30)
 	for _, code := range codes {
-		if code[1] != string(notifyq.ProblemWorkersOutdated) { // only earlier releases report it
-			require.True(t, strings.Contains(page, "`"+code[1]+"`"), "%s is not documented", code[1])
-		}
+		require.True(t, strings.Contains(page, "`"+code[1]+"`"), "%s is not documented", code[1])
 	}
 }
 

@@ -33,6 +33,7 @@ import (
 
 const (
 	smtpToken = "0123456789abcdef0123456789abcdef"
+	headID    = "01890000-0000-7000-8000-000000000002"
 	redriveID = "01890000-0000-7000-8000-000000000001"
 )
 
@@ -47,6 +48,8 @@ select id, 0, 1, now(), now(), 'transient', 'busy', 'w', 'E1', 'ses' from @notif
 insert into @webhook_endpoints (name, target) values ('default', '');
 insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, parked_at, parked_reason, endpoint)
 select @event_id(id, status, 0), id, status, 0, 1, now(), 'refused', 'default' from @notification_outcomes;
+select @publish('t', 'b', 'k', ordered => true, id => '` + headID + `');
+update @outbox_events set failure_count = 1, next_attempt_at = now() + interval '1 hour' where order_key is not null;
 insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, seen_at)
 values (gen_random_uuid(), 1, true, false, 'w', '', '{EMAIL}', '{EMAIL}', array[now() + interval '1 hour'], array[gen_random_uuid()], now() + interval '1 hour');
 insert into @holds (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
@@ -70,6 +73,8 @@ deliverability |
 usage | -month 2026-01
 bounce |
 events |
+events -blocked |
+events discard | {head} -yes -reason r
 events redrive ID | events redrive {event} -reason r
 events redrive | -all -yes -reason r
 enable | default -reason r
@@ -149,7 +154,7 @@ func cliOutput(t *testing.T) surface {
 	usersURL := serveUsersAPI(t, db, client)
 	templates := t.TempDir()
 	require.NoError(t, os.CopyFS(templates, fstest.MapFS{"t/sms.tmpl": {Data: []byte("{{.Data.a}}")}}))
-	ids := strings.NewReplacer("{templates}", templates, "{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID)
+	ids := strings.NewReplacer("{templates}", templates, "{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID, "{head}", headID)
 	input := map[string]string{"bounce": "From: a@example.com\n\nText", "suppressions import": "email\neve@example.com\n"}
 	input["replay"] = "01890000-0000-7000-8000-000000000001"
 	found := make(surface)

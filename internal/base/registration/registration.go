@@ -1,7 +1,7 @@
 // Package registration describes the settings that processes store in the database for the health report to compare.
 //
-// Only fingerprints are stored. A fingerprint lets its reader test guesses, so passwords and tokens are never registered.
-// The only secrets that are registered are keys, with [Secret].
+// Only fingerprints are stored, except for a relay's topics and the name of its publisher. A fingerprint lets its reader test
+// guesses, so passwords and tokens are never registered. The only secrets that are registered are keys, with [Secret].
 package registration
 
 import (
@@ -21,6 +21,10 @@ const (
 	Equal   Rule = ""        // all have the same value
 	Overlap Rule = "overlap" // all have one value in common, as during the rotation of a signing secret
 	Keyring Rule = "keyring" // workers that have keys have the first key of every process
+
+	// These are not compared as settings. The rules about relays read them.
+	Describes   Rule = "describes"   // see [Outbox]
+	Destination Rule = "destination" // see [Broker]
 )
 
 // Key identifies a setting. A setting is compared only among the processes that register its key, so releases can add keys.
@@ -35,6 +39,9 @@ type Key struct {
 type Setting struct {
 	Key
 	Fingerprints []string `json:"fingerprints,omitempty"` // none if it is not set
+
+	OfRelay bool   `json:"ofRelay,omitempty"` // only relays whose topics overlap must agree
+	Relay   *Relay `json:"relay,omitempty"`   // see [Outbox]
 }
 
 // fingerprintBytes is enough to tell a few values apart.

@@ -103,7 +103,19 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		m.end()
 		return nil, err
 	}
+	if err := m.blockKeys(ctx); err != nil {
+		m.end()
+		return nil, err
+	}
 	return m, nil
+}
+
+// blockKeys writes ordered events, of which the relay cannot publish the first.
+func (m *incident) blockKeys(ctx context.Context) error {
+	_, err := m.pool.Exec(ctx, `select `+m.schema+`.publish('order.paid', '{}', key, ordered => true, tenant => 'acme')
+		from unnest(array['order-4007', 'order-4007', 'order-4007', 'ann@example.com']) key`)
+	m.client.Wake()
+	return err
 }
 
 // prefix is the console's mount point.
@@ -169,6 +181,8 @@ func (endpoints) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, err
 		return nil, notifyq.Gone(notifyq.Rejected(errors.New("410 Gone")))
 	case notifyq.TopicDeadLettered:
 		return nil, notifyq.Rejected(errors.New("500 Internal Server Error: order 4007"))
+	case "order.paid":
+		return nil, notifyq.RetryAfter(notifyq.Rejected(errors.New("the broker has no such topic")), time.Hour)
 	default:
 		return taken{}, nil
 	}

@@ -112,6 +112,8 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 		select gen_random_uuid(), gen_random_uuid(), w.id, now(), now(), 't', '', s.*
 		  from @tenant_endpoints w, (values (now(), null, null), (null, now(), 'disabled'), (null, null, null)) s`)
 	b.publish(1)
+	b.blockKey(b.publish(2, orderedBy("a"))[0])
+	b.publish(1, orderedBy("b"))
 	b.park(1, "a", notifyq.ParkedDisabled)
 	b.exec(`update @outbox_events set published_at = now() where id = $1`, b.publish(1)[0])
 	columns := b.timeColumns()
@@ -208,6 +210,8 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	check(redrives, err)
 	stats, err := b.client.Stats(ctx)
 	check(stats, err)
+	blocked, err := b.client.ListBlocked(ctx, notifyq.BlockedParams{})
+	check(blocked, err)
 	endpoints, err := b.client.Endpoints(ctx)
 	check(endpoints, err)
 	require.NotZero(t, endpoints[0].DisabledAt, what)

@@ -72,6 +72,8 @@ var quick = []string{
 	// Events
 	"TestRelaysTakeOnlyTheirTopics",
 	"TestFailingEventHoldsBackOnlyItsKey",
+	"TestDiscardFreesAKeyWhoseHeadFailsForever",
+	"TestHealthReportsPublishersThatCompete",
 	"TestEveryFinalStatusWritesOneEventWithTheSpecifiedBody",
 	"TestEveryRequestGetsOneEvent",
 	"TestPublishTxStoresTheEventWithTheTransaction",

@@ -103,6 +103,10 @@ func (b *bundle) runEverything() (stop func()) {
 	b.awaitEvent(bad, func(e eventRow) bool { return e.Parked })
 
 	require.NoError(t, b.client.RedriveEvent(ctx, bad, by))
+	head := b.publish(1, withTopic("parked"), orderedBy("a"))[0]
+	require.Eventually(t, func() bool { return b.count("@outbox_events where id = $1 and parked_at is not null", head) == 1 }, patience, poll)
+	require.Len(t, b.blocked(), 1)
+	require.NoError(t, b.client.DiscardEvent(ctx, head, by))
 	_, err = b.client.Redrive(ctx, refused, by)
 	require.NoError(t, err)
 	_, err = b.client.RedriveMany(ctx, notifyq.RedriveParams{Status: notifyq.StatusDeadLettered, Operation: by})

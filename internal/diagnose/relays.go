@@ -1,0 +1,299 @@
+package diagnose
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const maxCompetitionProblems = 5
+
+// relayGroup is the running relays that have the same topics and publisher.
+type relayGroup struct {
+	processes   []processValue
+	topics      topics.Filter
+	publisher   string   // empty for an earlier release
+	addresses   []string // fingerprints; none if the publisher registers no address
+	hasEndpoint bool
+}
+
+// relayOf describes the relay that a process runs, if it has one.
+func relayOf(p *store.Process) (relay relayGroup, found bool) {
+	relay.processes = []processValue{{Process: p}}
+
+	broker := ""
+	for _, setting := range p.Settings {
+		switch {
+		case setting.Key == registration.DetailsKey:
+			found = true
+		case setting.Key == registration.EndpointKey:
+			relay.hasEndpoint = len(setting.Fingerprints) > 0
+		case setting.Rule == registration.Destination:
+			broker = setting.Name
+			relay.addresses = setting.Fingerprints
+		case setting.Relay != nil:
+			relay.publisher = setting.Relay.Publisher
+			relay.topics, _ = topics.Parse(setting.Relay.Topics) // a later release's syntax counts as all topics
+		}
+	}
+
+	if broker != "" { // a type that embeds a publisher is the same publisher
+		relay.publisher = broker
+	}
+	return relay, found
+}
+
+func (s *snapshot) relays() []relayGroup {
+	var groups []relayGroup
+	for i := range s.processes {
+		relay, found := relayOf(&s.processes[i])
+		if !found {
+			continue
+		}
+
+		same := slices.IndexFunc(groups, relay.equal)
+		if same < 0 {
+			groups = append(groups, relay)
+			continue
+		}
+		groups[same].processes = append(groups[same].processes, relay.processes...)
+	}
+	return groups
+}
+
+func (g relayGroup) equal(other relayGroup) bool {
+	return g.publisher == other.publisher &&
+		g.hasEndpoint == other.hasEndpoint &&
+		slices.Equal(g.addresses, other.addresses) &&
+		g.topics.String() == other.topics.String()
+}
+
+// publishesElsewhere reports whether the groups are known to have different destinations.
+func (g relayGroup) publishesElsewhere(other relayGroup) bool {
+	switch {
+	case g.hasEndpoint || other.hasEndpoint:
+		return g.hasEndpoint != other.hasEndpoint // settingProblems compares two endpoints
+	case g.publisher == "" || other.publisher == "":
+		return false
+	case g.publisher != other.publisher:
+		return true
+	}
+
+	isShared := func(address string) bool { return slices.Contains(other.addresses, address) }
+	return len(g.addresses) > 0 && !slices.ContainsFunc(g.addresses, isShared)
+}
+
+func (g relayGroup) describe() string {
+	name := g.publisher
+	switch {
+	case g.hasEndpoint:
+		name = "a webhook"
+	case name == "":
+		name = "a publisher"
+	}
+
+	takes := "all topics"
+	if !g.topics.IsZero() {
+		takes = fmt.Sprintf("%.100q", g.topics.String())
+	}
+	return name + " on " + processNames(g.processes) + " takes " + takes
+}
+
+// relaysKnown is false if a process may run a relay that the snapshot does not show.
+func (s *snapshot) relaysKnown() bool {
+	return s.workersKnown() && !slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil })
+}
+
+// outdatedProcesses returns the workers and relays of releases without topics, headers and order.
+func (s *snapshot) outdatedProcesses() []processValue {
+	isCurrent := func(setting registration.Setting) bool { return setting.Key == registration.Outbox(nil).Key }
+
+	var outdated []processValue
+	for i := range s.processes {
+		p := &s.processes[i]
+		changesEvents := p.Role == store.RoleWorker || p.Role == store.RoleRelay
+		if changesEvents && p.Settings != nil && !slices.ContainsFunc(p.Settings, isCurrent) {
+			outdated = append(outdated, processValue{Process: p})
+		}
+	}
+	return outdated
+}
+
+// checkRelays reads only what the registered processes make relevant. It needs them and the outbox's statistics.
+func (r Reader) checkRelays(ctx context.Context, snap *snapshot) error {
+	var err error
+	if snap.outbox.HasOrdered {
+		snap.blockedKeys, err = r.Store.BlockedKeys(ctx, r.Pool, repeatedFailures)
+		if err != nil {
+			return err
+		}
+	}
+
+	relays := snap.relays()
+	takesAll := slices.ContainsFunc(relays, func(g relayGroup) bool { return g.topics.IsZero() })
+	if len(relays) > 0 && !takesAll {
+		snap.dueTopics, err = r.Store.TopicsDueSince(ctx, r.Pool)
+		if err != nil {
+			return err
+		}
+	}
+
+	if len(snap.outdatedProcesses()) > 0 {
+		snap.usesHeadersOrOrder, err = r.Store.UsesHeadersOrOrder(ctx, r.Pool)
+	}
+	return err
+}
+
+func (s *snapshot) relayProblems() []Problem {
+	relays := s.relays()
+	return slices.Concat(
+		competitionProblems(relays),
+		s.noRelayProblems(relays),
+		s.outdatedProblems(relays),
+		s.blockedKeyProblems(),
+	)
+}
+
+func competitionProblems(relays []relayGroup) []Problem {
+	var problems []Problem
+	for i, a := range relays {
+		for _, b := range relays[i+1:] {
+			if !a.publishesElsewhere(b) || !a.topics.Overlaps(b.topics) {
+				continue
+			}
+
+			problem := Problem{
+				Code:  ProblemPublishersCompete,
+				Level: LevelWarning,
+				Count: len(a.processes) + len(b.processes),
+				Text:  "Different publishers compete for the same events: " + a.describe() + ", and " + b.describe() + ".",
+				Advice: Advice{Do: "Each event reaches only one of them. " +
+					"Give their relays topics that do not overlap (RelayConfig.Topics in Go), or the same publisher."},
+			}
+			if a.publisher == b.publisher && len(a.addresses) > 0 {
+				problem.Text += " Their addresses differ."
+			}
+
+			problems = append(problems, problem)
+			if len(problems) == maxCompetitionProblems {
+				return problems
+			}
+		}
+	}
+	return problems
+}
+
+func (s *snapshot) noRelayProblems(relays []relayGroup) []Problem {
+	if !s.relaysKnown() {
+		return nil
+	}
+
+	// The delay lets the only relay restart without a warning.
+	if len(relays) == 0 && s.outbox.OldestPending >= s.LagWarning {
+		return []Problem{{
+			Code:   ProblemNoRelay,
+			Level:  LevelWarning,
+			Count:  int(s.outbox.Pending),
+			Since:  s.now.Add(-s.outbox.OldestPending),
+			Text:   "No relay is running, with " + countEvents(s.outbox.Pending, "pending event") + ".",
+			Advice: Advice{Do: "Start a relay, or a worker with a webhook or a broker."},
+		}}
+	}
+
+	problem := Problem{
+		Code:   ProblemNoRelay,
+		Level:  LevelWarning,
+		Advice: Advice{Do: "Start a relay for these topics, or add them to a relay's topics (RelayConfig.Topics in Go)."},
+	}
+
+	var names []string
+	for topic, since := range s.dueTopics {
+		if !slices.ContainsFunc(relays, func(g relayGroup) bool { return g.topics.Takes(topic) }) {
+			names = append(names, fmt.Sprintf("%q", topic.Name))
+			problem.Since = earliest(problem.Since, since)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	slices.Sort(names)
+	problem.Text = "No running relay takes the pending events of " + workerNames(slices.Compact(names)) + "."
+	return []Problem{problem}
+}
+
+func (s *snapshot) outdatedProblems(relays []relayGroup) []Problem {
+	usesTopics := slices.ContainsFunc(relays, func(g relayGroup) bool { return !g.topics.IsZero() })
+	inUse := usesTopics || s.usesHeadersOrOrder || s.outbox.HasOrdered
+	outdated := s.outdatedProcesses()
+	if !inUse || len(outdated) == 0 {
+		return nil
+	}
+
+	return []Problem{{
+		Code:  ProblemWorkersOutdated,
+		Level: LevelWarning,
+		Count: len(outdated),
+		Text:  "The outbox uses topics, headers or order, which the earlier release on " + processNames(outdated) + " ignores.",
+		Advice: Advice{Do: "Upgrade or stop these processes. Their relays take every topic and drop headers, " +
+			"and their retention can delete a parked ordered event."},
+	}}
+}
+
+// blockedKeyProblems names no key, because keys may be personal and monitors store the report.
+func (s *snapshot) blockedKeyProblems() []Problem {
+	keys := s.blockedKeys
+	if keys.Count == 0 {
+		return nil
+	}
+
+	count := countNoun(keys.Count, "key")
+	if keys.Capped {
+		count = "at least " + count
+	}
+
+	return []Problem{{
+		Code:  ProblemKeysBlocked,
+		Level: LevelWarning,
+		Count: keys.Count,
+		Since: keys.Since,
+		Text:  "Ordered events are blocked for " + count + ", whose first event is parked or keeps failing.",
+		Advice: Advice{
+			Do:      "Fix the cause and redrive the blocking events, or discard them.",
+			Command: "notifyq events -blocked",
+		},
+	}}
+}
+
+// competingValues returns the sets of values that must agree. A relay's setting must agree only with the relays that can take
+// the same events.
+func competingValues(values []processValue) [][]processValue {
+	if !slices.ContainsFunc(values, func(value processValue) bool { return value.ofRelay }) {
+		return [][]processValue{values}
+	}
+
+	var filters []topics.Filter
+	byFilter := map[string][]processValue{}
+	for _, value := range values {
+		relay, _ := relayOf(value.Process)
+		text := relay.topics.String()
+		if byFilter[text] == nil {
+			filters = append(filters, relay.topics)
+		}
+		byFilter[text] = append(byFilter[text], value)
+	}
+
+	sets := make([][]processValue, len(filters))
+	for i, filter := range filters {
+		for _, other := range filters {
+			if filter.Overlaps(other) {
+				sets[i] = append(sets[i], byFilter[other.String()]...)
+			}
+		}
+	}
+	return slices.DeleteFunc(sets, func(set []processValue) bool { return len(set) == 0 }) // a filter can take nothing
+}

@@ -1,0 +1,76 @@
+package diagnose
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// olderRelay has what a relay of 0.6.0 registers.
+func olderRelay(name string, settings ...registration.Setting) store.Process {
+	settings = append(settings, registration.New(registration.DetailsKey, false))
+	return store.Process{Role: store.RoleRelay, Name: name, Settings: settings}
+}
+
+func currentRelay(name, publisher, filter string, settings ...registration.Setting) store.Process {
+	p := olderRelay(name, settings...)
+	for i := range p.Settings {
+		p.Settings[i].OfRelay = true
+	}
+	p.Settings = append(p.Settings, registration.Outbox(&registration.Relay{Topics: filter, Publisher: publisher}))
+	return p
+}
+
+func TestProblemsOfRunningRelays(t *testing.T) {
+	t.Parallel()
+	hook := func(url string) registration.Setting { return registration.New(registration.EndpointKey, url) }
+	nats := func(servers ...string) registration.Setting {
+		return registration.Of(registration.Broker("NATS", servers...))[0]
+	}
+
+	type processes = []store.Process
+	type codes = []ProblemCode
+	for name, c := range map[string]struct {
+		processes processes
+		want      codes
+	}{
+		"same custom publisher":  {processes{currentRelay("a", "p", ""), currentRelay("b", "p", "order.*")}, nil},
+		"two custom publishers":  {processes{currentRelay("a", "p", "order.*"), currentRelay("b", "q", "order.paid")}, codes{ProblemPublishersCompete}},
+		"divided topics":         {processes{currentRelay("a", "p", "order.*"), currentRelay("b", "q", "*,-order.*")}, nil},
+		"webhook and broker":     {processes{currentRelay("a", "w", "", hook("x")), currentRelay("b", "n", "", nats("x"))}, codes{ProblemPublishersCompete}},
+		"one server in common":   {processes{currentRelay("a", "n", "", nats("x", "y")), currentRelay("b", "wrapper", "", nats("y"))}, nil},
+		"two clusters":           {processes{currentRelay("a", "n", "", nats("x")), currentRelay("b", "n", "", nats("y"))}, codes{ProblemPublishersCompete}},
+		"divided webhooks":       {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "@application", hook("y"))}, nil},
+		"overlapping webhooks":   {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "", hook("y"))}, codes{ProblemSettingsDiffer}},
+		"a filter takes nothing": {processes{currentRelay("a", "w", "*,-*", hook("x")), currentRelay("b", "w", "", hook("y"))}, nil},
+		"upgrade of a broker":    {processes{olderRelay("a"), currentRelay("b", "n", "", nats("x"))}, nil},
+		"upgrade of a webhook":   {processes{olderRelay("a", hook("x")), currentRelay("b", "w", "", hook("x"))}, nil},
+		"older webhook": {
+			processes{olderRelay("a", hook("x")), currentRelay("b", "n", "@application", nats("x"))},
+			codes{ProblemPublishersCompete, ProblemWorkersOutdated},
+		},
+		"older API": {processes{{Role: store.RoleAPI, Settings: []registration.Setting{}}, currentRelay("b", "p", "order.*")}, nil},
+	} {
+		s := healthyQueue()
+		s.processes = c.processes
+
+		var got codes
+		for _, p := range s.report().Problems {
+			got = append(got, p.Code)
+		}
+		require.Equal(t, c.want, got, name)
+	}
+}
+
+func TestUnknownProcessMayTakeAnyTopic(t *testing.T) {
+	t.Parallel()
+	s := healthyQueue()
+	s.processes = []store.Process{currentRelay("a", "p", "order.*"), {Role: store.RoleWorker}}
+	s.dueTopics = map[topics.Topic]time.Time{topics.Sent: now}
+	require.Empty(t, s.report().Problems)
+}

@@ -1,0 +1,242 @@
+package store
+
+// This file has what operators see and change of the events that do not get published.
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/topics"
+)
+
+const (
+	// A waiting event is never parked and has no failures, so an ordered event that matches hasFailedSQL is a head.
+	hasFailedSQL = `e.published_at is null and (e.parked_at is not null or e.failure_count > 0)`
+
+	// isBlockingSQL repeats the predicate of outbox_events_blocking.
+	isBlockingSQL = `e.order_key is not null and ` + hasFailedSQL
+
+	// A relay ends its attempt before the lease expires.
+	isInFlightSQL = `(e.claim_token is not null and e.next_attempt_at > statement_timestamp())`
+)
+
+// BlockingEvent is an ordered event that has failed or is parked.
+type BlockingEvent struct {
+	ID        uuid.UUID
+	Tenant    string
+	Topic     string
+	Key       string
+	Reason    string // why it is parked
+	LastError string
+	Failures  int
+	Waiting   int // at most WaitingCap
+	CreatedAt time.Time
+}
+
+// WaitingCap caps the count of the events behind a head.
+const WaitingCap = 1000
+
+var blockingSQL = register(`
+select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''), e.failure_count,
+       (select count(*) from (select from @outbox_events w
+                               where w.order_key = e.order_key and (w.seq, w.id) > (e.seq, e.id) and w.published_at is null
+                               order by w.seq, w.id limit $3) w),
+       e.created_at
+  from @outbox_events e
+ where ` + isBlockingSQL + ` and e.id > $1
+ order by e.id limit $2`)
+
+// Blocking returns up to limit events after the given ID, in ID order.
+func (s *Store) Blocking(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) ([]BlockingEvent, error) {
+	var events []BlockingEvent
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(blockingSQL), pgUUID(after), limit, WaitingCap).Query(collectInto(&events, scanBlocking))
+	})
+	return events, err
+}
+
+func scanBlocking(row pgx.CollectableRow) (BlockingEvent, error) {
+	var e BlockingEvent
+	err := row.Scan(&e.ID, &e.Tenant, &e.Topic, &e.Key, &e.Reason, &e.LastError, &e.Failures, &e.Waiting, timeScanner{&e.CreatedAt})
+	return e, err
+}
+
+// BlockedKeys counts the heads that are parked or keep failing.
+type BlockedKeys struct {
+	Count  int
+	Capped bool      // there may be more
+	Since  time.Time // when the oldest was written
+}
+
+const blockedKeysCap = 10_000
+
+var blockedKeysSQL = register(`
+select count(*) filter (where e.blocked), count(*) >= $2, min(e.created_at) filter (where e.blocked)
+  from (select e.created_at, e.parked_at is not null or e.failure_count >= $1 as blocked
+          from @outbox_events e where ` + isBlockingSQL + ` order by e.id limit $2) e`)
+
+// BlockedKeys counts the heads that are parked, or have at least the given number of failures.
+func (s *Store) BlockedKeys(ctx context.Context, pool *pgxpool.Pool, failures int) (BlockedKeys, error) {
+	var keys BlockedKeys
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(blockedKeysSQL), failures, blockedKeysCap).QueryRow(scanInto(&keys.Count, &keys.Capped, timeScanner{&keys.Since}))
+	})
+	return keys, err
+}
+
+// EventChange is the result of an operator's action on one event.
+type EventChange struct {
+	Found    bool
+	InFlight bool // a relay's attempt prevented the change
+	Done     bool
+}
+
+// The lock orders the action and a relay's claim. An event that {applies} excludes is not locked, because a relay would
+// skip its promotion. {change} must return the event's ID as changed.
+const changeEventTemplate = `
+with target as materialized (
+    select e.id, ` + isInFlightSQL + ` as in_flight from @outbox_events e where e.id = $1 and ({applies}) is true for update
+), {change}, operation as (
+    insert into @operations (id, what, event_id, actor, reason) overriding system value
+    select {operation_id}, '{what}', id, $2, $3 from changed
+)
+select (select count(*) from @outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
+       (select count(*) from changed) > 0`
+
+// A redriven event is due immediately, with a new retry budget. It keeps its last error.
+var redriveEventSQL = register(changeEventTemplate,
+	"{what}", "redrive_event",
+	"{applies}", `e.parked_at is not null or `+isBlockingSQL,
+	"{change}", `changed as (
+    update @outbox_events e
+       set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, claim_token = null, locked_by = null,
+           failure_count = 0, next_attempt_at = statement_timestamp()
+      from target t where e.id = $1 and not t.in_flight
+    returning e.id
+)`)
+
+// The row is deleted, so no release can count it as published or redrive it.
+var discardEventSQL = register(changeEventTemplate,
+	"{what}", "discard_event",
+	"{applies}", hasFailedSQL,
+	"{change}", `changed as (
+    delete from @outbox_events e using target t where e.id = $1 and not t.in_flight returning e.id, e.order_key
+), signalled as (
+    insert into @outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from changed where order_key is not null
+)`)
+
+// RedriveEvent redrives an event that is parked, or is ordered and has failed.
+func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (EventChange, error) {
+	return s.changeEvent(ctx, q, redriveEventSQL, id, by)
+}
+
+// DiscardEvent deletes an unpublished event that is parked or has failed.
+func (s *Store) DiscardEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (EventChange, error) {
+	return s.changeEvent(ctx, q, discardEventSQL, id, by)
+}
+
+func (s *Store) changeEvent(ctx context.Context, q Querier, st statement, id uuid.UUID, by By) (EventChange, error) {
+	var change EventChange
+	err := q.QueryRow(ctx, s.sql(st), pgUUID(id), by.Actor, by.Reason).Scan(&change.Found, &change.InFlight, &change.Done)
+	return change, err
+}
+
+var hasOrderedEventsSQL = register(`
+select (select e.order_key from @outbox_events e where e.order_key is not null and e.published_at is null
+         order by e.order_key limit 1) is not null`)
+
+// signalLagCap bounds the obsolete signals that are passed over. A relay that stops can leave one for each of its slots.
+const signalLagCap = 20_000
+
+// A head is not due until a relay has handled its signal, so the signal's age is how long it has waited for a relay.
+var signalLagSQL = register(`
+select coalesce((
+    select greatest(extract(epoch from statement_timestamp() - s.created_at) * 1000000, 0)::bigint
+      from (select s.created_at, s.order_key from @outbox_signals s where s.created_at > '-infinity' and s.created_at < 'infinity'
+             order by s.created_at limit $1) s
+     where (select ` + isWaitingSQL + ` from @outbox_events e where e.order_key = s.order_key and e.published_at is null
+             order by e.seq, e.id limit 1)
+     order by s.created_at limit 1), 0)`)
+
+func (s *Store) signalLag(ctx context.Context, pool *pgxpool.Pool) (time.Duration, error) {
+	var lag int64
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(signalLagSQL), signalLagCap).QueryRow(scanInto(&lag))
+	})
+	return fromMicros(lag), err
+}
+
+// eventSample is how many events stand for the outbox where no index answers a question.
+const eventSample = 1000
+
+var oldestDueEventsSQL = register(`
+select coalesce(` + indexedTopicSQL + `, ''), coalesce(e.status, 0), e.next_attempt_at
+  from @outbox_events e
+ where ` + isPendingEventSQL + ` and e.next_attempt_at > '-infinity' and e.next_attempt_at <= statement_timestamp()
+ order by e.next_attempt_at, e.id limit $1`)
+
+// TopicsDueSince returns when the first event of each topic fell due. It reads one page of topics, and the events that have been
+// due longest. An event that no relay takes soon becomes one of those.
+func (s *Store) TopicsDueSince(ctx context.Context, pool *pgxpool.Pool) (map[topics.Topic]time.Time, error) {
+	since := map[topics.Topic]time.Time{}
+	scanTopic := func(row pgx.CollectableRow) error {
+		var name string
+		var dueAt time.Time
+		var isDue bool
+		if err := row.Scan(&name, timeScanner{&dueAt}, &isDue); err != nil {
+			return err
+		}
+
+		if isDue {
+			since[topicFromIndex(name)] = dueAt
+		}
+		return nil
+	}
+
+	scanEvent := func(row pgx.CollectableRow) error {
+		var name string
+		var status int16
+		var dueAt time.Time
+		if err := row.Scan(&name, &status, timeScanner{&dueAt}); err != nil {
+			return err
+		}
+
+		topic := topicFromIndex(name)
+		if status != 0 {
+			topic = outcomeTopics[status]
+		}
+		if _, seen := since[topic]; !seen {
+			since[topic] = dueAt
+		}
+		return nil
+	}
+
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		queueForEachRow(b, s.sql(dueTopicsSQL), []any{"", topicPageSize}, scanTopic)
+		queueForEachRow(b, s.sql(oldestDueEventsSQL), []any{eventSample}, scanEvent)
+	})
+	return since, err
+}
+
+var sampledHeadersOrOrderSQL = register(`
+select count(*) > 0
+  from ((select e.headers, e.order_key from @outbox_events e where e.published_at is not null and e.topic is not null
+          order by e.published_at desc limit $1)
+        union all
+        (select e.headers, e.order_key from @outbox_events e where ` + isPendingEventSQL + `
+          order by e.next_attempt_at, e.id limit $1)) e
+ where e.headers is not null or e.order_key is not null`)
+
+// UsesHeadersOrOrder examines the latest published events of applications, and the first pending events.
+func (s *Store) UsesHeadersOrOrder(ctx context.Context, pool *pgxpool.Pool) (bool, error) {
+	var sampled bool
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sampledHeadersOrOrderSQL), eventSample).QueryRow(scanInto(&sampled))
+	})
+	return sampled, err
+}

@@ -1,0 +1,138 @@
+package integration
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/publishers/webhook"
+)
+
+func (b *bundle) awaitRegistered(processes int) {
+	b.t.Helper()
+	require.Eventually(b.t, func() bool { return b.count("@processes")+b.count("@workers") == processes }, patience, poll)
+}
+
+func relayID(id string) func(*notifyq.RelayConfig) {
+	return func(cfg *notifyq.RelayConfig) { cfg.ID = id }
+}
+
+func TestHealthReportsPublishersThatCompete(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	hook, err := webhook.New(webhook.Config{URL: "https://hooks.example.com/canary", Secrets: []string{encryptionKey("o")}})
+	require.NoError(t, err) // there are no events, so it connects to nothing
+
+	cfg := b.named("w", notifyq.ChannelEmail)
+	cfg.Publisher = hook
+	cfg.Relay.Topics = "@notifyq"
+	b.start(cfg)
+	b.relay(acknowledging(), relayID("r1"), taking("@application"))
+	b.relay(acknowledging(), relayID("r2"), taking("@application"))
+	b.awaitRegistered(3)
+	b.health(b.client)
+
+	sameMaxAttempts := func(cfg *notifyq.RelayConfig) { cfg.MaxAttempts = hook.Endpoint(notifyq.Event{}).MaxAttempts }
+	odd := b.relay(acknowledging(), relayID("r3"), taking("notification.sent"), sameMaxAttempts)
+	b.awaitRegistered(4)
+	require.Equal(t, `Different publishers compete for the same events: integration.post on relay r3 takes "notification.sent", `+
+		`and a webhook on worker w takes "@notifyq".`, b.health(b.client, "warning publishers_compete").Problems[0].Text)
+	require.Zero(t, b.count("@workers where settings::text like '%canary%'"))
+	b.health(b.client.ForTenant("acme"))
+
+	require.NoError(t, odd.stop())
+	b.awaitProblems("")
+}
+
+func TestHealthAcceptsARelayWithoutJobs(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.health(b.client, "critical no_worker")
+	b.relay(acknowledging())
+	b.awaitRegistered(1)
+	b.awaitPublished(b.publish(1)...)
+	b.health(b.client)
+
+	b.end(notifyq.StatusSent, "", b.schedule())
+	b.health(b.client, "critical no_worker")
+}
+
+func TestHealthReportsTopicsThatNoRelayTakes(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.relay(acknowledging(), taking("order.*"))
+	b.awaitRegistered(1)
+	b.publish(1, withTopic("invoice.paid"))
+	head := b.publish(2, withTopic("stock.low"), orderedBy("a"))[0]
+	require.Eventually(t, func() bool { return b.count("@outbox_events where id = $1 and isfinite(next_attempt_at)", head) == 1 }, patience, poll)
+	b.exec(`insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
+		select @event_id(id, 3::smallint, 0), id, 3, 0, 1 from (select gen_random_uuid() as id) j`)
+
+	require.Equal(t, `No running relay takes the pending events of "invoice.paid", "notification.failed", "stock.low".`,
+		b.health(b.client, "warning no_relay").Problems[0].Text)
+
+	b.relay(acknowledging(), taking("*,-order.*"))
+	b.awaitProblems("")
+}
+
+// Only a relay makes an ordered event due.
+func TestOrderedEventsLagWithoutARelay(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.start(b.named("w", notifyq.ChannelEmail))
+	b.awaitRegistered(1)
+	b.publish(3, orderedBy("a"))
+	b.health(b.client)
+
+	b.exec(`update @outbox_events set created_at = created_at - interval '1 hour'; update @outbox_signals set created_at = created_at - interval '1 hour'`)
+	require.Equal(t, 3, b.health(b.client, "warning no_relay", "warning events_lagging").Problems[0].Count)
+
+	// A relay that stops leaves the signals of its last events.
+	b.exec(`update @outbox_events set published_at = now()`)
+	b.publish(1, orderedBy("b"))
+	b.health(b.client)
+}
+
+func TestHealthNamesOlderProcessesOnceTheyMatter(t *testing.T) {
+	t.Parallel()
+	for name, use := range map[string]func(b *bundle){
+		"topics": func(b *bundle) { b.relay(acknowledging(), taking("a")) },
+		"order":  func(b *bundle) { b.publish(1, orderedBy("a")) },
+		"published headers": func(b *bundle) {
+			b.publish(1, func(e *notifyq.Event) { e.Headers = map[string]string{"Content-Type": "text/plain"} })
+			b.exec(`update @outbox_events set published_at = now()`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			b.idleWorker()
+			b.exec(`update @workers set settings = '[{"name": "ENCRYPTION_KEYS", "rule": "keyring"}]';
+				insert into @processes (id, role, name, seen_at, settings) values (gen_random_uuid(), 'relay', 'old', now() + interval '1 hour',
+				'[{"name": "WEBHOOK_EVENT_DETAILS", "field": "EventDetails"}]')`)
+			b.publish(1)
+			b.health(b.client)
+
+			use(b)
+			b.awaitProblems("The outbox uses topics, headers or order, which the earlier release on relay old, worker idle ignores.")
+		})
+	}
+}
+
+func TestRegistrationHasNoStateOfACustomPublisher(t *testing.T) {
+	t.Parallel()
+	type custom struct {
+		notifyq.PublisherFunc
+		Password string
+	}
+
+	b := newBundle(t)
+	send := func(context.Context, notifyq.Event) error { return nil }
+	b.relay(custom{send, "canary-1"})
+	b.relay(&custom{send, "canary-2"})
+	b.awaitRegistered(2)
+	b.health(b.client)
+	require.Zero(t, b.count("@processes where settings::text like '%canary%'"))
+}
