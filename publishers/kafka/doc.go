@@ -41,9 +41,4 @@
 //
 // If another relay takes over, a duplicate can arrive during that minute, even after later events with the same key. Kafka
 // does not deduplicate between processes, so consumers must deduplicate by Notifyq-Id.
-//
-// # Testing
-//
-// This package was tested with franz-go's simulator kfake, and kcat as the consumer. It has not been run against Apache Kafka.
-// To do that, set NOTIFYQ_TEST_KAFKA_URL for its tests. Those that inject no faults then create and delete topics there.
 package kafka
