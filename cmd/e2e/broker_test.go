@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
 	"github.com/notifyq/notifyq/internal/test/rabbittest"
@@ -132,8 +133,19 @@ func TestSystemBrokerAndWebhookEachGetTheirOwnEvents(t *testing.T) {
 	s.awaitPublished(21)
 	require.Equal(t, map[string]uint64{"shop.order.paid": 20}, broker.subjects())
 
-	require.Regexp(t, `"topic":"invoice.sent".*no stream.*check that a stream`, worker.awaitLine("broker.publish_failed"))
+	require.Regexp(t, `"topic":"invoice.sent".*no stream.*create a stream`, worker.awaitLine("broker.publish_failed"))
 	require.NotContains(t, worker.log(), natsPassword)
+
+	// A process without a provider runs the webhook's relay too. Only its broker competes with the first worker's.
+	s.worker("PROVIDER=", "OUTBOX_BROKER_URL="+kafkatest.Start(t).URL()).awaitReady()
+	var report string
+	until(t, "Health reports the second broker", func() bool {
+		report = s.as(owner).get("/status").want(http.StatusOK).body
+		return strings.Contains(report, "publishers_compete")
+	})
+	require.Equal(t, 1, strings.Count(report, "publishers_compete"), report)
+	require.NotContains(t, report, "settings_differ")
+	require.NotContains(t, report, natsPassword)
 }
 
 func TestSystemBrokerThatIsDownDoesNotStopNotifications(t *testing.T) {
@@ -193,6 +205,13 @@ func TestSystemWorkerWithoutAProviderOnlyRelays(t *testing.T) {
 	s.publish("order.paid", 2)
 	until(t, "the metrics count the events", func() bool {
 		return strings.Contains(s.probe(worker).get("/metrics").body, `notifyq_relay_outcomes_total{outcome="published"} 2`)
+	})
+
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{})
+	require.NoError(t, err)
+	until(t, "Health is OK", func() bool {
+		health, err := client.Health(t.Context(), notifyq.HealthParams{})
+		return err == nil && health.Level == notifyq.HealthOK
 	})
 
 	worker.stopping()

@@ -34,8 +34,7 @@ type Broker struct {
 	publisher
 	registration.Slot // the publisher's, by which Health tells brokers apart
 
-	log    *slog.Logger
-	remedy string // follows an error that is not permanent, if the publisher's errors state none
+	log *slog.Logger
 
 	mu          sync.Mutex
 	logged      map[string]bool // by topic
@@ -53,9 +52,6 @@ func Open(url string, log *slog.Logger) (*Broker, error) {
 	}
 
 	b := &Broker{publisher: p, log: log}
-	if settings.BrokerOf(url) == settings.BrokerNATS {
-		b.remedy = natsRemedy
-	}
 	if registered := registration.Of(p); len(registered) > 0 {
 		b.Slot = registration.NewSlot(func() registration.Setting { return registered[0] })
 	}
@@ -105,15 +101,9 @@ func (b *Broker) logFailure(ctx context.Context, topic string, err error) {
 		return
 	}
 
-	if !b.shouldLog(topic, time.Now()) {
-		return
+	if b.shouldLog(topic, time.Now()) {
+		b.log.WarnContext(ctx, "broker.publish_failed", "topic", topic, "error", err.Error())
 	}
-
-	text := err.Error()
-	if !notifyq.IsPermanent(err) {
-		text += b.remedy
-	}
-	b.log.WarnContext(ctx, "broker.publish_failed", "topic", topic, "error", text)
 }
 
 func (b *Broker) shouldLog(topic string, now time.Time) bool {

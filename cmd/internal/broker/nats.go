@@ -22,8 +22,6 @@ const (
 	natsDialTimeout = 10 * time.Second
 	// natsLookupTimeout is spent in full for a user who may only publish, because the server does not answer a forbidden request.
 	natsLookupTimeout = 10 * time.Second
-
-	natsRemedy = "; check that a stream with room covers subject_prefix plus the topic, and that the user may publish to it"
 )
 
 var (
