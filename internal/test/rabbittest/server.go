@@ -198,6 +198,9 @@ ssl_cert_login_from = common_name
 definitions.import_backend = local_filesystem
 definitions.local.path = %[3]s/definitions.json
 max_message_size = %d
+# A busy machine can exceed the defaults of 5 and 10 seconds.
+ssl_handshake_timeout = 60000
+handshake_timeout = 60000
 log.console = true
 log.console.level = warning
 log.file = false
