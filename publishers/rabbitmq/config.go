@@ -136,6 +136,9 @@ func (t *target) setAddress(u *url.URL) error {
 	if u.Hostname() == "" || strings.Contains(u.Host, ",") {
 		return invalidURL("must include exactly one host")
 	}
+	if strings.Contains(u.Hostname(), ":") && !strings.HasPrefix(u.Host, "[") {
+		return invalidURL("must have at most one port, and brackets around an IPv6 address")
+	}
 	if _, err := parseNumber("port", port, 65535); err != nil {
 		return err
 	}

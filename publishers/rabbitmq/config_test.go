@@ -31,6 +31,7 @@ var invalidURLs = map[string]string{
 	" amqp://u:s3cret@mq.test":             "a space or a line break",
 	"amqp://u:s3cret@mq.test?exchange=e ":  "a space or a line break",
 	"amqp://u:s3cret@?exchange=e":          "exactly one host",
+	"amqp://u:s3cret@::1?exchange=e":       "brackets around an IPv6",
 	"amqp://u:s3cret@a,b?exchange=e":       "exactly one host",
 	"amqp://u:s3cret@mq.test:0?exchange=e": "port from 1 to 65535",
 
