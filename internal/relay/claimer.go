@@ -7,7 +7,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -37,7 +36,7 @@ func newClaimer(r *Relay) *claimer {
 		relay:         r,
 		cameBackShort: true,
 		dueTimes:      make(chan time.Time, 64),
-		topics:        topicQueue{cursors: make(map[topics.Topic]store.Cursor)},
+		topics:        newTopicQueue(),
 	}
 }
 

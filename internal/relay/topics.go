@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -18,14 +17,84 @@ const (
 
 	// failureMemory exceeds the longest default backoff, so that a topic is still known to fail when its events return.
 	failureMemory = 10 * time.Minute
+
+	// searchPause is the pause after a search, as a multiple of its duration.
+	searchPause = 9
+
+	// While the next search is more than maxSearchWait away, claims revisit up to maxRecent topics that had events within
+	// recentFor. During a backlog, they do so once in revisitEvery.
+	maxSearchWait = 100 * time.Millisecond
+	maxRecent     = 100
+	recentFor     = time.Minute
+	revisitEvery  = time.Second
 )
 
 // topicQueue holds the topics that have due events, and serves them in turn. Only the claimer uses it.
 type topicQueue struct {
-	turns    []topics.Topic
-	cursors  map[topics.Topic]store.Cursor
-	search   timing.FullLook
-	nextPage string
+	turns   []topics.Topic
+	cursors map[topics.Topic]store.Cursor
+
+	nextPage   string
+	nextSearch time.Time
+	searchTook time.Duration
+
+	recent      map[topics.Topic]recentTopic
+	revisitedAt time.Time
+}
+
+type recentTopic struct {
+	last      store.Cursor // of the last claimed event
+	claimedAt time.Time
+}
+
+func newTopicQueue() topicQueue {
+	return topicQueue{
+		cursors: make(map[topics.Topic]store.Cursor),
+		recent:  make(map[topics.Topic]recentTopic),
+	}
+}
+
+// recordSearch schedules the next search. One slow search may only have waited for a lock or a connection, so the faster of the
+// last two counts.
+func (q *topicQueue) recordSearch(started, now time.Time) {
+	took := now.Sub(started)
+	q.nextSearch = now.Add(searchPause * min(took, q.searchTook))
+	q.searchTook = took
+
+	maps.DeleteFunc(q.recent, func(_ topics.Topic, topic recentTopic) bool { return now.Sub(topic.claimedAt) > recentFor })
+}
+
+// remember notes where the topics of claimed events continue.
+func (q *topicQueue) remember(events []*Event, now time.Time) {
+	for _, e := range events {
+		topic := e.Source()
+		recent, known := q.recent[topic]
+		if !known && len(q.recent) >= maxRecent {
+			continue
+		}
+
+		if e.Due.After(recent.last) {
+			q.recent[topic] = recentTopic{last: e.Due, claimedAt: now}
+		}
+	}
+}
+
+// revisit queues the recent topics if searches are slow. An old snapshot slows them down, but not a claim from a cursor.
+func (q *topicQueue) revisit(now time.Time) {
+	if q.nextSearch.Sub(now) <= maxSearchWait {
+		return
+	}
+	if len(q.turns) > 0 && now.Sub(q.revisitedAt) < revisitEvery {
+		return
+	}
+
+	var due []store.DueTopic
+	for topic, recent := range q.recent {
+		due = append(due, store.DueTopic{Topic: topic, From: recent.last})
+	}
+
+	q.add(due)
+	q.revisitedAt = now
 }
 
 // add queues topics, or moves their cursors back.
@@ -114,15 +183,17 @@ func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult
 	}
 
 	c.topics.advance(shares, events, totalSize(events) >= room.bytes, room.probe)
+	c.topics.remember(events, time.Now())
 	return claimResult{events: events, moreDue: len(c.topics.turns) > 0}, nil
 }
 
-// findTopics queues the topics that have due events. Like a full scan, it takes at most a tenth of the time.
+// findTopics queues the topics that have due events. Like a full scan, it takes about a tenth of the time.
 func (c *claimer) findTopics(ctx context.Context) error {
 	queue := &c.topics
 	started := time.Now()
-	if !queue.search.Due(started, true) {
-		c.dueAlarm.Set(queue.search.Next())
+	if started.Before(queue.nextSearch) {
+		queue.revisit(started)
+		c.dueAlarm.Set(queue.nextSearch)
 		return nil
 	}
 
@@ -134,11 +205,11 @@ func (c *claimer) findTopics(ctx context.Context) error {
 		return err
 	}
 
-	queue.search.Record(started, true, nil)
+	queue.recordSearch(started, time.Now())
 	queue.add(page.Due)
 	queue.nextPage = page.Next
 	if page.Next != "" {
-		c.dueAlarm.Set(queue.search.Next())
+		c.dueAlarm.Set(queue.nextSearch)
 	}
 	return nil
 }

@@ -43,3 +43,32 @@ func TestTopicThatHangsDoesNotDelayAnotherTopicsRecovery(t *testing.T) {
 	require.True(t, failing.exist(timeout.Add(failureMemory)))
 	require.False(t, failing.exist(timeout.Add(2*failureMemory)))
 }
+
+func TestSlowSearchesDoNotDelayRecentTopics(t *testing.T) {
+	t.Parallel()
+	queue := newTopicQueue()
+	now := time.Now()
+	search := func(took time.Duration) (pause time.Duration) {
+		now = now.Add(took)
+		queue.recordSearch(now.Add(-took), now)
+		return queue.nextSearch.Sub(now)
+	}
+
+	last := store.Cursor{At: now}
+	queue.remember([]*Event{{ClaimedEvent: store.ClaimedEvent{Topic: "order.paid", Due: last}}}, now)
+
+	search(time.Millisecond)
+	require.Equal(t, 9*time.Millisecond, search(7*time.Second), "one search has waited for a lock")
+	queue.revisit(now)
+	require.Empty(t, queue.turns)
+
+	require.Equal(t, 9*time.Second, search(time.Second))
+	queue.revisit(now)
+	shares := queue.divide(10, func(_ topics.Topic, share int) int { return share })
+	require.Equal(t, []store.DueTopic{{Topic: topics.Topic{Name: "order.paid"}, From: last, Limit: 10}}, shares)
+
+	queue.advance(shares, nil, false, false)
+	search(recentFor)
+	queue.revisit(now)
+	require.Empty(t, queue.turns, "the topic has been quiet for too long")
+}
