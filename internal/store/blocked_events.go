@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 const (
@@ -163,7 +164,16 @@ select coalesce((
              order by e.seq, e.id limit 1)
      order by s.created_at limit 1), 0)`)
 
+// signalLag is zero for a role that may not read the signals. The upgrade gives a role for reports no privilege on them.
 func (s *Store) signalLag(ctx context.Context, pool *pgxpool.Pool) (time.Duration, error) {
+	var mayRead bool
+	if err := pool.QueryRow(ctx, maySelectSQL, schema.Quote(s.schema)+".outbox_signals").Scan(&mayRead); err != nil {
+		return 0, err
+	}
+	if !mayRead {
+		return 0, nil
+	}
+
 	var lag int64
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(signalLagSQL), signalLagCap).QueryRow(scanInto(&lag))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -53,6 +54,31 @@ func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 		alter("grant %s to %s", right)
 	}
 	require.Empty(t, denied(t, conn, params))
+}
+
+func TestOutboxStatisticsNeedNoPrivilegeOnSignals(t *testing.T) {
+	t.Parallel()
+	b := newTestStore(t)
+	role := "r_" + b.Schema
+	b.exec(fmt.Sprintf(`create role %[1]s; grant usage on schema %[2]s to %[1]s;
+		grant select on all tables in schema %[2]s to %[1]s; revoke all on @outbox_signals from %[1]s`, role, b.Schema))
+	t.Cleanup(func() {
+		_, err := b.Pool.Exec(context.WithoutCancel(t.Context()), fmt.Sprintf("drop owned by %s; drop role %[1]s", role))
+		require.NoError(t, err)
+	})
+
+	cfg := b.Pool.Config()
+	cfg.ConnConfig.RuntimeParams["role"] = role
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	_, err = publishOne(t.Context(), b.store, b.Pool, NewEvent{Topic: "t", Key: "k", Body: []byte("x"), Ordered: true})
+	require.NoError(t, err)
+
+	stats, err := b.store.Outbox(t.Context(), pool, []int32{1})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, stats.Pending)
 }
 
 // textsOf returns every statement of the store. A list's text depends on its filter, but other filters read no other tables.

@@ -359,7 +359,7 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 	if err != nil {
 		return stats, err
 	}
-	if !stats.HasOrdered { // a role for reports may have no privilege on the signals
+	if !stats.HasOrdered {
 		return stats, nil
 	}
 
