@@ -729,7 +729,7 @@ func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string
 		JobCategory: job.Category,
 		CreatedAt:   at,
 		Automatic:   true,
-		Event:       w.cfg.RecordEvents,
+		Event:       w.cfg.records(TopicSuppressionAdded),
 		Spelling:    address.Bare(refused),
 	}
 

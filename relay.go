@@ -355,10 +355,10 @@ func (r *Relay) takesAllOwnEvents() bool {
 	})
 }
 
-// takesOutcomes reports whether the relay would take any event about a job's outcome.
-func (cfg *RelayConfig) takesOutcomes() bool {
+// takes reports whether the relay would take any of the topics.
+func (cfg *RelayConfig) takes(candidates ...topics.Topic) bool {
 	filter, _ := topics.Parse(cfg.Topics) // NewRelay returns the error
-	return slices.ContainsFunc(topics.Outcomes(), filter.Takes)
+	return slices.ContainsFunc(candidates, filter.Takes)
 }
 
 // maxRelayPause caps the backoff while the publisher is unavailable.

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
@@ -194,8 +195,8 @@ type WorkerConfig struct {
 	// ones. At the default, 0, priority is strict.
 	LowPriorityShare float64
 
-	// AutoSuppress adds a recipient to the suppression list when its provider returns [Suppress]. With RecordEvents, it
-	// also writes a [TopicSuppressionAdded] event.
+	// AutoSuppress adds a recipient to the suppression list when its provider returns [Suppress]. With RecordEvents, or a
+	// Publisher that takes the topic, it also writes a [TopicSuppressionAdded] event.
 	AutoSuppress bool
 
 	// RecordEvents writes an event to the transactional outbox whenever a job becomes SENT, FAILED or DEAD_LETTERED. It
@@ -204,8 +205,8 @@ type WorkerConfig struct {
 	RecordEvents bool
 
 	// RequestEvents writes a [TopicRequestFinished] event with the outcome of each idempotency key. It goes to tenants'
-	// endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with RecordEvents. Set it on
-	// all workers; see docs/guides/events.md.
+	// endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with RecordEvents, or a
+	// Publisher that takes the topic. Set it on all workers; see docs/guides/events.md.
 	RequestEvents bool
 
 	// Publisher, if set, runs a [Relay] inside the worker. It turns on RecordEvents, unless Relay.Topics excludes those events.
@@ -362,12 +363,19 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.applyProviderDefaults()
 	cfg.RateLimits = slices.Clone(cfg.RateLimits)
 	cfg.Settings = slices.Clone(cfg.Settings)
-	cfg.RecordEvents = cfg.RecordEvents || (cfg.Publisher != nil && cfg.Relay.takesOutcomes())
+	cfg.RecordEvents = cfg.RecordEvents || (cfg.Publisher != nil && cfg.Relay.takes(topics.Outcomes()...))
 	return cfg, nil
 }
 
 // usesOutbox is false if the worker's events are only for tenants' endpoints, so that no relay may be reading the outbox.
-func (cfg *WorkerConfig) usesOutbox() bool { return cfg.RecordEvents || cfg.TenantWebhooks == nil }
+func (cfg *WorkerConfig) usesOutbox() bool {
+	return cfg.TenantWebhooks == nil || cfg.records(TopicRequestFinished)
+}
+
+// records reports whether a relay is known to take one of notifyq's topics. The worker's own may do so without RecordEvents.
+func (cfg *WorkerConfig) records(topic string) bool {
+	return cfg.RecordEvents || (cfg.Publisher != nil && cfg.Relay.takes(topics.Topic{Name: topic, Own: true}))
+}
 
 func (cfg *WorkerConfig) applyProviderDefaults() {
 	cfg.Providers = maps.Clone(cfg.Providers)

@@ -2,14 +2,17 @@ package notifyqtest_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
 // publishOrdered writes an ordered event for each body, which is also its header Step.
@@ -87,4 +90,27 @@ func TestRunDueLeavesOtherTopics(t *testing.T) {
 	w.cfg.Relay.Topics = "@notifyq"
 	w.after(0)
 	require.Len(t, publisher.Of(notifyq.TopicSent), 1)
+}
+
+func TestPublisherGetsItsTopicsWithoutTheEventsOfJobs(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	sender, err := webhook.NewSender(webhook.SenderConfig{})
+	require.NoError(t, err)
+
+	publisher := &notifyqtest.Publisher{}
+	w.cfg.Publisher = publisher
+	w.cfg.Relay.Topics = "request.finished, suppression.*"
+	w.cfg.RequestEvents = true
+	w.cfg.AutoSuppress = true
+	w.cfg.TenantWebhooks = &notifyq.TenantWebhooks{EncryptionKeys: []string{strings.Repeat("A", 43) + "="}, Sender: sender}
+	w.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Suppress(errors.New("no such mailbox"), notifyq.SuppressionBounce)
+	}
+
+	w.after(0)
+	w.schedule("job")
+	w.after(0)
+	assert.Len(t, publisher.Of(notifyq.TopicRequestFinished), 1)
+	assert.Len(t, publisher.Of(notifyq.TopicSuppressionAdded), 1)
 }

@@ -24,7 +24,10 @@ const (
 	maxBrokerTopicsBytes = 2048
 )
 
-var requestFinished = topics.Topic{Name: notifyq.TopicRequestFinished, Own: true}
+var (
+	requestFinished  = topics.Topic{Name: notifyq.TopicRequestFinished, Own: true}
+	suppressionAdded = topics.Topic{Name: notifyq.TopicSuppressionAdded, Own: true}
+)
 
 func brokerRows(s *Settings) []setting {
 	return group(
@@ -158,6 +161,10 @@ func (c *checker) checkBrokerWithoutWebhook() {
 			c.warn("OUTBOX_BROKER_TOPICS takes only some of the jobs' events, and the others wait for another relay; add notification.*")
 		}
 		return
+	}
+
+	if s.AutoSuppress && s.brokerTakes(suppressionAdded) {
+		c.warn("AUTO_SUPPRESS writes suppression.added only together with the jobs' events; add notification.* to OUTBOX_BROKER_TOPICS")
 	}
 
 	wantsRequests := s.RequestEvents && s.brokerTakes(requestFinished)
