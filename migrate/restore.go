@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/tern/v2/migrate"
@@ -47,8 +46,8 @@ func createdObjects(migration *migrate.Migration) []string {
 			table = altered
 		case column != "":
 			names = append(names, table+"."+column)
-		case strings.HasSuffix(created, "_replacement"):
-			continue // a later step gives it the name of the index that it replaces
+		case created == "outbox_events_due":
+			continue // migration 059 drops it
 		default:
 			names = append(names, cmp.Or(constraint, created))
 		}

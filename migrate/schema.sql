@@ -477,12 +477,12 @@ CREATE TABLE outbox_events (
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
 CREATE INDEX outbox_events_blocking ON outbox_events (id) WHERE order_key IS NOT NULL AND published_at IS NULL AND (parked_at IS NOT NULL OR failure_count > 0);
 CREATE INDEX outbox_events_deferred ON outbox_events (deferred_for, failure_count, created_at DESC) WHERE deferred_for IS NOT NULL AND num_nonnulls(claim_token, published_at, parked_at) = 0;
-CREATE INDEX outbox_events_due ON outbox_events (next_attempt_at, id, status) WHERE published_at IS NULL AND parked_at IS NULL;
 CREATE INDEX outbox_events_failing ON outbox_events (failure_count) WHERE published_at IS NULL AND parked_at IS NULL AND failure_count > 0;
 CREATE INDEX outbox_events_held ON outbox_events (endpoint) WHERE parked_reason = 'disabled'::text;
 CREATE INDEX outbox_events_order ON outbox_events (order_key, seq, id) WHERE order_key IS NOT NULL AND published_at IS NULL;
 CREATE INDEX outbox_events_parked ON outbox_events (id) WHERE parked_at IS NOT NULL;
 CREATE INDEX outbox_events_parked_endpoint ON outbox_events (endpoint, id) WHERE parked_at IS NOT NULL AND endpoint IS NOT NULL;
+CREATE INDEX outbox_events_pending ON outbox_events (next_attempt_at, id, status) WHERE published_at IS NULL AND parked_at IS NULL;
 CREATE INDEX outbox_events_published ON outbox_events (published_at) WHERE published_at IS NOT NULL AND topic IS NOT NULL;
 CREATE INDEX outbox_events_recipient ON outbox_events (recipient_key) WHERE recipient_key IS NOT NULL;
 CREATE INDEX outbox_events_topic ON outbox_events (( CASE WHEN channel IS NOT NULL OR tenant IS NULL AND key = id::text AND (topic = ANY (ARRAY['suppression.changed'::text, 'preference.changed'::text, 'timing.changed'::text, 'notice.withdrawn'::text, 'contact.changed'::text, 'recipient.erased'::text, 'tenant.purged'::text])) THEN chr(1) || topic ELSE topic END) COLLATE "C", next_attempt_at, id) WHERE topic IS NOT NULL AND num_nonnulls(published_at, parked_at) = 0 AND isfinite(next_attempt_at);

@@ -154,7 +154,10 @@ func routeNestedInserts(text string) string {
 	return before + split.Replace(splitInsertTemplate) + routeNestedInserts(after[end:])
 }
 
-var materializedQuery = regexp.MustCompile(`as materialized \(\s*select\b`)
+var (
+	materializedQuery = regexp.MustCompile(`as materialized \(\s*select\b`)
+	withKeywords      = regexp.MustCompile(`with( recursive)?`)
+)
 
 // shareClock gives all materialized queries the coordinator's statement_timestamp(), which Citus already uses for
 // updates and deletes. Otherwise, each query that runs on the node would have a time of its own.
@@ -174,8 +177,8 @@ func shareClock(text string) string {
 	}
 	shared.WriteString(text)
 
-	const withClock = "with shared_clock as materialized (select statement_timestamp() as now),"
-	return strings.Replace(shared.String(), "with", withClock, 1)
+	with := withKeywords.FindString(shared.String())
+	return strings.Replace(shared.String(), with, with+" shared_clock as materialized (select statement_timestamp() as now),", 1)
 }
 
 var queryToken = regexp.MustCompile(`'[^']*'|--.*|[()]|\bon conflict\b|\breturning\b`)

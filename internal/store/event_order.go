@@ -17,6 +17,9 @@ import (
 // isWaitingSQL matches an event that waits for an earlier one. It is written so that it cannot use an index.
 const isWaitingSQL = `coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity'`
 
+// A purge deletes a tenant's events in batches, so the first remaining event of a key may follow one that was never published.
+const isNotPurgedSQL = `coalesce(e.tenant, '') <> all(array(select p.tenant from @tenant_purges p where p.finished_at is null))`
+
 var orderInUseSQL = register(`
 select coalesce((select e.order_key from @outbox_events e where e.order_key is not null and e.published_at is null
                   order by e.order_key limit 1),
@@ -58,12 +61,13 @@ with taken as materialized (
       from (select distinct order_key from taken) k
      cross join lateral (select e.id from @outbox_events e where e.order_key = k.order_key and e.published_at is null
                           order by e.seq, e.id limit 1) h
-     cross join lateral (select e.id, {topic} as topic from @outbox_events e where e.id = h.id and {waiting} for update skip locked) e
+     cross join lateral (select e.id, {topic} as topic from @outbox_events e
+                          where e.id = h.id and {waiting} and {not_purged} for update of e skip locked) e
 ), promoted as (
     update @outbox_events e set next_attempt_at = statement_timestamp() from heads h where e.id = any(array[h.id])
 )
 select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads) from taken`,
-	"{waiting}", isWaitingSQL, "{topic}", indexedTopicSQL)
+	"{waiting}", isWaitingSQL, "{not_purged}", isNotPurgedSQL, "{topic}", indexedTopicSQL)
 
 // PromotedHeads is the result of PromoteHeads.
 type PromotedHeads struct {
@@ -137,7 +141,7 @@ select h.position - 1, e.id, e.topic, e.key, e.body, e.headers, coalesce(e.tenan
       where e.order_key = h.order_key and e.published_at is null
      window run as (order by e.seq, e.id rows unbounded preceding)
       order by e.seq, e.id limit $3) e
- where e.follows and e.id <> h.id and e.bytes <= $4`, "{waiting}", isWaitingSQL)
+ where e.follows and e.id <> h.id and e.bytes <= $4 and {not_purged}`, "{waiting}", isWaitingSQL, "{not_purged}", isNotPurgedSQL)
 
 // Successors returns, for each claimed head, the events that may be sent after it, in order. Each run has at most maxEvents and
 // maxBytes, including its head.

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/topics"
 )
 
-// These repeat the definition of outbox_events_topic. The num_nonnulls condition keeps the planner from outbox_events_due.
+// These repeat the definition of outbox_events_topic. The num_nonnulls condition keeps the planner from outbox_events_pending.
 const (
 	isOwnEventSQL = `e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged'))`

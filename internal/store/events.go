@@ -150,7 +150,7 @@ type ClaimedEvent struct {
 	own bool // notifyq wrote it
 }
 
-// Scans outbox_events_due from a cursor, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
+// Scans outbox_events_pending from a cursor, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
 // from other claims until then. An expired claim counts as a failure, to expose events that crash their relay.
 //
 // Application event bodies can be 1 MiB, so the claim also stops at a byte limit. The commit unlocks any surplus rows.

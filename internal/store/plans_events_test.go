@@ -15,7 +15,7 @@ func (p *planTables) eventPlans() map[string]planned {
 	claims := claimsOf(p.token, p.events...)
 	key := []string{"outbox_events_pkey"}
 	deferred := []string{"outbox_events_deferred", "outbox_events_pkey"}
-	claimed := []string{"outbox_events_due", "outbox_events_pkey", "notifications_pkey", "notification_outcomes_pkey"}
+	claimed := []string{"outbox_events_pending", "outbox_events_pkey", "notifications_pkey", "notification_outcomes_pkey"}
 	all := parkedArgs("")
 	parked := []string{"outbox_events_parked"}
 	return map[string]planned{
@@ -23,7 +23,7 @@ func (p *planTables) eventPlans() map[string]planned {
 			sql:    p.store.sql(claimEventsSQL),
 			args:   []any{cursorTime(p.lowEvent), pgUUID(p.lowEvent.ID), planBatch, 1 << 20, pgUUID(uuid.New()), "w", micros(time.Minute), true},
 			reads:  claimed,
-			bounds: map[string]string{"outbox_events_due": "ROW(next_attempt_at, id) > ROW("},
+			bounds: map[string]string{"outbox_events_pending": "ROW(next_attempt_at, id) > ROW("},
 		},
 		"claim newest": {
 			sql: p.store.sql(claimNewestEventSQL), args: []any{cursorTime(Cursor{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute), true},
@@ -35,7 +35,7 @@ func (p *planTables) eventPlans() map[string]planned {
 		"resume probe": {sql: p.store.sql(resumeProbeEventSQL), args: []any{"many", 1}, reads: deferred},
 		"release orphans": {
 			sql: p.store.sql(releaseOrphanedEventsSQL), args: []any{uuids([]uuid.UUID{p.token}), micros(time.Hour), micros(time.Hour)},
-			reads: []string{"outbox_events_due", "outbox_events_pkey"}, bounds: map[string]string{"outbox_events_due": "next_attempt_at >= "},
+			reads: []string{"outbox_events_pending", "outbox_events_pkey"}, bounds: map[string]string{"outbox_events_pending": "next_attempt_at >= "},
 		},
 		"renew":     {sql: p.store.sql(renewEventsSQL), args: append(claims.args(), micros(time.Minute)), reads: key},
 		"published": {sql: p.store.sql(publishedSQL), args: claims.args(), reads: key},
@@ -91,7 +91,7 @@ func (p *planTables) samplePlans() map[string]planned {
 		"outbox": {
 			sql: p.store.sql(outboxSQL), args: []any{EventCap, []int32{1, 3, 10}}, most: 3 * EventCap, walks: true, sorts: 1, // of endpoints
 			reads: []string{
-				"outbox_events_due", "outbox_events_failing", "outbox_events_parked", "outbox_events_pkey",
+				"outbox_events_pending", "outbox_events_failing", "outbox_events_parked", "outbox_events_pkey",
 				"outbox_events_touched", "pg_class_oid_index", "webhook_endpoints_pkey",
 			},
 		},
@@ -142,7 +142,7 @@ func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
 	second := uuid.MustParse("c81e728d9d4c2f636f067f89cc14862c")
 	p.exec(t, `update @outbox_events set claim_token = $2, locked_by = 'r', next_attempt_at = now() + '1 h' where id = $1`, first, p.token)
 
-	const byID, byTime, byTopic, byKey = "outbox_events_pkey", "outbox_events_due", "outbox_events_topic", "outbox_events_order"
+	const byID, byTime, byTopic, byKey = "outbox_events_pkey", "outbox_events_pending", "outbox_events_topic", "outbox_events_order"
 	claim := func(st statement, topic topics.Topic, index string) planned {
 		return planned{
 			sql:   p.store.sql(st),
@@ -161,12 +161,12 @@ func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
 		"order in use":     {sql: p.store.sql(orderInUseSQL), reads: []string{byKey, "outbox_signals_pkey"}, pages: 10},
 		"promote": {
 			sql: p.store.sql(promoteHeadsSQL), args: []any{cursorTime(Cursor{}), pgUUID(uuid.Nil), planBatch},
-			reads: []string{byKey, byID, "outbox_signals_pkey"}, pages: 1200,
+			reads: []string{byKey, byID, "outbox_signals_pkey", "tenant_purges_running"}, pages: 1200,
 		},
 		"sweep": {sql: p.store.sql(signalHeadsSQL), args: []any{pgUUID(uuid.Nil), planBatch}, reads: []string{byKey}, pages: 250},
 		"successors": {
 			sql: p.store.sql(successorsSQL), args: successorArgs([]ClaimedEvent{{ID: first, OrderKey: anID}}, planBatch, 1<<20),
-			reads: []string{byKey}, pages: 120,
+			reads: []string{byKey, "tenant_purges_running"}, pages: 120,
 		},
 		"end runs": {
 			sql: p.store.sql(endRunsSQL), args: endRunsArgs([]EventRun{{IDs: []uuid.UUID{first, second}, Token: p.token}}),
@@ -194,7 +194,7 @@ func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
 	head := uuid.MustParse("c4ca4238a0b923820dcc509a6f75849b") // md5('1')
 	p.exec(t, `update @outbox_events set failure_count = 3, next_attempt_at = now() + '1 h' where id = $1`, head)
 
-	const byID, byTime, byKey, blocking = "outbox_events_pkey", "outbox_events_due", "outbox_events_order", "outbox_events_blocking"
+	const byID, byTime, byKey, blocking = "outbox_events_pkey", "outbox_events_pending", "outbox_events_order", "outbox_events_blocking"
 	sql, action := p.store.sql, []any{pgUUID(head), "actor", "reason"}
 	plans := map[string]planned{
 		"ordered":    {sql: sql(hasOrderedEventsSQL), reads: []string{byKey}, pages: 10},

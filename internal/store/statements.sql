@@ -5928,7 +5928,8 @@ with taken as materialized (
      cross join lateral (select e.id from "notifyq".outbox_events e where e.order_key = k.order_key and e.published_at is null
                           order by e.seq, e.id limit 1) h
      cross join lateral (select e.id, (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
-           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" as topic from "notifyq".outbox_events e where e.id = h.id and coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' for update skip locked) e
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" as topic from "notifyq".outbox_events e
+                          where e.id = h.id and coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' and coalesce(e.tenant, '') <> all(array(select p.tenant from "notifyq".tenant_purges p where p.finished_at is null)) for update of e skip locked) e
 ), promoted as (
     update "notifyq".outbox_events e set next_attempt_at = statement_timestamp() from heads h where e.id = any(array[h.id])
 )
@@ -8807,7 +8808,7 @@ with recursive walk (order_key, id, waiting) as (
 select count(*) filter (where waiting), case when count(*) = $2 then max(order_key::text collate "C")::uuid end from heads;
 
 -- name: store.signalHeadsSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), recursive walk (order_key, id, waiting) as (
+with recursive shared_clock as materialized (select statement_timestamp() as now), walk (order_key, id, waiting) as (
     select $1::uuid, null::uuid, false
     union all
     select e.order_key, e.id, e.waiting
@@ -9153,7 +9154,7 @@ select h.position - 1, e.id, e.topic, e.key, e.body, e.headers, coalesce(e.tenan
       where e.order_key = h.order_key and e.published_at is null
      window run as (order by e.seq, e.id rows unbounded preceding)
       order by e.seq, e.id limit $3) e
- where e.follows and e.id <> h.id and e.bytes <= $4;
+ where e.follows and e.id <> h.id and e.bytes <= $4 and coalesce(e.tenant, '') <> all(array(select p.tenant from "notifyq".tenant_purges p where p.finished_at is null));
 
 -- name: store.sumAdvancesSQL
 select coalesce(sum(micros), 0)::bigint from "notifyq".notifyqtest_advances;

@@ -44,14 +44,13 @@ create index concurrently if not exists outbox_events_topic on {{.Schema}}.outbo
      then chr(1) || topic else topic end) collate "C", next_attempt_at, id)
     where topic is not null and num_nonnulls(published_at, parked_at) = 0 and isfinite(next_attempt_at);
 
----- step: build outbox_events_due with the status ----
--- With the status in the index, a relay finds the outcomes of jobs without reading the rows of other events.
-create index concurrently if not exists outbox_events_due_replacement on {{.Schema}}.outbox_events (next_attempt_at, id, status)
+---- step: build outbox_events_pending ----
+-- It replaces outbox_events_due. With the status in the index, a relay finds the outcomes of jobs without reading other events.
+create index concurrently if not exists outbox_events_pending on {{.Schema}}.outbox_events (next_attempt_at, id, status)
     where published_at is null and parked_at is null;
 
----- step: replace outbox_events_due ----
+---- step: drop outbox_events_due ----
 drop index if exists {{.Schema}}.outbox_events_due;
-alter index {{.Schema}}.outbox_events_due_replacement rename to outbox_events_due;
 
 ---- step: let a discard name an event ----
 alter table {{.Schema}}.operations
@@ -238,7 +237,7 @@ alter table {{.Schema}}.operations
         and case what when 'enable_endpoint' then endpoint is not null when 'redrive_events' then true else endpoint is null end);
 
 update {{.Schema}}.outbox_events set next_attempt_at = created_at where order_key is not null and next_attempt_at = 'infinity';
-drop index {{.Schema}}.outbox_events_due, {{.Schema}}.outbox_events_topic;
+drop index {{.Schema}}.outbox_events_pending, {{.Schema}}.outbox_events_topic;
 create index outbox_events_due on {{.Schema}}.outbox_events (next_attempt_at, id) where published_at is null and parked_at is null;
 drop table {{.Schema}}.outbox_signals;
 alter table {{.Schema}}.outbox_events drop column headers, drop column order_key, drop column seq;

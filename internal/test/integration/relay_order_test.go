@@ -145,6 +145,26 @@ func TestKeyContinuesAfterItsHeadIsDeleted(t *testing.T) {
 	require.Equal(t, ids[1:], p.ids())
 }
 
+func TestPurgeLeavesNoGapInAKey(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ofDune := func(e *notifyq.Event) { e.Tenant = "dune" }
+	waiting := b.publish(3, orderedBy("a"), ofDune)
+	due := b.publish(3, orderedBy("b"), ofDune)
+	b.exec(`update @outbox_events set next_attempt_at = now() where id = $1`, due[0])
+
+	b.schedule(ownedBy("dune"))
+	_, err := b.client.PurgeTenant(t.Context(), "dune", operator)
+	require.NoError(t, err)
+	b.exec(`delete from @outbox_events where id in ($1, $2)`, waiting[0], due[1]) // the purge's first batch
+
+	p := acknowledging()
+	b.relay(p)
+	other := b.publish(1, orderedBy("a"))
+	b.awaitPublished(due[0], other[0])
+	require.ElementsMatch(t, []uuid.UUID{due[0], other[0]}, p.ids())
+}
+
 func TestSystemOrderHoldsWithFailuresAndExpiredLeases(t *testing.T) {
 	t.Parallel()
 	const keys, transactions, each = 4, 40, 3
