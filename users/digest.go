@@ -128,6 +128,9 @@ func isOwnMessage(ctx context.Context, payload []byte, given notifyq.Delivery, h
 	members["text"] = json.RawMessage(`"0"`)
 	given.Payload, _ = json.Marshal(members) // the members are valid
 
+	// A hook may store the text under the job's ID, and send only a link to it.
+	given.Key = uuid.New()
+
 	if err := hook(ctx, &given); err != nil {
 		return false // a split loses nothing
 	}

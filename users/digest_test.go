@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -287,6 +288,30 @@ func TestAHookThatEncodesEveryPayloadGetsNoSummarySent(t *testing.T) {
 	a.notifyWith("b", push, `{"text":"KEY","data":{"url":"/2"}}`)
 
 	require.Equal(t, []string{fmt.Sprintf("phone %x", "a/1"), fmt.Sprintf("phone %x", "b/2")}, a.run(nextDay))
+}
+
+func TestAHookThatSendsALinkToTheStoredTextLosesNothing(t *testing.T) {
+	t.Parallel()
+	a := newDailyApp(t, push, nil)
+
+	var stored sync.Map
+	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		stored.Store(d.Key, string(d.Payload))
+		d.Payload = fmt.Appendf(nil, `{"text":"Open /messages/%s"}`, d.Key)
+		return nil
+	}
+	a.notifyWith("a", push, `{"text":"KEY","data":{"url":"/1"}}`)
+	a.notifyWith("b", push, `{"text":"KEY","data":{"url":"/2"}}`)
+	a.run(nextDay)
+
+	var opened string
+	for _, d := range a.provider.Deliveries() {
+		message, _ := stored.Load(d.Key)
+		opened += fmt.Sprint(message)
+	}
+	for _, want := range []string{`"text":"a"`, `"/1"`, `"text":"b"`, `"/2"`} {
+		require.Contains(t, opened, want)
+	}
 }
 
 func TestAChosenDigestKeepsEachItemsEmoji(t *testing.T) {
