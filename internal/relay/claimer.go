@@ -243,7 +243,7 @@ func newEvents(rows []store.ClaimedEvent, by store.Claimant, sent time.Time) []*
 		events[i] = &Event{
 			ClaimedEvent: rows[i],
 			token:        by.Token,
-			size:         len(rows[i].Body),
+			size:         sizeOf(&rows[i]),
 			arrivedAt:    arrived,
 			leaseFrom:    sent,
 			lease:        by.Lease,

@@ -37,6 +37,15 @@ type Event struct {
 	outcomeKnown bool      // the recorder has its outcome
 }
 
+// sizeOf returns the bytes that an event's body and headers take.
+func sizeOf(e *store.ClaimedEvent) int {
+	size := len(e.Body)
+	for name, value := range e.Headers {
+		size += len(name) + len(value)
+	}
+	return size
+}
+
 // AttemptedAt is when its send began, by the database's clock.
 func (e *Event) AttemptedAt() time.Time { return e.ClaimedAt.Add(e.startedAt.Sub(e.arrivedAt)) }
 

@@ -93,10 +93,7 @@ func (c *claimer) addSuccessors(ctx context.Context, events []*Event, maxBytes i
 	for i, head := range heads {
 		head.successors = successors[i]
 		for _, e := range head.successors {
-			head.size += len(e.Body)
-			for name, value := range e.Headers {
-				head.size += len(name) + len(value)
-			}
+			head.size += sizeOf(&e)
 		}
 	}
 }

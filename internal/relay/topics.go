@@ -56,9 +56,16 @@ func newTopicQueue() topicQueue {
 
 // recordSearch schedules the next search. One slow search may only have waited for a lock or a connection, so the faster of the
 // last two counts.
-func (q *topicQueue) recordSearch(started, now time.Time) {
+//
+// If searches time out, the known topics get half of the time. A longer pause would prolong an outage of the database.
+func (q *topicQueue) recordSearch(started, now time.Time, err error) {
 	took := now.Sub(started)
-	q.nextSearch = now.Add(searchPause * min(took, q.searchTook))
+	pause := min(took, q.searchTook)
+	if err == nil {
+		pause *= searchPause
+	}
+
+	q.nextSearch = now.Add(pause)
 	q.searchTook = took
 
 	maps.DeleteFunc(q.recent, func(_ topics.Topic, topic recentTopic) bool { return now.Sub(topic.claimedAt) > recentFor })
@@ -201,11 +208,11 @@ func (c *claimer) findTopics(ctx context.Context) error {
 	defer cancel()
 
 	page, err := c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, queue.nextPage)
+	queue.recordSearch(started, time.Now(), err)
 	if err != nil {
 		return err
 	}
 
-	queue.recordSearch(started, time.Now())
 	queue.add(page.Due)
 	queue.nextPage = page.Next
 	if page.Next != "" {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -50,7 +51,7 @@ func TestSlowSearchesDoNotDelayRecentTopics(t *testing.T) {
 	now := time.Now()
 	search := func(took time.Duration) (pause time.Duration) {
 		now = now.Add(took)
-		queue.recordSearch(now.Add(-took), now)
+		queue.recordSearch(now.Add(-took), now, nil)
 		return queue.nextSearch.Sub(now)
 	}
 
@@ -71,4 +72,7 @@ func TestSlowSearchesDoNotDelayRecentTopics(t *testing.T) {
 	search(recentFor)
 	queue.revisit(now)
 	require.Empty(t, queue.turns, "the topic has been quiet for too long")
+
+	queue.recordSearch(now.Add(-8*time.Second), now, context.DeadlineExceeded)
+	require.Equal(t, 8*time.Second, queue.nextSearch.Sub(now), "a search that times out leaves time for claims")
 }
