@@ -142,7 +142,7 @@ func (r Reader) checkRelays(ctx context.Context, snap *snapshot) error {
 		}
 	}
 
-	if len(snap.outdatedProcesses()) > 0 {
+	if snap.outbox.SeesOrder && len(snap.outdatedProcesses()) > 0 {
 		snap.usesHeadersOrOrder, err = r.Store.UsesHeadersOrOrder(ctx, r.Pool)
 	}
 	return err

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
-	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 const (
@@ -163,23 +162,6 @@ select coalesce((
      where (select ` + isWaitingSQL + ` from @outbox_events e where e.order_key = s.order_key and e.published_at is null
              order by e.seq, e.id limit 1)
      order by s.created_at limit 1), 0)`)
-
-// signalLag is zero for a role that may not read the signals. The upgrade gives a role for reports no privilege on them.
-func (s *Store) signalLag(ctx context.Context, pool *pgxpool.Pool) (time.Duration, error) {
-	var mayRead bool
-	if err := pool.QueryRow(ctx, maySelectSQL, schema.Quote(s.schema)+".outbox_signals").Scan(&mayRead); err != nil {
-		return 0, err
-	}
-	if !mayRead {
-		return 0, nil
-	}
-
-	var lag int64
-	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(signalLagSQL), signalLagCap).QueryRow(scanInto(&lag))
-	})
-	return fromMicros(lag), err
-}
 
 // eventSample is how many events stand for the outbox where no index answers a question.
 const eventSample = 1000

@@ -56,7 +56,7 @@ func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 	require.Empty(t, denied(t, conn, params))
 }
 
-func TestOutboxStatisticsNeedNoPrivilegeOnSignals(t *testing.T) {
+func TestOutboxStatisticsNeedNoPrivilegeOnOrder(t *testing.T) {
 	t.Parallel()
 	b := newTestStore(t)
 	role := "r_" + b.Schema
@@ -77,6 +77,13 @@ func TestOutboxStatisticsNeedNoPrivilegeOnSignals(t *testing.T) {
 	require.NoError(t, err)
 
 	stats, err := b.store.Outbox(t.Context(), pool, []int32{1})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, stats.Pending)
+	require.True(t, stats.HasOrdered)
+
+	b.exec(fmt.Sprintf(`revoke all on @outbox_events from %[1]s;
+		grant select (id, created_at, next_attempt_at, published_at, parked_at, parked_reason, failure_count) on @outbox_events to %[1]s`, role))
+	stats, err = b.store.Outbox(t.Context(), pool, []int32{1})
 	require.NoError(t, err)
 	require.EqualValues(t, 1, stats.Pending)
 }

@@ -5741,6 +5741,10 @@ select b.position - 1, x.*
         and coalesce(n.digest_key, '') = b.digest_key and coalesce(n.category, '') = b.category
         and exists (select from "notifyq".notification_queue q where q.id = n.id and q.cancel_reason is null offset 0) and n.recipient <> b.recipient) x;
 
+-- name: store.outboxPrivilegesSQL
+select has_column_privilege('"notifyq".outbox_events', 'order_key', 'select') and has_column_privilege('"notifyq".outbox_events', 'headers', 'select'),
+       has_table_privilege('"notifyq".outbox_signals', 'select');
+
 -- name: store.outboxSQL
 with pending as (
     select count(*) as n from (select from "notifyq".outbox_events e where e.published_at is null and e.parked_at is null limit $1) t

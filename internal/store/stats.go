@@ -274,6 +274,7 @@ type Outbox struct {
 	DisabledEndpoints int64
 	DeliveryLag       time.Duration // OldestDue for tenants' deliveries
 	HasOrdered        bool          // an ordered event is unpublished
+	SeesOrder         bool          // the role may read the order and headers of events
 }
 
 // Pending events are never sorted or fully scanned: counts stop at $1, and ages come from the first index entries. The
@@ -320,6 +321,7 @@ select pending.n, parked.n, parked.disabled, pending.n >= $1 or parked.n >= $1, 
 // failure counts of at least 1.
 func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (Outbox, error) {
 	var stats Outbox
+	var seesSignals bool
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
 			var pending, due pgtype.Int8
@@ -354,19 +356,30 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 			return nil
 		})
 
-		b.Queue(s.sql(hasOrderedEventsSQL)).QueryRow(scanInto(&stats.HasOrdered))
+		b.Queue(s.sql(outboxPrivilegesSQL)).QueryRow(scanInto(&stats.SeesOrder, &seesSignals))
 	})
 	if err != nil {
 		return stats, err
 	}
-	if !stats.HasOrdered {
+	if !stats.SeesOrder || stats.Pending+stats.Parked == 0 {
 		return stats, nil
 	}
 
-	lag, err := s.signalLag(ctx, pool)
-	stats.OldestDue = max(stats.OldestDue, lag)
+	var lag int64
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(hasOrderedEventsSQL)).QueryRow(scanInto(&stats.HasOrdered))
+		if seesSignals {
+			b.Queue(s.sql(signalLagSQL), signalLagCap).QueryRow(scanInto(&lag))
+		}
+	})
+	stats.OldestDue = max(stats.OldestDue, fromMicros(lag))
 	return stats, err
 }
+
+// The upgrade gives a role for reports no privilege on the signals, nor on new columns if it may read only some.
+var outboxPrivilegesSQL = register(`
+select has_column_privilege('@outbox_events', 'order_key', 'select') and has_column_privilege('@outbox_events', 'headers', 'select'),
+       has_table_privilege('@outbox_signals', 'select')`)
 
 // Tally counts a channel's deliveries with one resulting status.
 type Tally struct {
