@@ -264,10 +264,7 @@ func TestClientWakesOtherProcessesWhenWorkIsDue(t *testing.T) {
 	later.Delay = time.Hour
 	var id uuid.UUID
 	park := func() (event uuid.UUID, err error) {
-		err = pgx.BeginFunc(ctx, p.db.Pool, func(tx pgx.Tx) (err error) {
-			event, err = c.PublishTx(ctx, tx, Event{Topic: "t", Body: []byte("x")})
-			return err
-		})
+		err = p.db.Pool.QueryRow(ctx, fmt.Sprintf(`select %s.publish('t', 'x')`, p.db.Schema)).Scan(&event) // PublishTx would wake
 		if err == nil {
 			_, err = p.db.Pool.Exec(ctx, fmt.Sprintf(
 				`update %s.outbox_events set parked_at = now(), parked_reason = 'exhausted', failure_count = 1 where id = $1`, p.db.Schema), event)
