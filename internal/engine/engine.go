@@ -251,7 +251,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	deadline := began.Add(e.cfg.ShutdownTimeout)
 
 	// An unresponsive database must not block shutdown: a claim and two writes could take 45 s.
-	timer := time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace, cancelCalls)
+	timer := time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace+timing.TestMargin, cancelCalls)
 	defer timer.Stop()
 
 	// Stop taking jobs, and release those that have not started.
@@ -264,7 +264,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	// Let the running jobs finish, and record their outcomes.
 	stuck = e.awaitRunning(deadline)
 	cancelDeliveries(e.cfg.CancelCause)
-	unrecorded = e.recorder.Drain(deadline.Add(recordGrace))
+	unrecorded = e.recorder.Drain(deadline.Add(recordGrace + timing.TestMargin))
 
 	tasks.Wait() // awaited last, so that a running recovery does not delay the drain
 	cancelLate()

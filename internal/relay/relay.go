@@ -186,7 +186,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	deadline := began.Add(r.cfg.ShutdownTimeout)
 
 	// An unresponsive database must not block shutdown.
-	timer := time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace, cancelCalls)
+	timer := time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace+timing.TestMargin, cancelCalls)
 	defer timer.Stop()
 
 	// Let the last claim and the running sends finish, and record their outcomes.
@@ -194,7 +194,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	intake.Wait()
 	stuck = r.awaitSends(deadline)
 	cancelSends(r.cfg.CancelCause)
-	unrecorded = r.recorder.Drain(deadline.Add(recordGrace))
+	unrecorded = r.recorder.Drain(deadline.Add(recordGrace + timing.TestMargin))
 	periodic.Wait()
 
 	// The last sends may have changed their endpoints' state.

@@ -74,11 +74,16 @@ func parseBrokers(list string) ([]string, error) {
 		return nil, invalid("URL", "must have one scheme and no path, as in kafka://kafka-1:9092,kafka-2:9092?topic=events")
 	}
 
+	const listRule = "must list the brokers as host:port, separated by commas"
+
 	var brokers []string
 	for host := range strings.SplitSeq(list, ",") {
 		u, err := url.Parse("https://" + strings.TrimSpace(host)) // url.Parse is strict about colons for this scheme
-		if err != nil || !consistsOf(u.Hostname(), nameCharacters+":") {
-			return nil, invalid("URL", "must list the brokers as host:port, separated by commas")
+		if err != nil {
+			return nil, invalid("URL", listRule)
+		}
+		if !consistsOf(u.Hostname(), nameCharacters+":") {
+			return nil, invalid("URL", listRule)
 		}
 		if u.Hostname() == "" {
 			return nil, invalid("URL", "must include a host for every broker")

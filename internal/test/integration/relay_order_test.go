@@ -118,7 +118,7 @@ func TestShutdownRecordsTheAcknowledgedPartOfARun(t *testing.T) {
 	b := newBundle(t)
 	ids := b.publish(5, orderedBy("a"))
 	p, answers := heldBack()
-	r := b.relay(p, func(c *notifyq.RelayConfig) { c.ShutdownTimeout = 4 * time.Second })
+	r := b.relay(p, func(c *notifyq.RelayConfig) { c.ShutdownTimeout = 50 * time.Millisecond })
 	for range 2 {
 		b.next(p)
 		answers <- nil

@@ -33,7 +33,9 @@ func (p *post) topics() map[string]int {
 func TestRelaysTakeOnlyTheirTopics(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	webhook, broker, provider := acknowledging(), acknowledging(), newGateway()
+	webhook := acknowledging()
+	broker := acknowledging()
+	provider := newGateway()
 	provider.back.Store(true)
 
 	cfg := b.config(provider)
