@@ -255,7 +255,10 @@ func TestSystemReportAboutAnUnknownAttemptDecidesTheFallback(t *testing.T) {
 			return unknownFor(time.Hour)
 		}
 		s.requestPair(day, toNewPerson)
-		require.Equal(t, append([]string{"EMAIL"}, c.calls...), s.after(0), "the report arrives during the call")
+
+		// A fallback that is checked during its primary's call waits a second, unless the end of the call finds it pending.
+		called := append(s.after(0), s.after(time.Second)...)
+		require.Equal(t, append([]string{"EMAIL"}, c.calls...), called, "the report arrives during the call")
 		s.expectCalls(2 * day)
 	})
 }
