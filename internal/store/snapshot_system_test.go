@@ -125,7 +125,7 @@ func TestSystemBacklogCountSkipsTheDeadRowsOfASnapshot(t *testing.T) {
 	b := underSnapshot(t)
 	b.exec(`insert into @tenant_limits (tenant, backlog, updated_at) values ('a', 5, now() - interval '1 hour')`)
 	schedule := func() (stored bool, entries int) {
-		b.exec(`update @tenant_backlogs set counted_at = now()`) // however slow this test is
+		b.exec(`update @tenant_backlogs set counted_at = now() + '30 s'`) // however slow this test is
 		job := aJob()
 		job.Tenant = "a"
 		entries = b.entriesRead(func(tx pgx.Tx) {
@@ -151,13 +151,13 @@ func TestSystemBacklogCountSkipsTheDeadRowsOfASnapshot(t *testing.T) {
 	require.False(t, stored, "the caller decides about the last room")
 
 	b.deleteJobs()
-	b.exec(`update @tenant_backlogs set jobs = 4, counted_at = now()`)
+	b.exec(`update @tenant_backlogs set jobs = 4, counted_at = now() + '30 s'`)
 	limits := must(b.store.SchedulingLimits(t.Context(), b.Pool, []string{"a"}, 5))
 	require.Equal(t, 5, limits["a"].Room, "an old count must not refuse a job")
 
 	b.exec(`update @tenant_limits set backlog = 100`)
 	for counted, room := range map[int]int{50: 50, 51: 100} {
-		b.exec(`update @tenant_backlogs set jobs = $1, counted_at = now(), before_id = $2, slow = true`, counted, pgUUID(uuid.Max))
+		b.exec(`update @tenant_backlogs set jobs = $1, counted_at = now() + '30 s', before_id = $2, slow = true`, counted, pgUUID(uuid.Max))
 		limits = must(b.store.SchedulingLimits(t.Context(), b.Pool, []string{"a"}, 1))
 		require.Equal(t, room, limits["a"].Room, "an old count is used only while half of the limit is free")
 	}
