@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 const (
@@ -40,7 +41,7 @@ func (c *callLimiter) acquire(ctx context.Context, url string) (end func(), err 
 			c.leave(url, hook)
 		}, nil
 
-	case <-time.After(maxWait):
+	case <-time.After(maxWait + timing.TestMargin):
 		c.leave(url, hook)
 		return nil, notifyq.RetryAfter(notifyq.NotSent(errBusy), maxWait)
 

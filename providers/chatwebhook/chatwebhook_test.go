@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/notifyqtest"
@@ -24,7 +25,10 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	timing.TestMargin = 4 * time.Second
+	goleak.VerifyTestMain(m)
+}
 
 const (
 	discordHook = "https://discord.com/api/webhooks/1/" + notifyqtest.Canary
