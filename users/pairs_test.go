@@ -202,7 +202,7 @@ func TestThePairsCoverEveryWrite(t *testing.T) {
 	const (
 		reads      = "Categories Devices Explain Get List Preferences PreferencesURL Timing Token "
 		cannotJoin = "Attach Erase Export ForTenant Handler In InSQL PruneNotices RemoveDeadDevices Run "
-		ofNoUser   = "Client.PublishTx Client.WakeTx"
+		ofNoUser   = "Client.PublishManyTx Client.PublishTx Client.WakeTx"
 	)
 	known := strings.Fields(reads + cannotJoin + ofNoUser)
 	for _, w := range joinedWrites() {
