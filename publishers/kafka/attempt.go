@@ -22,6 +22,8 @@ type attempt struct {
 }
 
 // Wait returns nil once the record is stored, by this attempt or an earlier one.
+//
+//nolint:contextcheck // a replaced client has other events' records, so it must outlive ctx
 func (a *attempt) Wait(ctx context.Context) error {
 	p := a.publisher
 	d := a.delivery
