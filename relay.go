@@ -113,7 +113,7 @@ type RelayConfig struct {
 // as published only after it is acknowledged.
 type Relay struct {
 	cfg                  RelayConfig
-	topics               topics.Filter
+	topics               *topics.Filter // a pointer keeps Relay comparable
 	pool                 *pgxpool.Pool
 	store                *store.Store
 	log                  *slog.Logger
@@ -153,7 +153,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 
 	return &Relay{
 		cfg:                  cfg,
-		topics:               filter,
+		topics:               &filter,
 		pool:                 pool,
 		store:                s,
 		log:                  cfg.Logger.With("relayId", cfg.ID),
@@ -381,7 +381,7 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Retention:       r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,
 		MaxAttempts:     r.cfg.MaxAttempts,
-		Topics:          r.topics,
+		Topics:          *r.topics,
 		WakeOthers:      func(ctx context.Context) { r.wakeOthers(ctx, ownPool) },
 		Publish:         r.publish,
 		Delay:           r.retryDelay,
