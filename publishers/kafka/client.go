@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"time"
 
@@ -15,6 +17,9 @@ import (
 )
 
 const (
+	// requestTimeout is the client's default.
+	requestTimeout = 10 * time.Second
+
 	// flushTimeout is how long a replaced client can finish its healthy partitions.
 	flushTimeout = time.Second
 
@@ -26,10 +31,22 @@ const (
 // partitioner hashes keys as the Java client does.
 func partitioner() kgo.Partitioner { return kgo.StickyKeyPartitioner(nil) }
 
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func (s *settings) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	dialer := &net.Dialer{Timeout: s.requestTimeout}
+	if s.tls == nil {
+		return dialer.DialContext(ctx, network, address)
+	}
+	return (&tls.Dialer{NetDialer: dialer, Config: s.tls}).DialContext(ctx, network, address)
+}
+
 // newClient returns a client that connects on its first use.
-func (s *settings) newClient(brokers ...string) (*kgo.Client, error) {
+func (s *settings) newClient(dial dialFunc, brokers ...string) (*kgo.Client, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(brokers...),
+		kgo.Dialer(dial),
+		kgo.RequestTimeoutOverhead(s.requestTimeout),
 		kgo.ClientID("notifyq"),
 		kgo.DisableClientMetrics(),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
@@ -51,9 +68,6 @@ func (s *settings) newClient(brokers ...string) (*kgo.Client, error) {
 		}),
 	}
 
-	if s.tls != nil {
-		options = append(options, kgo.DialTLSConfig(s.tls))
-	}
 	if s.sasl != nil {
 		options = append(options, kgo.SASL(s.sasl))
 	}
@@ -69,6 +83,7 @@ func (s *settings) newClient(brokers ...string) (*kgo.Client, error) {
 // client has a new producer ID.
 type producer struct {
 	cluster *cluster
+	dial    dialFunc
 	closing sync.WaitGroup
 
 	mu     sync.Mutex
@@ -91,7 +106,7 @@ func (p *producer) current() (*kgo.Client, error) {
 	var err error
 	switch {
 	case p.client == nil:
-		p.client, err = p.cluster.settings.newClient(seed)
+		p.client, err = p.cluster.settings.newClient(p.dial, seed)
 	case p.seed != seed:
 		err = p.client.UpdateSeedBrokers(seed)
 	}

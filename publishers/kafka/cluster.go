@@ -149,7 +149,7 @@ func (c *cluster) clientFor(address string) (*kgo.Client, error) {
 		return client, nil
 	}
 
-	client, err := c.settings.newClient(address)
+	client, err := c.settings.newClient(c.settings.dial, address)
 	if err != nil {
 		return nil, err
 	}
@@ -176,6 +176,12 @@ func (c *cluster) lastAnswered() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.answered
+}
+
+func (c *cluster) lastAdvertised() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.advertised)
 }
 
 // update also closes the clients of brokers that have left.

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 
@@ -64,6 +65,8 @@ type settings struct {
 	maxBytes int32
 	mapping  mapping
 	topicOf  func(notifyq.Event) string
+
+	requestTimeout time.Duration
 }
 
 func (c Config) parse() (*settings, error) {
@@ -72,7 +75,7 @@ func (c Config) parse() (*settings, error) {
 		return nil, err
 	}
 
-	s := &settings{name: address.String(), brokers: address.brokers, topicOf: c.Topic}
+	s := &settings{name: address.String(), brokers: address.brokers, topicOf: c.Topic, requestTimeout: requestTimeout}
 	if s.tls, err = address.tlsConfig(c.TLS); err != nil {
 		return nil, err
 	}

@@ -203,7 +203,7 @@ func (s *server) with(params string) string {
 // createTopic returns the name of a new topic, which is deleted after the test.
 func (s *server) createTopic(partitions int32, configs map[string]string) string {
 	s.t.Helper()
-	admin, err := s.settings.newClient(s.settings.brokers...)
+	admin, err := s.settings.newClient(s.settings.dial, s.settings.brokers...)
 	require.NoError(s.t, err)
 	s.t.Cleanup(admin.Close)
 

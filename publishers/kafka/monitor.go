@@ -23,8 +23,9 @@ const (
 // monitor keeps records out of the buffer while they cannot be delivered. It asks the cluster about a topic before the first
 // record, while a record is slow, and after a fault. A healthy topic costs no further requests.
 type monitor struct {
-	cluster *cluster
-	log     *slog.Logger
+	cluster  *cluster
+	watchdog *watchdog
+	log      *slog.Logger
 
 	mu      sync.Mutex
 	latest  map[string]*topicStatus
@@ -41,12 +42,13 @@ type topicStatus struct {
 	leaderless []int
 }
 
-func newMonitor(c *cluster, log *slog.Logger) *monitor {
+func newMonitor(c *cluster, w *watchdog, log *slog.Logger) *monitor {
 	return &monitor{
-		cluster: c,
-		log:     log,
-		latest:  map[string]*topicStatus{},
-		loading: map[string]*topicStatus{},
+		cluster:  c,
+		watchdog: w,
+		log:      log,
+		latest:   map[string]*topicStatus{},
+		loading:  map[string]*topicStatus{},
 	}
 }
 
@@ -100,6 +102,7 @@ func (m *monitor) load(ctx context.Context, topic string, status *topicStatus) {
 		status.err = notifyq.Unavailable(err)
 	} else {
 		status.read(topic, topics[topic])
+		m.watchdog.probeAll(ctx)
 	}
 	status.loadedAt = time.Now()
 

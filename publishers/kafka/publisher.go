@@ -47,14 +47,15 @@ func New(cfg Config) (*Publisher, error) {
 	}
 
 	c := &cluster{settings: s, answered: s.brokers[0], clients: map[string]*kgo.Client{}}
+	w := &watchdog{cluster: c, brokers: map[string]*watchedBroker{}}
 	return &Publisher{
 		settings: s,
 		seed:     maphash.MakeSeed(),
 		cluster:  c,
-		monitor:  newMonitor(c, guard.Logger(cmp.Or(cfg.Logger, slog.Default()))),
+		monitor:  newMonitor(c, w, guard.Logger(cmp.Or(cfg.Logger, slog.Default()))),
 		buffer:   newBuffer(),
-		batched:  &producer{cluster: c},
-		single:   &producer{cluster: c},
+		batched:  &producer{cluster: c, dial: w.dial},
+		single:   &producer{cluster: c, dial: w.dial},
 		turns:    map[string]chan struct{}{},
 
 		destination: s.destination(),
