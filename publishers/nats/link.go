@@ -10,6 +10,8 @@ import (
 
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/notifyq/notifyq/internal/base/natserror"
 )
 
 const (
@@ -91,7 +93,7 @@ func (l *link) defaultOptions() []natsgo.Option {
 		natsgo.FlusherTimeout(writeTimeout),
 		natsgo.PingInterval(pingInterval),
 		natsgo.ErrorHandler(func(_ *natsgo.Conn, _ *natsgo.Subscription, err error) {
-			l.log.Warn("nats.error", "error", withoutAddresses(err))
+			l.log.Warn("nats.error", "error", natserror.WithoutAddresses(err))
 		}),
 	}
 }
@@ -154,7 +156,7 @@ func (l *link) onServerError(err error) {
 	switch {
 	case errors.Is(err, natsgo.ErrPermissionViolation):
 		l.denials.Add(1)
-	case isLoginError(err): // the client reports no other error for such a reconnect
+	case natserror.IsLogin(err): // the client reports no other error for such a reconnect
 		l.recordFailure(err)
 	}
 }
@@ -176,7 +178,7 @@ func (l *link) recordFailure(err error) {
 		return // we closed the connection
 	}
 
-	err = withRemedy(withoutAddresses(err))
+	err = natserror.WithRemedy(err)
 	last := l.downCause.Swap(&err)
 	if last == nil || (*last).Error() != err.Error() {
 		l.log.Warn("nats.not_connected", "error", err)

@@ -2,15 +2,14 @@ package nats
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/natserror"
 )
 
 var (
@@ -40,7 +39,7 @@ func startError(err error, limit func() int64) error {
 		return notifyq.Unavailable(err)
 	}
 
-	return fmt.Errorf("nats: publish: %w", withoutAddresses(err)) // a write may have failed after the last byte
+	return fmt.Errorf("nats: publish: %w", natserror.WithoutAddresses(err)) // a write may have failed after the last byte
 }
 
 // ackError classifies a failed acknowledgement.
@@ -114,38 +113,4 @@ func (p *pendingAck) checkAck(ack *jetstream.PubAck) error {
 		return errWrongStream
 	}
 	return nil
-}
-
-// withRemedy adds what to check after a connection error.
-func withRemedy(err error) error {
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	switch {
-	case isLoginError(err):
-		return fmt.Errorf("%w; check the user and password, the token or the credentials file", err)
-	case untrusted:
-		return fmt.Errorf("%w; check the trusted CAs and the host's name", err)
-	case errors.Is(err, natsgo.ErrSecureConnWanted):
-		return fmt.Errorf("%w; turn on TLS in the server, or use nats:// without certificates", err)
-	default:
-		// Until its first connection, the client reports a refused login only if that was the first error.
-		return fmt.Errorf("%w; check the host and port, that NATS is running, and the login", err)
-	}
-}
-
-func isLoginError(err error) bool {
-	return errors.Is(err, natsgo.ErrAuthorization) || errors.Is(err, natsgo.ErrAuthExpired) || errors.Is(err, natsgo.ErrAuthRevoked)
-}
-
-// withoutAddresses removes hosts and addresses from a network error.
-func withoutAddresses(err error) error {
-	var lookup *net.DNSError
-	if errors.As(err, &lookup) {
-		return fmt.Errorf("lookup: %s", lookup.Err)
-	}
-
-	var network *net.OpError
-	if errors.As(err, &network) {
-		return fmt.Errorf("%s: %w", network.Op, network.Err)
-	}
-	return err
 }

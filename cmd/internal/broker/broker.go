@@ -51,11 +51,15 @@ func Open(url string, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 
-	b := &Broker{publisher: p, log: log}
-	if registered := registration.Of(p); len(registered) > 0 {
-		b.Slot = registration.NewSlot(func() registration.Setting { return registered[0] })
+	return &Broker{publisher: p, Slot: destinationOf(p), log: log}, nil
+}
+
+func destinationOf(p notifyq.Publisher) registration.Slot {
+	registered := registration.Of(p)
+	if len(registered) == 0 {
+		return registration.Slot{}
 	}
-	return b, nil
+	return registration.NewSlot(func() registration.Setting { return registered[0] })
 }
 
 func open(url string, log *slog.Logger) (publisher, error) {

@@ -42,6 +42,8 @@ func TestInvalidURLGetsARuleWithoutItsText(t *testing.T) {
 		"nats://u:1?canary@127.0.0.1:1":                   "percent-encoded",
 		"nats://u:1#canary@127.0.0.1:1":                   "percent-encoded",
 		"nats://u:1,canary@127.0.0.1:1":                   "percent-encoded",
+		"nats://127.0.0.1:65536":                          "ports from 1 to 65535",
+		"nats://127.0.0.1:1?subject_prefix=a.?stream=A":   "with &",
 		"nats://127.0.0.1:1/canary":                       "use ?stream=",
 		"nats://127.0.0.1:1?canary=1":                     "the parameters are stream, subject_prefix",
 		"nats://127.0.0.1:1?stream=":                      "exactly one value for stream",

@@ -1,13 +1,15 @@
 package broker
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +17,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/natserror"
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/publishers/nats"
 )
 
@@ -28,12 +33,20 @@ var (
 	natsParameters = []string{"stream", "subject_prefix", "credsfile", "cacertfile", "certfile", "keyfile"}
 
 	errMalformedNATS = errors.New("is malformed; write nats://user:password@host:4222,nats://… with special characters percent-encoded")
+
+	errNATSNotConnected = errors.New("nats: not connected")
+	errNATSFiles        = errors.New("nats: a file that the URL names has become unreadable; restore it")
 )
 
-// natsPublisher adds what the other publishers have: a URL with parameters, and Ping.
+// natsPublisher adds what the other publishers have: a URL with parameters, Ping, and a first connection in the background.
+// nats.New waits 2 s for each silent server, which would delay the worker's notifications.
 type natsPublisher struct {
-	*nats.Publisher
-	cfg nats.Config
+	registration.Slot
+
+	cfg     nats.Config
+	stop    context.CancelFunc
+	opened  chan struct{}
+	current *nats.Publisher // set before opened is closed; nil if Close came first
 }
 
 func openNATS(address string, log *slog.Logger) (publisher, error) {
@@ -43,15 +56,86 @@ func openNATS(address string, log *slog.Logger) (publisher, error) {
 	}
 
 	cfg.Logger = log
-	p, err := nats.New(cfg)
-	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		return nil, natsFieldError(invalid)
-	}
+	return startNATS(cfg)
+}
+
+func startNATS(cfg nats.Config) (publisher, error) {
+	destination, err := validateNATS(cfg)
 	if err != nil {
-		return nil, errors.New("is not valid for NATS") // the error might hold the value
+		return nil, err
 	}
 
-	return &natsPublisher{Publisher: p, cfg: cfg}, nil
+	ctx, stop := context.WithCancel(context.Background())
+	p := &natsPublisher{
+		Slot:   destination,
+		cfg:    cfg,
+		stop:   stop,
+		opened: make(chan struct{}),
+	}
+
+	go p.open(ctx)
+	return p, nil
+}
+
+// validateNATS creates a publisher that cannot use the network, and returns its destination.
+func validateNATS(cfg nats.Config) (registration.Slot, error) {
+	cfg.Logger = slog.New(slog.DiscardHandler)
+	cfg.Options = []natsgo.Option{natsgo.SkipHostLookup(), natsgo.SetCustomDialer(offlineDialer{})}
+
+	p, err := nats.New(cfg)
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return registration.Slot{}, natsFieldError(invalid)
+	}
+	if err != nil {
+		return registration.Slot{}, errors.New("is not valid for NATS") // the error might hold the value
+	}
+
+	defer p.Close()
+	return destinationOf(p), nil
+}
+
+type offlineDialer struct{}
+
+func (offlineDialer) Dial(string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+
+// open fails only while one of the URL's files is unreadable, as during its renewal.
+func (p *natsPublisher) open(ctx context.Context) {
+	defer close(p.opened)
+
+	for failures := 0; ctx.Err() == nil; failures++ {
+		opened, err := nats.New(p.cfg)
+		if err == nil {
+			p.current = opened
+			return
+		}
+
+		if failures == 0 {
+			p.cfg.Logger.WarnContext(ctx, "nats.not_connected", "error", errNATSFiles)
+		}
+		timing.Sleep(ctx, natsgo.DefaultReconnectWait)
+	}
+}
+
+// Start first waits for the first attempt to connect.
+func (p *natsPublisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
+	select {
+	case <-p.opened:
+	case <-ctx.Done():
+		return nil, notifyq.Unavailable(errNATSNotConnected)
+	}
+
+	if p.current == nil {
+		return nil, notifyq.Unavailable(errNATSNotConnected)
+	}
+	return p.current.Start(ctx, e)
+}
+
+func (p *natsPublisher) Close() {
+	p.stop()
+	<-p.opened
+	if p.current != nil {
+		p.current.Close()
+	}
 }
 
 func natsFieldError(invalid *notifyq.InvalidError) error {
@@ -70,6 +154,9 @@ func parseNATS(address string) (nats.Config, error) {
 	servers, query, _ := strings.Cut(address, "?")
 	if strings.Contains(query, "@") || strings.Contains(address, "#") {
 		return nats.Config{}, errMalformedNATS
+	}
+	if strings.Contains(query, "?") { // the rest would become a part of the subjects or of the stream's name
+		return nats.Config{}, errors.New("must separate its parameters with &")
 	}
 
 	for server := range strings.SplitSeq(servers, ",") {
@@ -117,6 +204,9 @@ func checkNATSServer(server string) error {
 	if u.Path != "" && u.Path != "/" {
 		return errors.New("must have no path; use ?stream= or ?subject_prefix=, and percent-encode a password")
 	}
+	if port, err := strconv.ParseUint(cmp.Or(u.Port(), "4222"), 10, 16); err != nil || port == 0 {
+		return errors.New("must have ports from 1 to 65535")
+	}
 	return nil
 }
 
@@ -131,7 +221,7 @@ func natsOptions(params url.Values) ([]natsgo.Option, error) {
 		option natsgo.Option
 		rule   string
 	}{
-		{"credsfile", natsgo.UserCredentials(params.Get("credsfile")), "a readable file with a user's JWT and seed"},
+		{"credsfile", natsCredentials(params.Get("credsfile")), "a readable file with a user's JWT and seed"},
 		{"cacertfile", natsgo.RootCAs(params.Get("cacertfile")), "a readable file of PEM certificates"},
 		{"certfile", natsgo.ClientCert(params.Get("certfile"), params.Get("keyfile")), "a PEM certificate, and keyfile its unencrypted key"},
 	}
@@ -149,6 +239,26 @@ func natsOptions(params url.Values) ([]natsgo.Option, error) {
 	return options, nil
 }
 
+// natsCredentials checks the file's content. The client would take any text for the JWT, and send even a private key to the server.
+func natsCredentials(path string) natsgo.Option {
+	return func(o *natsgo.Options) error {
+		if err := natsgo.UserCredentials(path)(o); err != nil {
+			return err
+		}
+
+		jwt, err := o.UserJWT()
+		if err != nil {
+			return err
+		}
+		if !strings.HasPrefix(jwt, "eyJ") || strings.ContainsAny(jwt, " \n") { // eyJ encodes the start of a JSON object
+			return errors.New("the file has no JWT")
+		}
+
+		_, err = o.SignatureCB(nil)
+		return err
+	}
+}
+
 // Ping checks the address, TLS and the login on a separate connection. It checks JetStream and the stream if the user may ask.
 func (p *natsPublisher) Ping(ctx context.Context) error {
 	done := make(chan error, 1)
@@ -158,7 +268,7 @@ func (p *natsPublisher) Ping(ctx context.Context) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return natsConnectError(ctx.Err())
+		return natserror.WithRemedy(ctx.Err())
 	}
 }
 
@@ -171,7 +281,7 @@ func (p *natsPublisher) ping(ctx context.Context) error {
 
 	conn, err := natsgo.Connect(p.cfg.URL, append(options, p.cfg.Options...)...)
 	if err != nil {
-		return natsConnectError(err)
+		return natserror.WithRemedy(err)
 	}
 	defer conn.Close()
 
@@ -204,19 +314,4 @@ func lookUpStream(ctx context.Context, conn *natsgo.Conn, stream string) error {
 
 	_, err = js.Stream(ctx, stream)
 	return err
-}
-
-// natsConnectError replaces an error with its remedy. The client's own text can contain addresses.
-func natsConnectError(err error) error {
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	switch {
-	case errors.Is(err, natsgo.ErrAuthorization), errors.Is(err, natsgo.ErrAuthExpired), errors.Is(err, natsgo.ErrAuthRevoked):
-		return errors.New("nats: the server refused the login; check the user and password, the token or credsfile")
-	case untrusted:
-		return errors.New("nats: the server's certificate is not trusted; check cacertfile and the host's name")
-	case errors.Is(err, natsgo.ErrSecureConnWanted):
-		return errors.New("nats: the server does not use TLS; use nats:// without certificate files")
-	default:
-		return errors.New("nats: cannot connect; check the host and port, that NATS is running, and certfile if it requires one")
-	}
 }
