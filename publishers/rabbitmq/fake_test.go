@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -178,8 +179,13 @@ func (f *fake) handle(conn *fakeConn, latest map[uint16]fakeMessage, channel uin
 // next waits for a message.
 func (f *fake) next(t *testing.T) *fakeMessage {
 	t.Helper()
-	eventually(t, func() bool { return len(f.received) > 0 })
-	return <-f.received
+	select {
+	case message := <-f.received:
+		return message
+	case <-time.After(patience):
+		t.Fatal("no message arrived")
+		return nil
+	}
 }
 
 // ackAll confirms every further message.
