@@ -183,7 +183,7 @@ func NotSent(err error) error { return classifyPublish(classNotSent, err) }
 func Rejected(err error) error { return classifyPublish(classRejected, err) }
 
 // Unavailable marks err as an outage in which no data was sent. The event is released without counting a failure, and
-// the relay backs off for up to 30 s. A [Provider] can use it when its gateway is unreachable; the attempt is then
+// the relay backs off for up to a second. A [Provider] can use it when its gateway is unreachable; the attempt is then
 // refunded, unless other deliveries are succeeding.
 func Unavailable(err error) error { return classifyPublish(classUnavailable, err) }
 

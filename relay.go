@@ -361,9 +361,6 @@ func (cfg *RelayConfig) takes(candidates ...topics.Topic) bool {
 	return slices.ContainsFunc(candidates, filter.Takes)
 }
 
-// maxRelayPause caps the backoff while the publisher is unavailable.
-const maxRelayPause = 30 * time.Second
-
 func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 	cfg := relay.Config{
 		EndpointSync:    testmode.Get(&r.cfg).EndpointSync,
@@ -389,7 +386,6 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Clean:           cleanError,
 		Random:          rand.Float64,
 		Thresholds:      failureThresholds(),
-		MaxPause:        maxRelayPause,
 		Clock:           r.cfg.clock,
 	}
 

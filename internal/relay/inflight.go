@@ -91,9 +91,10 @@ type inFlight struct {
 	claimedAt   time.Time // when the last claim ended
 	abandoned   int       // abandoned sends that have not returned
 
-	pauses       int // the number of pauses since the publisher was last available
-	firstPauseAt time.Time
-	pausedUntil  time.Time
+	pauses        int // the number of pauses since the publisher was last available
+	firstPauseAt  time.Time
+	pausedUntil   time.Time
+	pauseLoggedAt time.Time
 }
 
 func newInFlight(size int, clock *timing.Clock) *inFlight {
@@ -346,13 +347,21 @@ func (f *inFlight) markRenewed(e *Event, sent time.Time) {
 	e.leaseFrom = sent
 }
 
-// pause suspends claiming and returns the duration, or 0 if claiming is already paused.
-func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) time.Duration {
+const (
+	// maxPause bounds the backoff while the publisher is unavailable, and so the delay after an outage. A probe is one event.
+	maxPause = time.Second
+
+	// An outage is logged once in this interval.
+	outageLogInterval = 30 * time.Second
+)
+
+// pause suspends claiming and returns the duration, or 0 if claiming is already paused. log says whether to report it.
+func (f *inFlight) pause(now time.Time, random float64) (pause time.Duration, log bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	if now.Before(f.pausedUntil) {
-		return 0
+		return 0, false
 	}
 
 	f.pauses++
@@ -360,10 +369,15 @@ func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) t
 		f.firstPauseAt = now
 	}
 
-	pause := timing.BackoffTo(longest, f.pauses, random)
+	log = f.pauses == 1 || now.Sub(f.pauseLoggedAt) >= outageLogInterval
+	if log {
+		f.pauseLoggedAt = now
+	}
+
+	pause = timing.BackoffTo(maxPause, f.pauses, random)
 	f.pausedUntil = now.Add(pause)
 	f.claimWanted = true
-	return pause
+	return pause, log
 }
 
 // resume resets the backoff after a response to a send that started after the first pause. It reports whether it did.

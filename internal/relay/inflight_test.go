@@ -26,3 +26,21 @@ func TestClockJumpMakesNoSendOverdue(t *testing.T) {
 	require.Equal(t, []*Event{e}, s.toRenew(now))
 	require.Equal(t, []*Event{e}, s.overdueSends(now.Add(12*time.Second), time.Second))
 }
+
+func TestLongOutageEndsWithinASecond(t *testing.T) {
+	t.Parallel()
+	flight := newInFlight(1, nil)
+	start := time.Now()
+
+	logged := 0
+	for now := start; now.Sub(start) < 100*time.Second; {
+		pause, log := flight.pause(now, 0.99)
+		require.Positive(t, pause)
+		require.LessOrEqual(t, pause, time.Second)
+		if log {
+			logged++
+		}
+		now = now.Add(pause)
+	}
+	require.Equal(t, 4, logged)
+}

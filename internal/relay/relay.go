@@ -77,9 +77,6 @@ type Config struct {
 	// Thresholds are the failure counts by which metrics group pending events.
 	Thresholds []int32
 
-	// MaxPause bounds the backoff while the publisher is unavailable.
-	MaxPause time.Duration
-
 	// EndpointSync is how often endpoint state is written and read. The default is 5 s.
 	EndpointSync time.Duration
 }

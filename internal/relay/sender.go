@@ -232,10 +232,14 @@ func (r *Relay) record(o outcome) {
 
 // pauseClaims stops claiming for a while and releases the event.
 func (r *Relay) pauseClaims(e *Event) {
-	if pause := r.inFlight.pause(time.Now(), r.cfg.MaxPause, r.cfg.Random()); pause > 0 {
+	pause, log := r.inFlight.pause(time.Now(), r.cfg.Random())
+	if log {
 		r.log.Warn("relay.publisher_unavailable", "eventId", e.ID, "pauseMs", pause.Milliseconds())
+	}
+	if pause > 0 {
 		signal(r.inFlight.kick) // so that the claimer waits for the end of the pause
 	}
+
 	r.record(releaseOutcome(e, 0, "publisher unavailable"))
 }
 

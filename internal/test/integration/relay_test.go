@@ -334,8 +334,8 @@ func TestUnavailablePublisherPausesTheRelayAndCountsNothing(t *testing.T) {
 		}
 	}
 	r := b.relay(p)
-	for range 3 {
-		b.logs.await(t, "relay.publisher_unavailable")
+	b.logs.await(t, "relay.publisher_unavailable")
+	for range b.relayConfig(p).Concurrency + 2 { // the first claim, and two probes
 		b.next(p)
 	}
 	require.Equal(t, 0, one[int](b, `select max(failure_count) from @outbox_events`))
