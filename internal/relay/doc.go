@@ -22,16 +22,17 @@
 //
 // A relay that takes every topic claims events in the order in which they fell due. If it has a filter, or a topic is failing, it
 // claims by topic instead: it searches for the topics with due events, and serves them in turn. Another topic's backlog then costs
-// one index entry. Failing topics get only part of the slots, because their events may hang until the timeout.
+// one index entry. If an old snapshot or thousands of topics slow that search, it also follows new events with a cursor. Failing
+// topics get only part of the slots, because their events may hang until the timeout.
 //
 // # Order
 //
 // A key's head is its first unpublished event. Ordered events are stored with an infinite due time, and only heads are made due.
 // Claims therefore need no rule about order, and never read the events behind a blocked key.
 //
-// Whoever may have changed a key's head appends a signal in the same transaction: a writer, a relay that records an outcome, or an
-// operator who discards an event. A relay deletes the signal and promotes the head. Because that happens after the commit, a writer
-// and a relay cannot miss each other's change, and neither needs a lock.
+// A transaction that can change a key's head also appends a signal. It may write an event, record an outcome or discard an
+// event. A relay deletes the signal and promotes the head. Because that happens after the commit, a writer and a relay
+// cannot miss each other's change, and neither needs a lock.
 //
 // A claim of a head also covers a run of its successors, which are read but not changed. The run takes one slot, is sent in order
 // until an event fails, and is recorded once.

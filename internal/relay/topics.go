@@ -21,12 +21,8 @@ const (
 	// searchPause is the pause after a search, as a multiple of its duration.
 	searchPause = 9
 
-	// While the next search is more than maxSearchWait away, claims revisit up to maxRecent topics that had events within
-	// recentFor. During a backlog, they do so once in revisitEvery.
+	// maxSearchWait is the longest that new events wait for a search. Beyond it, claims look for arrivals.
 	maxSearchWait = 100 * time.Millisecond
-	maxRecent     = 100
-	recentFor     = time.Minute
-	revisitEvery  = time.Second
 )
 
 // topicQueue holds the topics that have due events, and serves them in turn. Only the claimer uses it.
@@ -34,74 +30,55 @@ type topicQueue struct {
 	turns   []topics.Topic
 	cursors map[topics.Topic]store.Cursor
 
-	nextPage   string
-	nextSearch time.Time
-	searchTook time.Duration
+	search   searchPace
+	nextPage string
 
-	recent      map[topics.Topic]recentTopic
-	revisitedAt time.Time
-}
-
-type recentTopic struct {
-	last      store.Cursor // of the last claimed event
-	claimedAt time.Time
+	arrivals     searchPace
+	arrivalsFrom store.Cursor // zero before the first search
 }
 
 func newTopicQueue() topicQueue {
-	return topicQueue{
-		cursors: make(map[topics.Topic]store.Cursor),
-		recent:  make(map[topics.Topic]recentTopic),
-	}
+	return topicQueue{cursors: make(map[topics.Topic]store.Cursor)}
 }
 
-// recordSearch schedules the next search. One slow search may only have waited for a lock or a connection, so the faster of the
-// last two counts.
+// searchPace limits a query to about a tenth of the time.
+type searchPace struct {
+	next time.Time
+	took time.Duration
+}
+
+// record schedules the next query. One slow query may only have waited for a lock or a connection, so the faster of the last two
+// counts.
 //
-// If searches time out, the known topics get half of the time. A longer pause would prolong an outage of the database.
-func (q *topicQueue) recordSearch(started, now time.Time, err error) {
+// If queries time out, the known topics get half of the time. A longer pause would prolong an outage of the database.
+func (p *searchPace) record(started, now time.Time, err error) {
 	took := now.Sub(started)
-	pause := min(took, q.searchTook)
+	pause := min(took, p.took)
 	if err == nil {
 		pause *= searchPause
 	}
 
-	q.nextSearch = now.Add(pause)
-	q.searchTook = took
-
-	maps.DeleteFunc(q.recent, func(_ topics.Topic, topic recentTopic) bool { return now.Sub(topic.claimedAt) > recentFor })
+	p.next = now.Add(pause)
+	p.took = took
 }
 
-// remember notes where the topics of claimed events continue.
-func (q *topicQueue) remember(events []*Event, now time.Time) {
-	for _, e := range events {
-		topic := e.Source()
-		recent, known := q.recent[topic]
-		if !known && len(q.recent) >= maxRecent {
-			continue
-		}
-
-		if e.Due.After(recent.last) {
-			q.recent[topic] = recentTopic{last: e.Due, claimedAt: now}
-		}
+// searchLags reports whether a new event might wait long for the search, because that is slow or has several pages.
+func (q *topicQueue) searchLags(now time.Time) bool {
+	if q.arrivalsFrom.At.IsZero() {
+		return false
 	}
+	return q.nextPage != "" || q.search.next.Sub(now) > maxSearchWait
 }
 
-// revisit queues the recent topics if searches are slow. An old snapshot slows them down, but not a claim from a cursor.
-func (q *topicQueue) revisit(now time.Time) {
-	if q.nextSearch.Sub(now) <= maxSearchWait {
-		return
-	}
-	if len(q.turns) > 0 && now.Sub(q.revisitedAt) < revisitEvery {
-		return
-	}
+// addPage queues the topics that a search has found. While searches keep up, no earlier arrival needs to be read.
+func (q *topicQueue) addPage(page store.TopicPage, now time.Time) {
+	firstPage := q.nextPage == ""
+	q.nextPage = page.Next
+	q.add(page.Due)
 
-	var due []store.DueTopic
-	for topic, recent := range q.recent {
-		due = append(due, store.DueTopic{Topic: topic, From: recent.last})
+	if firstPage && !q.searchLags(now) {
+		q.arrivalsFrom = store.Cursor{At: page.Now}
 	}
-
-	q.add(due)
-	q.revisitedAt = now
 }
 
 // add queues topics, or moves their cursors back.
@@ -190,17 +167,25 @@ func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult
 	}
 
 	c.topics.advance(shares, events, totalSize(events) >= room.bytes, room.probe)
-	c.topics.remember(events, time.Now())
 	return claimResult{events: events, moreDue: len(c.topics.turns) > 0}, nil
 }
 
-// findTopics queues the topics that have due events. Like a full scan, it takes about a tenth of the time.
+// findTopics queues the topics that have due events.
 func (c *claimer) findTopics(ctx context.Context) error {
+	if c.topics.searchLags(time.Now()) {
+		if err := c.findArrivals(ctx); err != nil {
+			return err
+		}
+	}
+	return c.searchTopics(ctx)
+}
+
+// searchTopics reads the next page of all pending topics.
+func (c *claimer) searchTopics(ctx context.Context) error {
 	queue := &c.topics
 	started := time.Now()
-	if started.Before(queue.nextSearch) {
-		queue.revisit(started)
-		c.dueAlarm.Set(queue.nextSearch)
+	if started.Before(queue.search.next) {
+		c.dueAlarm.Set(queue.search.next)
 		return nil
 	}
 
@@ -208,15 +193,40 @@ func (c *claimer) findTopics(ctx context.Context) error {
 	defer cancel()
 
 	page, err := c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, queue.nextPage)
-	queue.recordSearch(started, time.Now(), err)
+	queue.search.record(started, time.Now(), err)
 	if err != nil {
 		return err
 	}
 
-	queue.add(page.Due)
-	queue.nextPage = page.Next
+	queue.addPage(page, time.Now())
 	if page.Next != "" {
-		c.dueAlarm.Set(queue.nextSearch)
+		c.dueAlarm.Set(queue.search.next)
+	}
+	return nil
+}
+
+// findArrivals queues the topics of the events that have fallen due since the last look.
+func (c *claimer) findArrivals(ctx context.Context) error {
+	queue := &c.topics
+	started := time.Now()
+	if started.Before(queue.arrivals.next) {
+		c.dueAlarm.Set(queue.arrivals.next)
+		return nil
+	}
+
+	ctx, cancel := c.relay.callContext(ctx)
+	defer cancel()
+
+	arrivals, err := c.relay.cfg.Store.Arrivals(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, queue.arrivalsFrom)
+	queue.arrivals.record(started, time.Now(), err)
+	if err != nil {
+		return err
+	}
+
+	queue.add(arrivals.Due)
+	queue.arrivalsFrom = arrivals.Next
+	if arrivals.More {
+		c.dueAlarm.Set(queue.arrivals.next)
 	}
 	return nil
 }
@@ -293,13 +303,23 @@ const (
 	firstEventShare = 7.0 / 8 // for a topic with no event in flight
 )
 
-// limiter returns a function that lowers the number of events that a failing topic gets in one claim.
+// healthyShare is the fraction of the remaining slots that any other topic may take while one is failing. What broke that topic,
+// such as a change of permissions, may break more of them.
+const healthyShare = 7.0 / 8
+
+// limiter returns a function that lowers the number of events that a topic gets in one claim.
 func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, events int) int {
-	var usedSlots, usedBytes int
-	sending := make(map[topics.Topic]bool)
+	if !f.exist(time.Now()) {
+		return func(_ topics.Topic, events int) int { return events }
+	}
+
+	var usedSlots, usedBytes int // by failing topics
+	free := inFlight.size
+	sending := make(map[topics.Topic]int)
 	for _, e := range inFlight.withoutOutcome() {
+		free--
+		sending[e.Source()]++
 		if _, failing := f.lookUp(e.Source()); failing {
-			sending[e.Source()] = true
 			usedSlots++
 			usedBytes += e.size
 		}
@@ -314,6 +334,9 @@ func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, eve
 	return func(topic topics.Topic, events int) int {
 		failure, failing := f.lookUp(topic)
 		if !failing {
+			slots := max(int(healthyShare*float64(free+sending[topic])), 1)
+			events = max(min(events, slots-sending[topic]), 0)
+			free -= events
 			return events
 		}
 
@@ -323,10 +346,11 @@ func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, eve
 		}
 
 		events = min(events, room(share, failure.largest))
-		if events == 0 && !sending[topic] {
+		if events == 0 && sending[topic] == 0 {
 			events = min(1, room(firstEventShare, failure.largest))
 		}
 
+		free -= events
 		usedSlots += events
 		usedBytes += events * failure.largest
 		return events

@@ -33,46 +33,51 @@ func TestTopicThatHangsDoesNotDelayAnotherTopicsRecovery(t *testing.T) {
 		flight.add([]*Event{event("hangs", 1)}, true)
 	}
 	require.Zero(t, allowed("hangs"))
-	require.Equal(t, 400, allowed("healthy"))
+	require.Equal(t, 175, allowed("healthy"), "it may be the next to hang")
 	require.Equal(t, 1, allowed("recovers"))
 
 	failing.recordResult(event("recovers", 1), Accepted, timeout.Add(time.Second))
 	require.Equal(t, 100, allowed("recovers"))
 	failing.recordResult(event("recovers", 1), Accepted, timeout.Add(2*time.Minute))
-	require.Equal(t, 400, allowed("recovers"))
+	require.Equal(t, 175, allowed("recovers"))
+
+	for range 175 {
+		flight.add([]*Event{event("hangs next", 1)}, true)
+	}
+	require.Zero(t, allowed("hangs next"))
+	require.Equal(t, 21, allowed("healthy"))
 
 	require.True(t, failing.exist(timeout.Add(failureMemory)))
 	require.False(t, failing.exist(timeout.Add(2*failureMemory)))
 }
 
-func TestSlowSearchesDoNotDelayRecentTopics(t *testing.T) {
+func TestSlowSearchesGiveWayToArrivals(t *testing.T) {
 	t.Parallel()
 	queue := newTopicQueue()
 	now := time.Now()
-	search := func(took time.Duration) (pause time.Duration) {
+	search := func(took time.Duration, nextPage string) (pause time.Duration) {
+		started := now
 		now = now.Add(took)
-		queue.recordSearch(now.Add(-took), now, nil)
-		return queue.nextSearch.Sub(now)
+		queue.search.record(started, now, nil)
+		queue.addPage(store.TopicPage{Now: started, Next: nextPage}, now)
+		return queue.search.next.Sub(now)
 	}
 
-	last := store.Cursor{At: now}
-	queue.remember([]*Event{{ClaimedEvent: store.ClaimedEvent{Topic: "order.paid", Due: last}}}, now)
+	search(time.Millisecond, "")
+	require.Equal(t, 9*time.Millisecond, search(7*time.Second, ""), "one search has waited for a lock")
+	require.False(t, queue.searchLags(now))
 
-	search(time.Millisecond)
-	require.Equal(t, 9*time.Millisecond, search(7*time.Second), "one search has waited for a lock")
-	queue.revisit(now)
-	require.Empty(t, queue.turns)
+	from := store.Cursor{At: now.Add(-7 * time.Second)}
+	require.Equal(t, 9*time.Second, search(time.Second, ""))
+	require.True(t, queue.searchLags(now))
+	require.Equal(t, from, queue.arrivalsFrom)
 
-	require.Equal(t, 9*time.Second, search(time.Second))
-	queue.revisit(now)
-	shares := queue.divide(10, func(_ topics.Topic, share int) int { return share })
-	require.Equal(t, []store.DueTopic{{Topic: topics.Topic{Name: "order.paid"}, From: last, Limit: 10}}, shares)
+	search(time.Millisecond, "cart.1000")
+	require.True(t, queue.searchLags(now), "earlier pages are not read again until the next pass")
+	search(time.Millisecond, "")
+	require.Equal(t, from, queue.arrivalsFrom, "a part of the topics says nothing about the others")
 
-	queue.advance(shares, nil, false, false)
-	search(recentFor)
-	queue.revisit(now)
-	require.Empty(t, queue.turns, "the topic has been quiet for too long")
-
-	queue.recordSearch(now.Add(-8*time.Second), now, context.DeadlineExceeded)
-	require.Equal(t, 8*time.Second, queue.nextSearch.Sub(now), "a search that times out leaves time for claims")
+	search(time.Second, "")
+	queue.search.record(now.Add(-8*time.Second), now, context.DeadlineExceeded)
+	require.Equal(t, time.Second, queue.search.next.Sub(now), "a search that times out leaves time for claims")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -66,6 +67,9 @@ type DueTopic struct {
 type TopicPage struct {
 	Due  []DueTopic
 	Next string // empty after the last page
+
+	// Now is the database's time before the page was read.
+	Now time.Time
 }
 
 // topicPageSize bounds a search, because an application may put an ID into its topics.
@@ -128,6 +132,7 @@ func (s *Store) DueTopics(ctx context.Context, pool *pgxpool.Pool, filter topics
 	}
 
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(statementTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&page.Now}) })
 		queueForEachRow(b, s.sql(dueTopicsSQL), []any{after, topicPageSize}, scanTopic)
 		if len(outcomes) > 0 {
 			statuses := []any{outcomeStatus(outcomes[0]), outcomeStatus(outcomes[len(outcomes)-1])}
@@ -143,6 +148,59 @@ func (s *Store) DueTopics(ctx context.Context, pool *pgxpool.Pool, filter topics
 		page.Next = ""
 	}
 	return page, nil
+}
+
+// Arrivals has the topics of the events that fell due after a cursor.
+type Arrivals struct {
+	Due  []DueTopic
+	Next Cursor
+	More bool
+}
+
+const arrivalsPageSize = 1000
+
+var arrivalsSQL = register(`
+select e.next_attempt_at, e.id, coalesce(e.status, 0), coalesce({topic}, '')
+  from @outbox_events e
+ where {pending} and (e.next_attempt_at, e.id) > ($1, $2) and e.next_attempt_at <= statement_timestamp()
+ order by e.next_attempt_at, e.id limit $3`,
+	"{topic}", indexedTopicSQL, "{pending}", isPendingEventSQL)
+
+// Arrivals finds the topics that filter takes among the events that fell due after from. Unlike DueTopics, it is not slowed by
+// other topics or by an old snapshot, but it misses events that committed behind the cursor.
+func (s *Store) Arrivals(ctx context.Context, pool *pgxpool.Pool, filter topics.Filter, from Cursor) (Arrivals, error) {
+	arrivals := Arrivals{Next: from}
+	seen := make(map[topics.Topic]bool)
+	scanned := 0
+	scanArrival := func(row pgx.CollectableRow) error {
+		var status int
+		var indexed string
+		if err := row.Scan(timeScanner{&arrivals.Next.At}, &arrivals.Next.ID, &status, &indexed); err != nil {
+			return err
+		}
+
+		scanned++
+		topic := topicFromIndex(indexed)
+		if status != 0 {
+			topic = outcomeTopics[status]
+		}
+
+		if !seen[topic] && filter.Takes(topic) {
+			seen[topic] = true
+			arrivals.Due = append(arrivals.Due, DueTopic{Topic: topic, From: arrivals.Next.Before()})
+		}
+		return nil
+	}
+
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		queueForEachRow(b, s.sql(arrivalsSQL), []any{cursorTime(from), pgUUID(from.ID), arrivalsPageSize}, scanArrival)
+	})
+	if err != nil {
+		return Arrivals{}, err
+	}
+
+	arrivals.More = scanned == arrivalsPageSize
+	return arrivals, nil
 }
 
 // dueByTopicTemplate applies dueEventsTemplate to each topic, with its own cursor and limit.

@@ -12,6 +12,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/base/topics"
 )
 
 // publish stores n events with bodies of the given size. They are due in the order of the returned IDs.
@@ -376,4 +378,38 @@ func TestFullScanFindsEventsThatCommitLate(t *testing.T) {
 	require.Equal(t, third, idsOf(b.claim(Claimant{"relay", uuid.New(), time.Hour}, low, 10, 1<<20)))
 	events, _ = b.take(10)
 	require.Equal(t, []uuid.UUID{lateID}, idsOf(events))
+}
+
+func TestArrivalsFindTheTopicsOfNewEvents(t *testing.T) {
+	t.Parallel()
+	b := newTestStore(t)
+	write := func(topic string, n int) {
+		b.exec(`insert into @outbox_events (id, topic, key, body) select gen_random_uuid(), $1, '', 'b' from generate_series(1, $2::int)`, topic, n)
+	}
+	filter := must(topics.Parse("*,-cart.*"))
+
+	write("order.old", 1)
+	from := Cursor{At: must(b.store.DueTopics(t.Context(), b.Pool, filter, "")).Now}
+	write("cart.viewed", arrivalsPageSize)
+	write("order.paid", 3)
+	b.exec(`insert into @outbox_events (id, job_id, status, redrive_count, attempt_count) values (gen_random_uuid(), gen_random_uuid(), $1, 0, 1)`,
+		StatusFailed)
+	b.exec(`insert into @outbox_events (id, topic, key, body, next_attempt_at) values (gen_random_uuid(), 'order.later', '', 'b', now() + '1 h')`)
+
+	first := must(b.store.Arrivals(t.Context(), b.Pool, filter, from))
+	require.Empty(t, first.Due)
+	require.True(t, first.More)
+
+	second := must(b.store.Arrivals(t.Context(), b.Pool, filter, first.Next))
+	require.False(t, second.More)
+	require.Len(t, second.Due, 2)
+	require.Equal(t, topics.Failed, second.Due[1].Topic)
+
+	paid := second.Due[0]
+	paid.Limit = 10
+	claimed := must(b.store.ClaimByTopic(t.Context(), b.Pool, Claimant{"r", uuid.New(), time.Hour}, []DueTopic{paid}, 1<<20, false))
+	require.Len(t, claimed, 3)
+
+	require.Equal(t, Arrivals{Next: second.Next}, must(b.store.Arrivals(t.Context(), b.Pool, filter, second.Next)))
+	b.exec(`delete from @outbox_events where job_id is not null`) // it has no job
 }

@@ -154,6 +154,7 @@ func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
 	plans := map[string]planned{
 		"topics":           {sql: p.store.sql(dueTopicsSQL), args: []any{"", topicPageSize}, reads: []string{byTopic}, pages: 60},
 		"first outcome":    {sql: p.store.sql(firstDueOutcomeSQL), args: []any{2, 4}, reads: []string{byTime}, pages: 120},
+		"arrivals":         {sql: p.store.sql(arrivalsSQL), args: []any{cursorTime(Cursor{}), pgUUID(uuid.Nil), 100}, reads: []string{byTime}, pages: 120},
 		"by topic":         claim(claimByTopicSQL, topics.Topic{Name: "t1"}, byTopic),
 		"newest by topic":  claim(claimNewestByTopicSQL, topics.Topic{Name: "t1"}, byTopic),
 		"by status":        claim(claimByStatusSQL, topics.Sent, byTime),

@@ -540,6 +540,13 @@ select
   left join "notifyq".notification_queue q on q.id = any(array[x.id])
   left join "notifyq".notification_outcomes o on o.id = any(array[x.id]);
 
+-- name: store.arrivalsSQL
+select e.next_attempt_at, e.id, coalesce(e.status, 0), coalesce((case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C", '')
+  from "notifyq".outbox_events e
+ where e.published_at is null and e.parked_at is null and (e.next_attempt_at, e.id) > ($1, $2) and e.next_attempt_at <= statement_timestamp()
+ order by e.next_attempt_at, e.id limit $3;
+
 -- name: store.asyncPrelude.before17
 select set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true);
 
