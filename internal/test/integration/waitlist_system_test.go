@@ -25,8 +25,9 @@ const (
 // awaitWaitlisted waits until every job has been refused, and at most n are due at the next opening.
 func (b *bundle) awaitWaitlisted(n int) {
 	b.t.Helper()
-	require.Eventually(b.t, func() bool {
-		return b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`) == 0 && b.count(dueAtOpening) <= n
+	require.EventuallyWithT(b.t, func(t *assert.CollectT) {
+		assert.Zero(t, b.count(`@notification_queue where waits_for is null or next_attempt_at < now()`), "not refused")
+		assert.LessOrEqual(t, b.count(dueAtOpening), n, "due at the opening")
 	}, time.Minute, 20*time.Millisecond)
 }
 
