@@ -148,6 +148,17 @@ func (p *Producer) Schedule(ctx context.Context, job store.NewJob) (Result, erro
 	return p.unlimited.Do(ctx, job)
 }
 
+// Publish writes events in a caller's transaction, and wakes the relays once that has committed.
+func (p *Producer) Publish(ctx context.Context, tx store.Querier, events []store.NewEvent) ([]uuid.UUID, error) {
+	ids, transaction, err := p.cfg.Store.Publish(ctx, tx, events...)
+	if err != nil {
+		return nil, err
+	}
+
+	p.eventCommits.watch(ctx, transaction)
+	return ids, nil
+}
+
 // commitTogether stores calls in one transaction. After a data error, lock timeout or statement timeout, it returns the
 // calls that must be retried separately.
 func (p *Producer) commitTogether(ctx context.Context, calls []*commitCall) (separate []*commitCall) {
