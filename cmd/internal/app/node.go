@@ -464,7 +464,9 @@ func (n *Node) work(ctx context.Context) error {
 	for i, r := range n.relays {
 		relays.Go(func() {
 			defer stop()
-			errs[i] = r.run(ctx, migrateCommand)
+			if err := r.run(ctx, n.log, migrateCommand); err != nil {
+				errs[i] = fmt.Errorf("relay: %w", err)
+			}
 		})
 	}
 
@@ -480,7 +482,9 @@ func (n *Node) runWorker(ctx context.Context, migrateCommand string) error {
 		<-ctx.Done()
 		return nil
 	}
-	if err := n.worker.run(ctx, migrateCommand); err != nil {
+
+	defer n.worker.closeIdle()
+	if err := n.worker.run(ctx, n.log, migrateCommand); err != nil {
 		return fmt.Errorf("worker: %w", err)
 	}
 	return nil

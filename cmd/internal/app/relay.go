@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
 )
@@ -83,7 +80,8 @@ func (n *Node) addRelay(cfg notifyq.RelayConfig) error {
 	cfg.Client = n.client
 	cfg.Logger = n.log
 
-	r := &relay{cfg: cfg, pool: n.pool}
+	r := &relay{pollInterval: cfg.PollInterval}
+	r.create = func() (*notifyq.Relay, error) { return notifyq.NewRelay(n.pool, cfg) }
 	if err := r.renew(); err != nil {
 		return err
 	}
@@ -113,32 +111,12 @@ func (n *Node) checkBroker(ctx context.Context) {
 	}
 }
 
-// relay wraps a notifyq.Relay and replaces it until the schema is compatible.
+// relay is a relay that runs outside the worker.
 type relay struct {
-	cfg     notifyq.RelayConfig
-	pool    *pgxpool.Pool
-	current atomic.Pointer[notifyq.Relay]
+	runner[*notifyq.Relay]
+	pollInterval time.Duration
 }
 
-// renew creates the next relay, because a relay can run only once.
-func (r *relay) renew() error {
-	next, err := notifyq.NewRelay(r.pool, r.cfg)
-	if err != nil {
-		return err
-	}
-	r.current.Store(next)
-	return nil
-}
+func (r *relay) stats() notifyq.RelayStats { return r.get().Stats() }
 
-// run runs the relay until ctx is done and it has drained. It waits for a compatible schema.
-func (r *relay) run(ctx context.Context, migrateCommand string) error {
-	run := func() error { return r.current.Load().Run(ctx) }
-	if err := runWithSchema(ctx, r.cfg.Logger, migrateCommand, run, r.renew); err != nil {
-		return fmt.Errorf("relay: %w", err)
-	}
-	return nil
-}
-
-func (r *relay) stats() notifyq.RelayStats { return r.current.Load().Stats() }
-
-func (r *relay) isPolling() bool { return polledRecently(r.stats().PolledAt, r.cfg.PollInterval) }
+func (r *relay) isPolling() bool { return polledRecently(r.stats().PolledAt, r.pollInterval) }

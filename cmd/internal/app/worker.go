@@ -31,13 +31,11 @@ const (
 	pollMargin = 30 * time.Second
 )
 
-// worker wraps a notifyq.Worker and replaces it until the schema is compatible.
+// worker is a notifyq.Worker with its providers.
 type worker struct {
+	runner[*notifyq.Worker]
 	cfg       notifyq.WorkerConfig
-	pool      *pgxpool.Pool
-	log       *slog.Logger
 	providers provider.Set
-	current   atomic.Pointer[notifyq.Worker]
 }
 
 // newWorker validates everything that the worker needs to run.
@@ -56,7 +54,7 @@ func newWorker(
 
 	providers.Wrap(collector.InstrumentProvider)
 
-	w := &worker{pool: pool, log: log, providers: providers}
+	w := &worker{providers: providers}
 	w.cfg = workerConfig(s)
 	w.cfg.Providers = providers.Channels
 	w.cfg.Logger = log
@@ -89,11 +87,12 @@ func newWorker(
 		return nil, err
 	}
 
+	w.create = func() (*notifyq.Worker, error) { return notifyq.NewWorker(pool, w.cfg) }
 	if err := w.renew(); err != nil {
 		return nil, err
 	}
 
-	collector.AddWorker(func() notifyq.WorkerStats { return w.current.Load().Stats() })
+	collector.AddWorker(func() notifyq.WorkerStats { return w.get().Stats() })
 	if len(providers.Unserved) > 0 {
 		log.Warn("worker.channels_left", "channels", providers.Unserved, "provider", s.Provider)
 	}
@@ -167,28 +166,27 @@ func newPublisher(s settings.Settings) (*webhook.Publisher, error) {
 	return publisher, nil
 }
 
-// renew creates the next worker, because a worker can run only once.
-func (w *worker) renew() error {
-	next, err := notifyq.NewWorker(w.pool, w.cfg)
+// runner holds a worker or a relay. Each can run only once, so it is replaced until the schema is compatible.
+type runner[T interface{ Run(context.Context) error }] struct {
+	create  func() (T, error)
+	current atomic.Pointer[T]
+}
+
+func (r *runner[T]) get() T { return *r.current.Load() }
+
+func (r *runner[T]) renew() error {
+	next, err := r.create()
 	if err != nil {
 		return err
 	}
-	w.current.Store(next)
+	r.current.Store(&next)
 	return nil
 }
 
-// run runs the worker until ctx is done and it has drained. It waits for a compatible schema.
-func (w *worker) run(ctx context.Context, migrateCommand string) error {
-	defer w.closeIdle()
-
-	run := func() error { return w.current.Load().Run(ctx) }
-	return runWithSchema(ctx, w.log, migrateCommand, run, w.renew)
-}
-
-// runWithSchema calls run, and then renew and run again for as long as the schema is incompatible.
-func runWithSchema(ctx context.Context, log *slog.Logger, migrateCommand string, run, renew func() error) error {
+// run returns when ctx is done and the work has drained. It waits for a compatible schema.
+func (r *runner[T]) run(ctx context.Context, log *slog.Logger, migrateCommand string) error {
 	for {
-		err := run()
+		err := r.get().Run(ctx)
 		if ctx.Err() != nil || !errors.Is(err, notifyq.ErrSchema) {
 			return err
 		}
@@ -207,7 +205,7 @@ func runWithSchema(ctx context.Context, log *slog.Logger, migrateCommand string,
 		case <-time.After(schemaPause):
 		}
 
-		if err := renew(); err != nil {
+		if err := r.renew(); err != nil {
 			return err
 		}
 	}
@@ -224,7 +222,7 @@ func (w *worker) closeIdle() {
 
 // isPolling reports whether the worker and its relay, if any, have polled recently. It is false before the first poll.
 func (w *worker) isPolling() bool {
-	stats := w.current.Load().Stats()
+	stats := w.get().Stats()
 	if w.cfg.Publisher != nil && !polledRecently(stats.Relay.PolledAt, w.cfg.Relay.PollInterval) {
 		return false
 	}
