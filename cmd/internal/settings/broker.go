@@ -87,8 +87,9 @@ func brokerTopics(into *string) value {
 			return err
 		}
 
-		// These indicate a placeholder, another syntax for lists or a pasting error.
-		if strings.ContainsAny(given, `<[;|"'`) || strings.ContainsFunc(given, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		// These indicate a placeholder, another syntax for lists or a pasting error. The parser has dropped the spaces around items.
+		items := filter.String()
+		if strings.ContainsAny(items, `<[;|"'`) || strings.ContainsFunc(items, func(r rune) bool { return !strconv.IsPrint(r) }) {
 			return errors.New("must separate topics with commas, and have no quotes, brackets or invisible characters")
 		}
 		if takesNothing(filter) {

@@ -36,6 +36,13 @@ func TestBrokerAndWebhookDivideTheTopics(t *testing.T) {
 	}
 }
 
+func TestBrokerTopicsCanSpanLines(t *testing.T) {
+	t.Parallel()
+	s, err := Load([]string{databaseEnv, "PROVIDER=mock", "OUTBOX_BROKER_TOPICS=order.*,\r\n\t-order.viewed\n"}, Options{Role: RoleWorker})
+	require.NoError(t, err)
+	assert.Equal(t, "*,-order.*,order.viewed", s.WebhookTopics())
+}
+
 func TestLongestBrokerTopicsLeaveTheWebhookAValidFilter(t *testing.T) {
 	t.Parallel()
 	s, _ := loadFields(t, RoleWorker, "OUTBOX_BROKER_TOPICS=aa"+strings.Repeat(",a", maxBrokerTopicsBytes/2-1))

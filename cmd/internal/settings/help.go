@@ -25,6 +25,7 @@ var commonSettings = map[Role][]struct{ name, meaning string }{
 		{"SMTP_URL", "SMTP server and credentials, with PROVIDER=smtp"},
 		{"SMTP_FROM", "sender address, with PROVIDER=smtp"},
 		{"CHANNELS", "channels that the worker delivers"},
+		{"OUTBOX_BROKER_URL", "Kafka, RabbitMQ or NATS server for events; it makes PROVIDER optional"},
 		{"PORT", "port for health checks and metrics"},
 		{"PUBLIC_URL", "the same as for notifyq-api"},
 		{"TEMPLATES_DIR", "the same as for notifyq-api"},
@@ -41,7 +42,7 @@ func CommonHelp(w io.Writer, role Role) {
 		if row.defaultText != "" {
 			c.meaning += " (default " + row.defaultText + ")"
 		}
-		_, _ = fmt.Fprintf(w, "  %-13s  %s\n", c.name, c.meaning)
+		_, _ = fmt.Fprintf(w, "  %-17s  %s\n", c.name, c.meaning)
 	}
 }
 
