@@ -280,6 +280,8 @@ func (p *apiError) Error() string {
 		return p.detail
 	case p.status == http.StatusUnauthorized:
 		return p.client.unauthorizedMessage()
+	case p.code == "missing_scope" && p.client.keyFrom == "":
+		return strings.TrimSuffix(p.detail, ".") + ": set NOTIFYQ_API_KEY to a key with that scope"
 	case p.code == "missing_scope":
 		return strings.TrimSuffix(p.detail, ".") + ": use a key with that scope (the current key is in " + p.client.keyFrom + ")"
 	case p.code == "tenant_key":
