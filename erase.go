@@ -593,6 +593,8 @@ type Purge struct {
 // revoke API keys gets [ErrInvalid] if the tenant has a usable key, or [ErrKeysNotGranted] if it cannot read the keys
 // either.
 //
+// A tenant that has nothing but events is known only if one of them is among the latest 100,000. Otherwise, give it a limit first.
+//
 // Workers start after six seconds, or within their RecoveryInterval with PollOnly, and wait for the tenant's running
 // provider calls. They delete the tenant's jobs with their attempts and reports, and its contents, events, webhook
 // endpoints and deliveries, groups, redrives, policy overrides, senders, limits, bounce suppressions and users.
@@ -641,7 +643,13 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 		return store.Purge{}, err
 	}
 	if data[tenant] == 0 && !hadKeys {
-		return store.Purge{}, ErrNotFound
+		hasEvents, err := c.store.HasRecentEvents(ctx, q, tenant)
+		if err != nil {
+			return store.Purge{}, err
+		}
+		if !hasEvents {
+			return store.Purge{}, ErrNotFound
+		}
 	}
 
 	limits, err := c.store.LockTenantLimits(ctx, q, tenant)

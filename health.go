@@ -108,7 +108,7 @@ type Problem struct {
 //
 //   - Of channel_paused, no_worker, circuit_open and channel_lagging, a channel has only the first that applies.
 //   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case. It is
-//     not reported while a relay runs and the schema has no jobs.
+//     not reported while a relay runs and the schema has no jobs or unfinished purges.
 //   - channel_lagging counts held jobs only in their tenant's report, and those of single recipients only from five
 //     recipients. Jobs that are deferred by a paused group, a recipient's rate limit or quiet hours are not due, so
 //     they raise no problem. Neither does a fallback until its primary has failed, unless more than 1,000 such
@@ -122,7 +122,8 @@ type Problem struct {
 //   - tenant_paused and tenant_limited list the 20 longest waits.
 //   - budget_exhausted is critical if jobs are due and the reserve is used too, or if one source has 5,000 due jobs or
 //     half a budget outside the reserve. A tenant sees it only while its own jobs wait, and without figures.
-//   - events_lagging also appears if a finished request has waited a minute for its event.
+//   - events_lagging also appears if a finished request has waited a minute for its event. With a publisher that has no
+//     endpoint, it also counts a due event's age, because retries during an outage reset the due time.
 //   - no_relay examines 1,000 topics and the 1,000 events that have been due longest. If no relay runs at all, it appears once
 //     an event is a minute old.
 //   - workers_outdated needs a relay with topics, or an event with headers or order. It examines the first 1,000 pending events

@@ -133,6 +133,14 @@ func (s *snapshot) workerProblems() []Problem {
 			Advice: Advice{Do: "Start a worker to deliver jobs."},
 		})
 	}
+	if s.purgeNeedsWorker {
+		problems = append(problems, Problem{
+			Code:   ProblemNoWorker,
+			Level:  LevelCritical,
+			Text:   "A tenant's purge is waiting for a worker, because a relay does not run purges.",
+			Advice: Advice{Do: "Run a worker with a provider until the purge has finished."},
+		})
+	}
 
 	// A worker that is not alive but still has its connection is frozen. One without a connection was killed, and is reported
 	// for recentWindow.
@@ -648,12 +656,12 @@ func (s *snapshot) eventProblems() []Problem {
 		}
 	}
 
-	if s.outbox.OldestDue >= eventLagFactor*s.LagWarning {
+	if lag := s.eventLag(); lag >= s.eventLagWarning() {
 		problems = append(problems, Problem{
 			Code:   ProblemEventsLagging,
 			Level:  LevelWarning,
 			Count:  int(s.outbox.Pending),
-			Since:  s.now.Add(-s.outbox.OldestDue),
+			Since:  s.now.Add(-lag),
 			Text:   "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
 			Advice: Advice{Do: "Check that a relay is running and can reach its destination."},
 		})
@@ -746,7 +754,7 @@ func (s *snapshot) webhookProblems() []Problem {
 				"because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
 			Advice: Advice{Do: "On a copy of production, this is intended. In production, use a list for each channel instead."},
 		})
-	} else if lag >= eventLagFactor*s.LagWarning {
+	} else if lag >= s.eventLagWarning() {
 		problems = append(problems, Problem{
 			Code:   ProblemEventsLagging,
 			Level:  LevelWarning,

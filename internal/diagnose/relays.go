@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/topics"
@@ -142,10 +143,29 @@ func (r Reader) checkRelays(ctx context.Context, snap *snapshot) error {
 		}
 	}
 
+	hasBroker := slices.ContainsFunc(relays, func(g relayGroup) bool { return !g.hasEndpoint })
+	if hasBroker && snap.outbox.OldestPending >= snap.eventLagWarning() {
+		snap.firstWrittenDue, err = r.Store.FirstWrittenDueEvent(ctx, r.Pool, repeatedFailures)
+		if err != nil {
+			return err
+		}
+	}
+
 	if snap.outbox.SeesOrder && len(snap.outdatedProcesses()) > 0 {
 		snap.usesHeadersOrOrder, err = r.Store.UsesHeadersOrOrder(ctx, r.Pool)
 	}
 	return err
+}
+
+func (s *snapshot) eventLagWarning() time.Duration { return eventLagFactor * s.LagWarning }
+
+// eventLag is how long events have waited to be published. While a broker is unavailable, each try makes an event due anew and
+// counts no failure, so only its age shows the outage.
+func (s *snapshot) eventLag() time.Duration {
+	if s.firstWrittenDue.IsZero() || s.outbox.OldestDue >= s.eventLagWarning() {
+		return s.outbox.OldestDue
+	}
+	return s.now.Sub(s.firstWrittenDue)
 }
 
 func (s *snapshot) relayProblems() []Problem {

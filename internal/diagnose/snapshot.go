@@ -113,6 +113,8 @@ type snapshot struct {
 
 	// These are read only if a rule needs them.
 	outboxOnly         bool // a relay runs, and the schema has no jobs
+	purgeNeedsWorker   bool // outboxOnly, and a purge is unfinished
+	firstWrittenDue    time.Time
 	usesHeadersOrOrder bool
 	dueTopics          map[topics.Topic]time.Time
 	blockedKeys        store.BlockedKeys
@@ -338,7 +340,16 @@ func (r Reader) loadProcesses(ctx context.Context, snap *snapshot) error {
 	}
 
 	hasJobs, err := r.Store.HasAnyJob(ctx, r.Pool)
-	snap.outboxOnly = !hasJobs
+	if err != nil {
+		return err
+	}
+	if hasJobs {
+		return nil
+	}
+	snap.outboxOnly = true
+
+	purging, err := r.Store.PurgingTenants(ctx, r.Pool)
+	snap.purgeNeedsWorker = len(purging) > 0
 	return err
 }
 

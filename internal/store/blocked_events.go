@@ -215,6 +215,22 @@ func (s *Store) TopicsDueSince(ctx context.Context, pool *pgxpool.Pool) (map[top
 	return since, err
 }
 
+var firstWrittenDueEventSQL = register(`
+select min(e.created_at) filter (where e.failure_count < $2)
+  from (select e.created_at, e.failure_count from @outbox_events e
+         where ` + isPendingEventSQL + ` and e.next_attempt_at > '-infinity' and e.next_attempt_at <= statement_timestamp()
+         order by e.next_attempt_at, e.id limit $1) e`)
+
+// FirstWrittenDueEvent returns when the oldest due event with fewer than the given failures was written, or the zero time. It
+// examines the events that have been due longest.
+func (s *Store) FirstWrittenDueEvent(ctx context.Context, pool *pgxpool.Pool, failures int) (time.Time, error) {
+	var written time.Time
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(firstWrittenDueEventSQL), eventSample, failures).QueryRow(scanInto(timeScanner{&written}))
+	})
+	return written, err
+}
+
 var sampledHeadersOrOrderSQL = register(`
 select count(*) > 0
   from ((select e.headers, e.order_key from @outbox_events e where e.published_at is not null and e.topic is not null

@@ -204,7 +204,9 @@ func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
 		"list": {
 			sql: sql(blockingSQL), args: []any{pgUUID(uuid.Nil), planBatch, planBatch}, reads: []string{blocking, byKey}, pages: 120,
 		},
-		"oldest due": {sql: sql(oldestDueEventsSQL), args: []any{planBatch}, reads: []string{byTime}, pages: 120},
+		"oldest due":    {sql: sql(oldestDueEventsSQL), args: []any{planBatch}, reads: []string{byTime}, pages: 120},
+		"first written": {sql: sql(firstWrittenDueEventSQL), args: []any{planBatch, 3}, reads: []string{byTime}, pages: 120},
+		"of a tenant":   {sql: sql(hasRecentEventsSQL), args: []any{"acme", planBatch}, reads: []string{byID}, pages: 120},
 		"features": {
 			sql: sql(sampledHeadersOrOrderSQL), args: []any{planBatch}, reads: []string{byTime, "outbox_events_published"}, pages: 240,
 		},

@@ -263,6 +263,18 @@ select p.step, p.after_at, p.after_id, p.actor
 var advancePurgeSQL = register(`
 update @tenant_purges set step = $2, after_at = $3, after_id = $4, jobs = jobs + $5 where tenant = $1`)
 
+// recentEvents is how many events HasRecentEvents examines, because no index has their tenants.
+const recentEvents = 100_000
+
+var hasRecentEventsSQL = register(`
+select exists (select from (select e.tenant from @outbox_events e order by e.id desc limit $2) e where e.tenant = $1)`)
+
+// HasRecentEvents reports whether one of the latest events belongs to the tenant.
+func (s *Store) HasRecentEvents(ctx context.Context, q Querier, tenant string) (found bool, err error) {
+	err = q.QueryRow(ctx, s.sql(hasRecentEventsSQL), tenant, recentEvents).Scan(&found)
+	return found, err
+}
+
 // purgeLockTimeout makes a purge lose every conflict, so that it delays nobody.
 const purgeLockTimeout = "200"
 

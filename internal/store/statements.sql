@@ -3709,6 +3709,12 @@ select e.next_attempt_at
    and e.next_attempt_at > '-infinity' and e.next_attempt_at <= statement_timestamp()
  order by e.next_attempt_at, e.id limit 1;
 
+-- name: store.firstWrittenDueEventSQL
+select min(e.created_at) filter (where e.failure_count < $2)
+  from (select e.created_at, e.failure_count from "notifyq".outbox_events e
+         where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity' and e.next_attempt_at <= statement_timestamp()
+         order by e.next_attempt_at, e.id limit $1) e;
+
 -- name: store.forcePlansSQL
 select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
@@ -3977,6 +3983,9 @@ select (select n.id from "notifyq".notifications n order by n.id desc limit 1) i
 -- name: store.hasOrderedEventsSQL
 select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
          order by e.order_key limit 1) is not null;
+
+-- name: store.hasRecentEventsSQL
+select exists (select from (select e.tenant from "notifyq".outbox_events e order by e.id desc limit $2) e where e.tenant = $1);
 
 -- name: store.hashedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),

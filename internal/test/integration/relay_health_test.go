@@ -2,6 +2,8 @@ package integration
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,6 +59,48 @@ func TestHealthAcceptsARelayWithoutJobs(t *testing.T) {
 
 	b.end(notifyq.StatusSent, "", b.schedule())
 	b.health(b.client, "critical no_worker")
+}
+
+// Each try releases the key's first event without a failure, and the others are not due.
+func TestHealthReportsABrokerThatStaysUnavailable(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	var isBack atomic.Bool
+	b.relay(notifyq.PublisherFunc(func(context.Context, notifyq.Event) error {
+		if isBack.Load() {
+			return nil
+		}
+		return notifyq.Unavailable(errors.New("down"))
+	}))
+	b.awaitRegistered(1)
+	ids := b.publish(3, orderedBy("a"))
+	b.health(b.client)
+
+	b.exec(`update @outbox_events set created_at = created_at - interval '1 hour'`)
+	b.awaitProblems("Publishing is lagging, with 3 pending events.")
+
+	isBack.Store(true)
+	b.awaitPublished(ids...)
+	b.health(b.client)
+}
+
+func TestPurgeOfATenantThatHasOnlyEvents(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.relay(acknowledging())
+	b.awaitRegistered(1)
+	b.awaitPublished(b.publish(2, func(e *notifyq.Event) { e.Tenant = "dune" })...)
+
+	_, err := b.client.PurgeTenant(t.Context(), "dume", operator)
+	require.ErrorIs(t, err, notifyq.ErrNotFound)
+	_, err = b.client.PurgeTenant(t.Context(), "dune", operator)
+	require.NoError(t, err)
+	require.Contains(t, b.health(b.client, "critical no_worker").Problems[0].Text, "purge is waiting for a worker")
+
+	b.exec(`update @tenant_purges set started_at = now() - interval '1 minute'`)
+	require.NoError(t, b.continuePurge("dune"))
+	require.Zero(t, b.count("@outbox_events"))
+	b.health(b.client)
 }
 
 func TestHealthReportsTopicsThatNoRelayTakes(t *testing.T) {
