@@ -1,0 +1,71 @@
+package notifyq
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/ratelimit"
+)
+
+// RateLimit allows each recipient at most Max deliveries in any sliding Window, across all workers. Configure the same
+// limits on every worker.
+//
+// A delivery must satisfy every limit. A limit counts the deliveries that notifyq's workers start, successful or not. A
+// retry within the window reuses the job's slot. After a worker crash, the slot counts from the job's next attempt.
+//
+// A job over the limit books the next free slot. A PriorityHigh job takes the next slot that no other PriorityHigh job
+// has booked, and the jobs that it displaces move back. Cancelling a job frees its slot for the next job that needs
+// one.
+//
+// A lowered limit applies from the next delivery. After a limit is raised, waiting jobs keep their booked slots and new
+// jobs use the additional ones.
+//
+// A job with no free slot before its ExpiresAt books nothing and expires. A worker logs one warning if a limit without
+// a Reserve defers a PriorityHigh job and also counts other jobs.
+type RateLimit struct {
+	// Max is at least 1 and at most 10,000.
+	Max int
+
+	// Window is at least 1 s and at most 31 days.
+	Window time.Duration
+
+	// Channel limits one channel together with its subchannels, such as PUSH with PUSH.ios. Empty counts all channels together.
+	Channel Channel
+
+	// Reserve keeps that many of the Max deliveries for PriorityHigh jobs: any other job waits while the window has Max
+	// minus Reserve deliveries of any priority. It must be less than Max.
+	Reserve int
+}
+
+const (
+	maxRateLimit       = 10_000
+	maxRateLimitWindow = 31 * 24 * time.Hour
+)
+
+func (r RateLimit) validate(i int) error { return r.validateAs(fmt.Sprintf("RateLimits[%d].", i)) }
+
+func (r RateLimit) validateAs(prefix string) error {
+	if r.Max < 1 || r.Max > maxRateLimit {
+		return invalid(prefix+"Max", "must be between 1 and 10,000")
+	}
+	if r.Reserve < 0 || r.Reserve >= r.Max {
+		return invalid(prefix+"Reserve", "must be at least 0 and less than Max")
+	}
+	if r.Window < time.Second || r.Window > maxRateLimitWindow {
+		return invalid(prefix+"Window", "must be between 1s and 744h")
+	}
+	if r.Channel != "" {
+		return checkChannel(prefix+"Channel", r.Channel)
+	}
+
+	return nil
+}
+
+// newLimits returns nil if no limits are configured.
+func newLimits(configured []RateLimit) *ratelimit.Limits {
+	limits := make([]ratelimit.Limit, len(configured))
+	for i, c := range configured {
+		limits[i] = ratelimit.Limit{Max: c.Max, Reserve: c.Reserve, Window: c.Window, Channel: string(c.Channel)}
+	}
+	return ratelimit.New(limits)
+}
