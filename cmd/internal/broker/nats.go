@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -204,10 +203,15 @@ func checkNATSServer(server string) error {
 	if u.Path != "" && u.Path != "/" {
 		return errors.New("must have no path; use ?stream= or ?subject_prefix=, and percent-encode a password")
 	}
-	if port, err := strconv.ParseUint(cmp.Or(u.Port(), "4222"), 10, 16); err != nil || port == 0 {
+	if u.Port() != "" && !isPort(u.Port()) {
 		return errors.New("must have ports from 1 to 65535")
 	}
 	return nil
+}
+
+func isPort(text string) bool {
+	port, err := strconv.ParseUint(text, 10, 16)
+	return err == nil && port != 0
 }
 
 // natsOptions reads each file once, to report a wrong one at startup. The client reads them again for each connection.
