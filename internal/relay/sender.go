@@ -285,10 +285,11 @@ func (r *Relay) watchdogLoop(ctx context.Context) {
 		}
 
 		for r.inFlight.activeCount() > 0 && ctx.Err() == nil {
+			// After a stall of the process, every send is overdue. Those that work return during the sleep.
+			overdue := r.inFlight.overdueSends(time.Now(), r.abandonGrace())
 			timing.Sleep(ctx, watchEvery)
-			now := time.Now()
-			for _, e := range r.inFlight.overdueSends(now, r.abandonGrace()) {
-				r.abandon(e, now)
+			for _, e := range overdue {
+				r.abandon(e, time.Now())
 			}
 		}
 	}
