@@ -157,7 +157,7 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 		return
 	}
 
-	if err := revealed.render(set, state); err != nil {
+	if err := revealed.render(ctx, set, state); err != nil {
 		revealed.addNote("The message cannot be rendered now: " + err.Error() + ".")
 	}
 }
@@ -209,7 +209,7 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 }
 
 // render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
-func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) error {
+func (r *Revealed) render(ctx context.Context, set *templateaccess.Source, state store.RenderState) error {
 	record := state.Rendering
 
 	// The link keeps its recorded length, because a long message is shortened to fit.
@@ -225,7 +225,7 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 	}
 
 	if set != nil {
-		payload, err = r.renderTemplates(set, state, payload, link)
+		payload, err = r.renderTemplates(ctx, set, state, payload, link)
 		if err != nil {
 			return err
 		}
@@ -234,18 +234,25 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 
 	differs := record.Checksum != nil && *record.Checksum != checksum(r.Message)
 	if differs && r.TemplateState != "changed" {
-		r.addNote("The sent message differed from this one, for example because of a Prepare hook or a template function.")
+		r.addNote("The sent message differed from this one, for example because of a Prepare hook, a template function or a changed brand.")
 	}
 	return nil
 }
 
 // renderTemplates renders payload with the current templates. It sets r.TemplateState even if that fails.
-func (r *Revealed) renderTemplates(set *templateaccess.Source, state store.RenderState, payload []byte, link string) ([]byte, error) {
+func (r *Revealed) renderTemplates(
+	ctx context.Context,
+	set *templateaccess.Source,
+	state store.RenderState,
+	payload []byte,
+	link string,
+) ([]byte, error) {
 	j := &r.Job
 	record := state.Rendering
 
 	job := &templateaccess.Job{
 		Channel:        string(j.Channel),
+		Tenant:         j.Tenant,
 		User:           j.User,
 		Category:       j.Category,
 		TimeZone:       record.TimeZone,
@@ -269,7 +276,7 @@ func (r *Revealed) renderTemplates(set *templateaccess.Source, state store.Rende
 		job.PolicyZone = *record.PolicyZone
 	}
 
-	rendered, version, err := templateaccess.Display(set, job)
+	rendered, version, err := templateaccess.Display(ctx, set, job)
 
 	if job.UsedZone && j.User != "" && record.Version == "" {
 		zone := cmp.Or(record.TimeZone, job.PolicyZone, "UTC or with their own offset")

@@ -159,7 +159,7 @@ func TestRenderAndRevealShowWhatEachChatGets(t *testing.T) {
 	data := variables{"v": "@all >"}
 	for _, hook := range []string{toSlack, toMattermost, toGoogle} { // a cached result must not serve the next chat
 		sent := scheduleAndDeliver(t, set, "CHAT", data, hook)
-		revealed, _, err := templateaccess.Display(templateaccess.SourceOf(set), &templateaccess.Job{Channel: "CHAT", Payload: payloadOf(t, data, hook)})
+		revealed, _, err := templateaccess.Display(t.Context(), templateaccess.SourceOf(set), &templateaccess.Job{Channel: "CHAT", Payload: payloadOf(t, data, hook)})
 		require.NoError(t, err)
 		assert.JSONEq(t, string(sent.payload), string(revealed))
 	}

@@ -101,6 +101,10 @@ func (s *Set) loadForCheck(supplied map[string]bool) (*library, error) {
 
 	recordOptional := func(source string, value any, names ...string) any {
 		found := optional(source, value, names...)
+		if args, ok := value.(arguments); ok && args[names[0]] == nil { // the caller has left it out, and not the sample
+			return found
+		}
+
 		supplied[source] = supplied[source] || found != nil
 		return found
 	}
@@ -356,6 +360,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		channel:    notifyq.Channel(strings.ToUpper(channel)),
 		link:       unsubscribe,
 		sampleChat: chatsByFile[baseOf(channel)],
+		findBrand:  l.fileBrand(""),
 	}
 	payload := parsedPayload{
 		name:   path.Dir(f.path),

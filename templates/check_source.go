@@ -282,7 +282,7 @@ func (in *inspection) checkCall(name string, args []knownValue, whole parse.Node
 	}
 
 	// These need a function or a collection, for which there is no stand-in.
-	if name == "call" || name == "index" || name == "slice" {
+	if name == "dict" || name == "call" || name == "index" || name == "slice" {
 		return
 	}
 

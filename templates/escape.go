@@ -96,6 +96,8 @@ func markValue(source string, value any) (string, error) {
 		kind = kindEncoded
 	case json.Number, bool, int, int64, float64:
 		kind = kindScalar
+	case arguments: // as JSON, its values would be neither escaped nor shortened
+		return "", problem(source + objectRule)
 	case fmt.Stringer:
 		// It is text, even if it is a map or a slice.
 	default:

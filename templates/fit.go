@@ -166,9 +166,9 @@ var (
 	slackSteps = append(slices.Clip(allSteps), step{kinds: shownText | wholeLink, minLength: 0})
 )
 
-// renderToFit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot,
+// fit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot,
 // it returns the whole message and the first limit that this breaks.
-func (j *job) renderToFit(f *file, v *view, kept members, steps []step) (members, *size.Excess, error) {
+func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.Excess, error) {
 	// Render in full first. If the file's HTML was once sent as text, a stored job may lack the layout's variables. Such a
 	// job is sent without the layout, and the note makes scheduling refuse new ones.
 	whole, err := j.runFile(f, f.parts, v, lengths{})

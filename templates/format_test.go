@@ -301,7 +301,7 @@ func TestForeignMoneyNeverLooksLikeTheReadersOwn(t *testing.T) {
 	payload, err := Payload("a", "de-AU", map[string]string{"code": "USD"})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload}
-	p, err := set.prepare(&d, nil, job{})
+	p, err := set.prepare(t.Context(), &d, nil, job{})
 	require.NoError(t, err)
 	require.Error(t, p.untranslated)
 	assert.Contains(t, string(d.Payload), "US$49.00")
@@ -320,7 +320,7 @@ func TestMoneyWithDecimalsIsFoundWhereverItIsUsed(t *testing.T) {
 	require.ErrorContains(t, err, `money "USD" . in .Data.prices needs a whole number`)
 
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload}
-	p, err := set.prepare(&d, nil, job{})
+	p, err := set.prepare(t.Context(), &d, nil, job{})
 	require.NoError(t, err)
 	assert.JSONEq(t, `{"subject":"S$1.00","text":"US$2.00","html":"<main>US$2.00</main>"}`, string(d.Payload))
 	require.Len(t, p.notes, 2)
@@ -360,7 +360,7 @@ func TestMoneyWithDecimalsIsRefusedOrWarns(t *testing.T) {
 			payload, err := Payload("a", "", json.RawMessage(data))
 			require.NoError(t, err)
 			d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload}
-			p, err := set.prepare(&d, nil, job{})
+			p, err := set.prepare(t.Context(), &d, nil, job{})
 			require.NoError(t, err)
 			assert.JSONEq(t, `{"subject":"1.00","`+part+`":"`+c.sent+`"}`, string(d.Payload))
 			if c.warning == "" {
@@ -383,7 +383,7 @@ func TestTheDefaultLanguageReplacesATranslationWithAWrongAmount(t *testing.T) {
 	payload, err := Payload("a", "de", map[string]string{"total": "20.00"})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelSMS, Payload: payload}
-	p, err := set.prepare(&d, nil, job{})
+	p, err := set.prepare(t.Context(), &d, nil, job{})
 	require.NoError(t, err)
 	assert.ErrorContains(t, p.untranslated, "use moneyMajor")
 	assert.JSONEq(t, `{"text":"Pay $20.00"}`, string(d.Payload))

@@ -30,6 +30,7 @@ func (f *file) functions(own map[string]any) template.FuncMap {
 		"truncate":   f.truncate,
 		"printf":     printf,
 		"default":    orDefault,
+		"dict":       dict,
 		"linebreaks": linebreaks,
 		"raw":        func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) },
 		"eq":         equalsAny,
@@ -67,6 +68,33 @@ func orDefault(fallback, value any) any {
 		return fallback
 	}
 	return value
+}
+
+// arguments are the named values that a template passes to a definition. They are escaped and shortened where that prints them.
+type arguments map[string]any
+
+const (
+	errDictPairs = problem(`needs pairs of a name and a value, as in dict "label" "Open"`)
+	errDictTwice = problem("has a name twice")
+)
+
+func dict(pairs ...any) (arguments, error) {
+	if len(pairs)%2 != 0 {
+		return nil, errDictPairs
+	}
+
+	args := make(arguments, len(pairs)/2)
+	for pair := range slices.Chunk(pairs, 2) {
+		name, ok := pair[0].(string)
+		if !ok {
+			return nil, errDictPairs
+		}
+		if _, repeated := args[name]; repeated {
+			return nil, errDictTwice
+		}
+		args[name] = pair[1]
+	}
+	return args, nil
 }
 
 // lines is text whose line breaks are kept in HTML.

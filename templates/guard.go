@@ -240,6 +240,10 @@ func signalNode(kind rune, at parse.Node) parse.Node {
 // optional returns nil if a variable on the path of names is missing or null, and otherwise true.
 func optional(_ string, value any, names ...string) any {
 	for _, name := range names {
+		if args, ok := value.(arguments); ok {
+			value = map[string]any(args)
+		}
+
 		switch v := value.(type) {
 		case nil:
 			return nil
@@ -296,6 +300,8 @@ func printable(source string, value any) any {
 	switch value.(type) {
 	case nil:
 		return unprintable{reason: source + nullRule}
+	case arguments:
+		return unprintable{reason: source + objectRule}
 	case fmt.Stringer, error, []byte:
 		return value
 	}

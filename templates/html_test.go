@@ -40,7 +40,7 @@ func sentHTML(t testing.TB, set *Set, a, b any) (page, warnings string) {
 	payload, err := Payload("t", "", map[string]any{"a": a, "b": b})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload, UnsubscribeURL: "https://example.com/u"}
-	p, err := set.prepare(&d, nil, job{unread: content.Unread(context.Background())})
+	p, err := set.prepare(t.Context(), &d, nil, job{unread: content.Unread(context.Background())})
 	require.NoError(t, err)
 	for _, n := range p.notes {
 		warnings += n.text + "\n"

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -60,6 +61,7 @@ type library struct {
 	locales map[string][]string
 
 	catalogue *locale.Catalogue
+	brandFile brand.File
 
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
@@ -88,6 +90,9 @@ type file struct {
 
 	// wrapsText is true if the layout has its own text around the part "text".
 	wrapsText bool
+
+	// autoText is true if the layout gives a mail without a text that of its HTML.
+	autoText bool
 
 	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
 	wasText bool
@@ -129,6 +134,12 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 }
 
 func readEntry(fsys fs.FS, name string, into map[string]string) error {
+	if name == brand.FileName {
+		data, _ := fs.ReadFile(fsys, name) // it must not stop loading, and brand.Parse reports an empty file
+		into[name] = string(data)
+		return nil
+	}
+
 	info, err := fs.Stat(fsys, name)
 	if err != nil {
 		return err
@@ -182,12 +193,19 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 			catalogues[name] = source
 		}
 	}
-	if len(parsed) == 0 && len(catalogues) == 0 && !cfg.Reload {
+	brandSource, hasBrand := sources[brand.FileName]
+	if len(parsed) == 0 && len(catalogues) == 0 && !hasBrand && !cfg.Reload {
 		return nil, content.ErrNoTemplates
 	}
 
 	l.catalogue, l.warnings = locale.Load(catalogues)
+	if hasBrand {
+		var problems []string
+		l.brandFile, problems = brand.Parse([]byte(brandSource))
+		l.warnings = append(l.warnings, problems...)
+	}
 	l.findUnused()
+	l.checkAutoText()
 
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
 		f, err := l.compile(paths[key], key, parsed[key], l.layoutOf(key))
@@ -428,9 +446,16 @@ func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*f
 		isMail:    isMail,
 		isPush:    base == "push",
 		wrapsText: isMail && layoutDefs["text"] != nil,
+		autoText:  isMail && autoTextOf(layoutDefs) == "on",
 	}
 	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
 		f.language = ending
+	}
+
+	if f.autoText && fileDefs["html"] != nil && fileDefs["text"] == nil && fileDefs["body"] == nil {
+		derived, _ := l.parseFile(name, `{{.TextFromHTML}}`) // the text is valid
+		fileDefs = maps.Clone(fileDefs)
+		fileDefs["text"] = derived[name]
 	}
 
 	allDefs := trees{}
@@ -456,6 +481,24 @@ func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*f
 		return nil, fmt.Errorf("%s: must define one of %s", name, strings.Join(partNames, ", "))
 	}
 	return f, nil
+}
+
+// autoTextOf returns the content of a layout's definition "autotext", which is "off" by default.
+func autoTextOf(layoutDefs trees) string {
+	if layoutDefs["autotext"] == nil {
+		return "off"
+	}
+	return strings.TrimSpace(layoutDefs["autotext"].Root.String())
+}
+
+// checkAutoText only warns, because an older layout may have its own definition of that name.
+func (l *library) checkAutoText() {
+	for _, key := range slices.Sorted(maps.Keys(l.layouts)) {
+		if value := autoTextOf(l.layouts[key]); value != "on" && value != "off" {
+			tree := l.layouts[key]["autotext"]
+			l.warnings = append(l.warnings, location(tree, tree.Root)+`: "autotext" adds no text part, because it is not "on"`)
+		}
+	}
 }
 
 // buildParts sets f.parts and f.bareParts.

@@ -62,6 +62,7 @@ type job struct {
 
 	unread     func() (int, error) // nil at scheduling
 	policyZone func() string       // nil if the policy is unknown
+	findBrand  brandFinder         // nil for an empty brand
 
 	language   string // of a digest's own words
 	sampleChat chat   // stands for the webhook that a sample lacks
@@ -100,7 +101,8 @@ type job struct {
 	usedZone   bool
 	usedLink   bool
 	usedItems  bool
-	itemRanges int // how often they have ranged over .Items
+	usedBrand  bool // and it was not empty
+	itemRanges int  // how often they have ranged over .Items
 }
 
 // view is what a template receives. It describes a notification, a digest or one of its items.

@@ -32,6 +32,7 @@ func (l *library) checkNotification(n notifyq.Notification, payload parsedPayloa
 		zone:         n.TimeZone,
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
+		findBrand:    l.fileBrand(n.Tenant),
 	}
 	f, err := j.find(payload.name, n.Channel, payload.locale)
 	if err != nil {

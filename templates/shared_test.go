@@ -76,7 +76,7 @@ func TestSharingChangesNoUsersMail(t *testing.T) {
 		share(t, set)
 		render := func(name string, alone bool) string {
 			d := notifyq.Delivery{Channel: "EMAIL", Payload: newsletterFor(name), Sensitive: alone}
-			p, err := set.prepare(&d, nil, job{})
+			p, err := set.prepare(t.Context(), &d, nil, job{})
 			assert.NoError(t, err, page)
 			return fmt.Sprint(string(d.Payload), p.notes)
 		}

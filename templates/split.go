@@ -141,7 +141,7 @@ func (s *splitter) render(items ...int) ([]byte, error) {
 		part.Items = append(part.Items, s.digest.Items[i])
 	}
 
-	if _, err := s.job.prepareInAnyLanguage(&part, nil); err != nil {
+	if _, err := s.job.prepareWithAnyBrand(&part, nil); err != nil {
 		return nil, err
 	}
 	return part.Payload, nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -46,6 +47,14 @@ type Config struct {
 	// Funcs adds functions, as in text/template. Their results must depend only on their arguments.
 	Funcs map[string]any
 
+	// Brand returns a tenant's brand, for example from the application's own tables. The tenant is empty for a job without one.
+	// If Brand is nil or returns the zero Brand, the file notifyq-brand.json applies.
+	//
+	// It is called concurrently, for pages, reveals and messages that read .Brand, but never at scheduling. It has one second,
+	// and its result is cached for 30 seconds, for up to 10,000 tenants. After an error, a panic or a timeout, the message is sent
+	// with a warning, and with the tenant's last brand or an empty one. The error's text is not logged.
+	Brand func(ctx context.Context, tenant string) (Brand, error)
+
 	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.
 	Reload bool
 
@@ -56,9 +65,12 @@ type Config struct {
 // Set is a set of parsed templates. It is safe for concurrent use.
 type Set struct {
 	words   // for the unsubscribe and preference pages
+	brands  // likewise
 	samples // for the preview
-	cfg     Config
-	shared  sharedPayloads
+
+	cfg        Config
+	shared     sharedPayloads
+	brandCache *brand.Cache // nil without Config.Brand
 
 	mu      sync.Mutex
 	library *library
@@ -87,9 +99,10 @@ func New(cfg Config) (*Set, error) {
 		cfg.Logger = slog.Default()
 	}
 
-	s := &Set{cfg: cfg}
+	s := &Set{cfg: cfg, brandCache: newBrandCache(cfg)}
 	s.samples = templateaccess.NewSource(s.preview, s.currentStems, s.unusedNames, s.display, s.renderItem)
 	s.words = locale.NewSource(s.currentCatalogue)
+	s.brands = brand.NewSource(s.pageBrand)
 
 	if _, err := s.current(); err != nil {
 		return nil, fmt.Errorf("templates: %w", err)
@@ -354,7 +367,7 @@ func standIn(kept members) json.RawMessage {
 // keeps the job pending without using an attempt. For a digest, that error makes the worker send the items that do render, so
 // a hook that calls Prepare must return or wrap it.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	result, err := s.prepare(d, content.MemoryOf(ctx), job{
+	result, err := s.prepare(ctx, d, content.MemoryOf(ctx), job{
 		unread:      content.Unread(ctx),
 		policyZone:  func() string { return content.PolicyZone(ctx) },
 		chosenTitle: chosenTitleOf(ctx, d),
@@ -405,11 +418,12 @@ type prepareResult struct {
 	notes        []note
 	version      string
 	usedZone     bool
+	usedBrand    bool
 	untranslated error // why the default language was used
 }
 
 // prepare renders d. start has the inputs that a delivery lacks.
-func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (prepareResult, error) {
+func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery, memory content.Memory, start job) (prepareResult, error) {
 	var m *parsedPayload // nil for a digest
 	var malformed error
 	if !isSummary(d) {
@@ -438,8 +452,9 @@ func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (pr
 	start.link = link(d.UnsubscribeURL)
 	start.sensitive = d.Sensitive
 	start.unread = sync.OnceValues(start.unread)
+	start.findBrand = sync.OnceValues(func() (brand.Brand, string) { return s.brandCache.Get(ctx, d.Tenant, l.brandFile) })
 
-	result, err := start.prepareInAnyLanguage(d, m)
+	result, err := start.prepareWithAnyBrand(d, m)
 
 	// A digest that fails as a whole may still be sent in parts.
 	if err != nil && m == nil && len(d.Items) > 1 {
@@ -456,7 +471,12 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 	fallbackDelivery := *d
 	first := *j
 	err := first.prepare(d, m)
-	result := prepareResult{notes: first.notes, version: versionOf(first.dependencies), usedZone: first.usedZone}
+	result := prepareResult{
+		notes:     first.notes,
+		version:   versionOf(first.dependencies),
+		usedZone:  first.usedZone,
+		usedBrand: first.usedBrand,
+	}
 
 	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
 	fault := cmp.Or(err, first.refusal())

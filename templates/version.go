@@ -1,6 +1,7 @@
 package templates
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -86,9 +87,10 @@ func (j *job) digestWords(language string, n int) locale.Words {
 }
 
 // display renders a stored job as a worker does, but logs nothing. The version and j.UsedZone are also set after an error.
-func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, err error) {
+func (s *Set) display(ctx context.Context, j *templateaccess.Job) (payload []byte, version string, err error) {
 	d := notifyq.Delivery{
 		Channel:        notifyq.Channel(j.Channel),
+		Tenant:         j.Tenant,
 		User:           j.User,
 		Category:       j.Category,
 		TimeZone:       j.TimeZone,
@@ -114,7 +116,7 @@ func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, er
 		policyZone:  func() string { return j.PolicyZone },
 		chosenTitle: j.ChosenTitle,
 	}
-	result, err := s.prepare(&d, nil, start)
+	result, err := s.prepare(ctx, &d, nil, start)
 	j.UsedZone = result.usedZone
 	return d.Payload, result.version, err
 }

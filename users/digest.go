@@ -48,7 +48,7 @@ func (h *hooks) markChosen(ctx context.Context, delivery *notifyq.Delivery) *con
 // preparePlainDigest joins items that have no template, and lets the application's hook change the result like any other
 // message. If the items need several messages, the digest is split, unless the hook writes one message of its own.
 func preparePlainDigest(ctx context.Context, delivery *notifyq.Delivery, choice *content.Choice, hook prepareHook) error {
-	splitErr := joinPlainItems(delivery, choice.Title)
+	splitErr := joinPlainItems(ctx, delivery, choice.Title)
 
 	given := *delivery
 	given.Payload = bytes.Clone(delivery.Payload)
@@ -60,7 +60,7 @@ func preparePlainDigest(ctx context.Context, delivery *notifyq.Delivery, choice 
 	if bytes.Equal(delivery.Payload, given.Payload) {
 		omitsItems := len(delivery.Items) > 0 && len(delivery.Items) < len(given.Items)
 		if omitsItems && splitErr == nil {
-			return joinPlainItems(delivery, choice.Title)
+			return joinPlainItems(ctx, delivery, choice.Title)
 		}
 		return splitErr
 	}
@@ -75,13 +75,13 @@ func preparePlainDigest(ctx context.Context, delivery *notifyq.Delivery, choice 
 }
 
 // joinPlainItems leaves delivery unchanged if it fails.
-func joinPlainItems(delivery *notifyq.Delivery, title string) error {
+func joinPlainItems(ctx context.Context, delivery *notifyq.Delivery, title string) error {
 	summary, err := summaryOf(delivery)
 	if err != nil {
 		return err
 	}
 
-	joined, _, err := templateaccess.Display(plainTemplates(), &templateaccess.Job{
+	joined, _, err := templateaccess.Display(ctx, plainTemplates(), &templateaccess.Job{
 		Channel:     string(delivery.Channel),
 		Link:        delivery.UnsubscribeURL,
 		DigestKey:   delivery.DigestKey,

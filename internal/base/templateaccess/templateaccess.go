@@ -2,6 +2,7 @@
 package templateaccess
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +16,7 @@ type Source struct {
 	render  Renderer
 	files   func() map[string][]string
 	unused  func() []string
-	display func(*Job) ([]byte, string, error)
+	display func(context.Context, *Job) ([]byte, string, error)
 	item    func(*Item) ([]byte, error)
 }
 
@@ -24,7 +25,7 @@ func NewSource(
 	render Renderer,
 	files func() map[string][]string,
 	unused func() []string,
-	display func(*Job) ([]byte, string, error),
+	display func(context.Context, *Job) ([]byte, string, error),
 	item func(*Item) ([]byte, error),
 ) Source {
 	return Source{
@@ -57,6 +58,7 @@ func SourceOf(set Set) *Source { return set.sampleSource() }
 // Job has the fields of a notifyq.Delivery that rendering reads.
 type Job struct {
 	Channel        string
+	Tenant         string
 	User           string
 	Category       string
 	TimeZone       string
@@ -75,7 +77,9 @@ type Job struct {
 
 // Display renders a stored job without side effects. version identifies the templates that it used, also after an error. It is
 // empty if they could not be loaded.
-func Display(s *Source, j *Job) (payload []byte, version string, err error) { return s.display(j) }
+func Display(ctx context.Context, s *Source, j *Job) (payload []byte, version string, err error) {
+	return s.display(ctx, j)
+}
 
 // Item is a notice's message for one user and channel.
 type Item struct {

@@ -1,0 +1,181 @@
+package brand
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
+)
+
+const (
+	// timeout is short, because a job holds one of its worker's slots while it waits.
+	timeout  = time.Second
+	cacheFor = 30 * time.Second
+
+	maxTenants = 10_000
+	// maxCalls bounds the goroutines of a function that ignores its context.
+	maxCalls = 100
+)
+
+// Func is the application's function. The zero Brand selects the file.
+type Func func(ctx context.Context, tenant string) (Brand, error)
+
+// Cache calls a Func at most once in 30 seconds for each tenant. It is safe for concurrent use.
+type Cache struct {
+	find  Func
+	log   *slog.Logger
+	slots chan struct{}
+
+	mu      sync.Mutex
+	entries map[string]*entry
+}
+
+// An entry is one call. Its result and expiry are set before done is closed.
+type entry struct {
+	done    chan struct{}
+	result  result
+	expires time.Time // zero during the call
+}
+
+type result struct {
+	brand    Brand
+	usesFile bool
+	warning  string
+}
+
+// NewCache returns an empty cache.
+func NewCache(find Func, log *slog.Logger) *Cache {
+	return &Cache{
+		find:    find,
+		log:     guard.Logger(log),
+		slots:   make(chan struct{}, maxCalls),
+		entries: map[string]*entry{},
+	}
+}
+
+// Get returns a tenant's brand within a second. After a failure, that is the tenant's last brand, or an empty one. The warning
+// then says why, and contains nothing that the function returned. A nil Cache has only the file.
+func (c *Cache) Get(ctx context.Context, tenant string, file File) (b Brand, warning string) {
+	if c == nil {
+		return file.For(tenant), ""
+	}
+
+	e := c.entryFor(ctx, tenant)
+	<-e.done
+
+	if e.result.usesFile {
+		return file.For(tenant), e.result.warning
+	}
+	return e.result.brand, e.result.warning
+}
+
+// entryFor starts a call unless one is running or recent.
+func (c *Cache) entryFor(ctx context.Context, tenant string) *entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	var last result
+	if old := c.entries[tenant]; old == nil {
+		c.makeRoom()
+	} else if old.expires.IsZero() || time.Now().Before(old.expires) {
+		return old
+	} else {
+		last = old.result
+	}
+
+	e := &entry{done: make(chan struct{})}
+	c.entries[tenant] = e
+
+	// Other jobs wait for this call, so the first caller's cancellation must not end it.
+	go c.fill(context.WithoutCancel(ctx), e, tenant, last)
+	return e
+}
+
+// makeRoom removes a random entry from a full cache. The caller must hold c.mu.
+func (c *Cache) makeRoom() {
+	for tenant := range c.entries {
+		if len(c.entries) < maxTenants {
+			return
+		}
+		delete(c.entries, tenant)
+	}
+}
+
+func (c *Cache) fill(ctx context.Context, e *entry, tenant string, last result) {
+	found, err := c.call(ctx, tenant)
+
+	r := last
+	if err != nil {
+		r.warning = "the tenant's last known brand or an empty one was used, because Config.Brand " + describe(err)
+	} else {
+		r = resultOf(found)
+	}
+
+	if r.warning != "" {
+		c.log.WarnContext(ctx, "template.brand_failed", "tenant", tenant, "warning", r.warning)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	e.result = r
+	e.expires = time.Now().Add(cacheFor)
+	close(e.done)
+}
+
+// describe omits the error's text, which may contain the application's data or credentials.
+func describe(err error) string {
+	if _, panicked := errors.AsType[*guard.PanicError](err); panicked {
+		return "panicked"
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "took more than a second"
+	}
+	return "returned an error"
+}
+
+func resultOf(found Brand) result {
+	if found == (Brand{}) {
+		return result{usesFile: true}
+	}
+
+	b, problems := found.cleaned()
+	if len(problems) == 0 {
+		return result{brand: b}
+	}
+	return result{brand: b, warning: "a part of the brand was left out, because its " + strings.Join(problems, ", and its ")}
+}
+
+// call returns at the timeout, even if the function does not.
+func (c *Cache) call(ctx context.Context, tenant string) (Brand, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	select {
+	case c.slots <- struct{}{}:
+	case <-ctx.Done():
+		return Brand{}, ctx.Err()
+	}
+
+	var found Brand
+	returned := make(chan error, 1)
+	go func() {
+		defer func() { <-c.slots }()
+
+		returned <- guard.Call(c.log, "Config.Brand", func() (err error) {
+			found, err = c.find(ctx, tenant)
+			return err
+		})
+	}()
+
+	select {
+	case err := <-returned:
+		return found, err
+	case <-ctx.Done():
+		return Brand{}, ctx.Err()
+	}
+}

@@ -1,0 +1,134 @@
+package brand
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/base/textfile"
+)
+
+// FileName is the path of the brand file in the templates directory.
+const FileName = "notifyq-brand.json"
+
+const (
+	maxFileBytes = 10 << 20
+	// maxProblems keeps a generated file with one mistake for each tenant from flooding the log.
+	maxProblems = 100
+)
+
+// File is the content of the brand file. The zero value has only empty brands.
+type File struct {
+	own     Brand
+	tenants map[string]Brand
+}
+
+// For returns the tenant's entry, or else the application's brand. It never merges them, because a customer's mail would then show
+// the application's logo.
+func (f File) For(tenant string) Brand {
+	if b, listed := f.tenants[tenant]; listed {
+		return b
+	}
+	return f.own
+}
+
+// Parse reads a brand file, and skips what is invalid. Each problem starts with the file's name and a colon.
+func Parse(source []byte) (f File, problems []string) {
+	if len(source) == 0 {
+		return File{}, []string{FileName + ": is empty or cannot be read"}
+	}
+	if len(source) > maxFileBytes {
+		return File{}, []string{FileName + ": must be at most 10 MiB"}
+	}
+
+	object, err := textfile.Object(FileName, source)
+	if err != nil {
+		return File{}, []string{err.Error()}
+	}
+
+	p := &parser{tenants: map[string]Brand{}}
+	own := p.readBrand("", object)
+	if p.lostTenants { // they would get the application's brand
+		return File{}, p.problems
+	}
+	return File{own: own, tenants: p.tenants}, p.problems
+}
+
+type parser struct {
+	tenants     map[string]Brand
+	lostTenants bool
+	problems    []string
+}
+
+func (p *parser) report(path, rule string) {
+	if len(p.problems) < maxProblems {
+		p.problems = append(p.problems, fmt.Sprintf("%s: %.200q %s", FileName, path, rule))
+	}
+}
+
+// readBrand reads the object whose members' paths start with prefix. That is empty for the whole file.
+func (p *parser) readBrand(prefix string, object []byte) Brand {
+	var b Brand
+	fields := b.fields()
+	seen := map[int]bool{}
+
+	for name, value := range textfile.Members(object) {
+		i := slices.IndexFunc(fields, func(f field) bool { return strings.EqualFold(f.member, name) })
+		switch {
+		case prefix == "" && strings.EqualFold(name, "tenants"):
+			p.readTenants(value)
+		case prefix == "" && name == "$schema":
+			// Editors add it.
+		case i < 0:
+			p.report(prefix+name, "is unknown; a brand has name, url, logoUrl, color and footer, and the file also has tenants")
+		case seen[i]:
+			*fields[i].value = ""
+			p.report(prefix+name, "is given twice")
+		default:
+			seen[i] = true
+			p.readField(prefix+name, fields[i], value)
+		}
+	}
+	return b
+}
+
+func (p *parser) readField(path string, f field, value []byte) {
+	var text string
+	if err := json.Unmarshal(value, &text); err != nil {
+		p.report(path, "must be a string")
+		return
+	}
+	if rule := f.set(text); rule != "" {
+		p.report(path, rule)
+	}
+}
+
+func (p *parser) readTenants(object []byte) {
+	if string(object) == "null" || string(object) == "[]" { // PHP encodes an empty map as []
+		return
+	}
+	if object[0] != '{' {
+		p.report("tenants", "must be an object with a brand for each tenant, so the file is skipped")
+		p.lostTenants = true
+		return
+	}
+
+	for tenant, value := range textfile.Members(object) {
+		path := "tenants." + tenant
+		_, repeated := p.tenants[tenant]
+
+		switch {
+		case tenant == "" || tenant != strings.TrimSpace(tenant):
+			p.report(path, "must be a tenant's name, without surrounding spaces")
+		case repeated: // one of the entries is probably another customer's
+			p.tenants[tenant] = Brand{}
+			p.report(path, "is given twice, so its brand is empty")
+		case value[0] != '{':
+			p.tenants[tenant] = Brand{}
+			p.report(path, "must be an object")
+		default:
+			p.tenants[tenant] = p.readBrand(path+".", value)
+		}
+	}
+}
