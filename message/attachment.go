@@ -24,7 +24,8 @@ const (
 
 // Attachment is a file, an inline image or a calendar invitation.
 type Attachment struct {
-	// Name is the file name: 1 to 200 bytes, without control characters or any of "/:<>?\|.
+	// Name is the file name: 1 to 200 bytes, without control characters. [ParseEmail] replaces each of "/:<>?\| with an
+	// underscore, so the file is sent under a name that the reader can save.
 	Name string `json:"name"`
 
 	// Type is a media type with optional parameters, such as "text/csv; charset=utf-8". For an invitation, use
@@ -117,7 +118,7 @@ func parseAttachment(field string, object []byte) (Attachment, error) {
 	}
 
 	attachment := Attachment{
-		Name:      texts["name"],
+		Name:      portableName(texts["name"]),
 		ContentID: strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:"),
 	}
 
@@ -128,7 +129,7 @@ func parseAttachment(field string, object []byte) (Attachment, error) {
 
 	switch {
 	case !isFileName(attachment.Name):
-		return Attachment{}, invalid(field+".name", `must be 1 to 200 bytes, without control characters or any of "/:<>?\|`)
+		return Attachment{}, invalid(field+".name", "must be 1 to 200 bytes, without control characters")
 	case texts["contentId"] != "" && !contentIDForm.MatchString(attachment.ContentID):
 		return Attachment{}, invalid(field+".contentId", "must be 1 to 100 letters, digits, '.', '_', '@' and '-'")
 	case texts["encoding"] != "" && !strings.EqualFold(texts["encoding"], "base64"):
@@ -175,7 +176,18 @@ func isFileName(name string) bool {
 	if name == "" || len(name) > maxFileNameBytes {
 		return false
 	}
-	return mailaddr.IsHeaderSafe(name) && !strings.ContainsAny(name, `"/:<>?\|`)
+	return mailaddr.IsHeaderSafe(name)
+}
+
+// portableName replaces the characters that form a path, that Windows forbids, or that end a quoted string in a header.
+func portableName(name string) string {
+	renamed := []byte(name)
+	for i, c := range renamed {
+		if strings.IndexByte(`"/:<>?\|`, c) >= 0 {
+			renamed[i] = '_'
+		}
+	}
+	return string(renamed)
 }
 
 // parseMediaType returns s in a form that is safe in a header.

@@ -105,6 +105,38 @@ func TestInvalidEmailNamesTheField(t *testing.T) {
 	requireField(t, "html", err)
 }
 
+func TestAttachmentIsRenamedOnlyWhenParsed(t *testing.T) {
+	t.Parallel()
+	payloadWith := func(name string) (json.RawMessage, error) {
+		return Email{Subject: "s", Text: "t", Attachments: []Attachment{{Name: name, Content: []byte("x")}}}.Payload()
+	}
+
+	for given, want := range map[string]string{
+		"ISO 27001:2022.pdf":     "ISO 27001_2022.pdf",
+		`..\..\Zoë/"a"<b>?|.txt`: ".._.._Zoë__a__b___.txt",
+		"=?utf-8?q?a=0D=0Ab?=":   "=_utf-8_q_a=0D=0Ab_=",
+		"a*b; 100% (final) .pdf": "a*b; 100% (final) .pdf",
+		strings.Repeat(":", 200): strings.Repeat("_", 200),
+	} {
+		payload, err := payloadWith(given)
+		require.NoError(t, err, given)
+
+		// The payload is part of the fingerprint, so two names must not become one request.
+		var stored Email
+		require.NoError(t, json.Unmarshal(payload, &stored))
+		require.Equal(t, given, stored.Attachments[0].Name)
+
+		parsed, err := ParseEmail(payload)
+		require.NoError(t, err, given)
+		require.Equal(t, want, parsed.Attachments[0].Name)
+	}
+
+	for _, name := range []string{"", "canary:\r\nBcc: a", "canary\t", "canary\x00", "canary\u0085", "canary\u2028", strings.Repeat(":", 201)} {
+		_, err := payloadWith(name)
+		requireField(t, "attachments[0].name", err)
+	}
+}
+
 func TestAnyNameAppliesOnlyToTheConfiguredAddress(t *testing.T) {
 	t.Parallel()
 	configured := Address{Name: "Shop", Email: "noreply@shop.example"}

@@ -22,12 +22,6 @@ func checkEmail(e message.Email) error {
 	if e.Headers["X-Sg-Id"] != "" || e.Headers["X-Sg-Eid"] != "" {
 		return payload.Invalid("headers", "must not include X-SG-ID or X-SG-EID, which SendGrid reserves")
 	}
-
-	for i, a := range e.Attachments {
-		if strings.Contains(a.Name, ";") {
-			return emailapi.InvalidAttachment(i, "name", "must not contain ';', which SendGrid rejects")
-		}
-	}
 	return nil
 }
 
@@ -100,7 +94,7 @@ func newRequestBody(msg *email.Message, files *emailapi.Files) requestBody {
 		body.Attachments = append(body.Attachments, attachment{
 			Content:     files.Attach(msg, a),
 			Type:        mediaType,
-			Filename:    a.Name,
+			Filename:    strings.ReplaceAll(a.Name, ";", "_"), // SendGrid rejects semicolons
 			Disposition: disposition,
 			ContentID:   a.ContentID,
 		})

@@ -64,7 +64,7 @@ func TestAttachmentsAreSent(t *testing.T) {
 	name := strings.Repeat("ü", 95) + ".pdf"
 	d.Payload = []byte(`{"subject":"Invoice","text":"Hi","html":"<img src=\"cid:logo\">","attachments":[
 		{"name":"` + name + `","type":"application/pdf","content":"` + base64.StdEncoding.EncodeToString(bytes.Repeat([]byte("pdf\r\n.\r\n"), 100)) + `"},
-		{"name":"logo.png","type":"image/png","content":"aGk=","contentId":"logo"}]}`)
+		{"name":"C:\\\"logo\".png","type":"image/png","content":"aGk=","contentId":"logo"}]}`)
 	_, err := newProvider(t, s.config()).Deliver(t.Context(), d)
 	require.NoError(t, err)
 	data := s.only(t).data
@@ -85,7 +85,7 @@ func TestAttachmentsAreSent(t *testing.T) {
 		"text/plain   ": "Hi",
 		"text/html   ":  `<img src="cid:logo">`,
 		"application/pdf attachment " + name + " ": strings.Repeat("pdf\r\n.\r\n", 100),
-		"image/png inline logo.png <logo>":         "hi",
+		"image/png inline C___logo_.png <logo>":    "hi",
 	}, found)
 }
 

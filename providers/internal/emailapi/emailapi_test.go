@@ -264,12 +264,41 @@ func TestCheckAppliesVendorLimits(t *testing.T) {
 		{postmark.Check, `"cc":"ü@x.test",`, "cc"},
 		{resend.Check, `"bcc":"ü@x.test",`, "bcc"},
 		{postmark.Check, file("a.pdf", strings.Repeat("A", 10<<20)), "attachments"},
-		{sendgrid.Check, file("a;b", "aGk="), "attachments[0].name"},
+		{sendgrid.Check, `"headers":{"X-SG-ID":"a"},`, "headers"},
 		{mailgun.Check, `"template":{"id":"a","variables":{"a":"` + strings.Repeat("a", 16<<10) + `"}},`, "template.variables"},
 	} {
 		var invalid *notifyq.InvalidError
 		require.ErrorAs(t, c.check(delivery(c.members).Payload), &invalid)
 		require.Equal(t, "Payload."+c.field, invalid.Field)
+	}
+}
+
+func TestAttachmentIsRenamedWhenSent(t *testing.T) {
+	t.Parallel()
+	const file = `"attachments":[{"name":"ISO 27001:2022; \"a/b\".pdf","content":"aGk="}],`
+
+	for _, vendor := range vendors {
+		want := "ISO 27001_2022; _a_b_.pdf"
+		if vendor == "sendgrid" {
+			want = "ISO 27001_2022_ _a_b_.pdf"
+		}
+
+		for _, members := range []string{file, file + templated} {
+			var f fake
+			_, err := open(t, vendor, &f).Deliver(t.Context(), delivery(members))
+			require.NoError(t, err, vendor)
+
+			body := f.calls[0].body
+			if vendor == "ses" && members == file {
+				var request struct {
+					Content struct{ Raw struct{ Data []byte } }
+				}
+				require.NoError(t, json.Unmarshal([]byte(body), &request))
+				body = string(request.Content.Raw.Data)
+			}
+			require.Contains(t, body, `"`+want+`"`, vendor)
+			require.NotContains(t, body, "27001:", vendor)
+		}
 	}
 }
 
