@@ -78,7 +78,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 
 	channel := s.Channels[0]
 	names := s.ProvidersOf(channel)
-	name := cmp.Or(*chosen, names[0])
+	name := cmp.Or(settings.Keyword(*chosen), names[0])
 	if !slices.Contains(names, name) {
 		return p.usageError(fmt.Sprintf("-provider must be one of the providers of %s: %s", channel, strings.Join(names, ", ")))
 	}

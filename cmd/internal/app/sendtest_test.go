@@ -68,6 +68,7 @@ func TestSendTestUsesTheNamedProvider(t *testing.T) {
 		"":          "Message ID:  /first",
 		"acme_http": "Provider:    acme_http\nOutcome:     accepted\nMessage ID:  /acme",
 		"mock":      "sends nothing",
+		"MOCK ":     "sends nothing",
 		"ses":       "must be one of the providers of EMAIL: http, mock, acme_http",
 	} {
 		out, _ := run(t, settings.RoleWorker, []string{

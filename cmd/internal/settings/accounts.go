@@ -31,7 +31,7 @@ func checkProviderName(name string) error {
 	case KindOf(name) == ProviderMock:
 		return errors.New("must not give mock a label")
 	case !accountForm.MatchString(name):
-		return errors.New("must have a label of 1 to 32 lower-case letters and digits that starts with a letter")
+		return errors.New("must have a label of 1 to 32 letters and digits that starts with a letter")
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (s Settings) IgnoredBy(role Role, environ []string) Ignored {
 		switch {
 		case row.name == "API_KEYS", row.secret && row.belongsToProvider():
 			ignored.Shared = true
-		case text != row.defaultText:
+		case !row.isDefault(text):
 			ignored.Names = append(ignored.Names, row.name)
 			ignored.Reader = reader
 		}

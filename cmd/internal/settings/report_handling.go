@@ -35,6 +35,7 @@ func reportWait(into *time.Duration) value {
 			}
 			return number.show()
 		},
+		keyword: true,
 	}
 }
 

@@ -76,7 +76,8 @@ func providerList(into *string) value {
 			*into = strings.Join(names, ",")
 			return nil
 		},
-		show: func() string { return *into },
+		show:    func() string { return *into },
+		keyword: true,
 	}
 }
 
@@ -108,7 +109,7 @@ func parseTenantProviders(text string) (map[string]string, error) {
 	for i, entry := range entries {
 		tenant, name, ok := strings.Cut(entry, "=")
 		tenant = secrets.Clean(tenant)
-		name = secrets.Clean(name)
+		name = Keyword(name)
 
 		switch {
 		case !ok || tenant == "":

@@ -38,8 +38,23 @@ func (s setting) asVerbatimSecret() setting {
 // belongsToProvider reports whether the setting configures one provider, as SMTP_URL does.
 func (s *setting) belongsToProvider() bool { return strings.HasPrefix(s.group, groupOf("")) }
 
+// Keyword returns the standard spelling of a number, or of a word such as true or a provider's name.
+func Keyword(text string) string { return strings.ToLower(secrets.Clean(text)) }
+
+// isDefault reports whether text spells the setting's default.
+func (s *setting) isDefault(text string) bool {
+	if s.keyword {
+		text = Keyword(text)
+	}
+	return text == s.defaultText
+}
+
 // parse reads text into the setting's field, trying it both with and without surrounding quotes and whitespace.
 func (s *setting) parse(text string) error {
+	if s.keyword {
+		return s.read(Keyword(text))
+	}
+
 	cleaned := secrets.Clean(text)
 	if cleaned == text || cleaned == "" || !s.mayClean(text) {
 		return s.read(text)

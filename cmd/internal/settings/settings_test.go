@@ -3,6 +3,7 @@ package settings
 import (
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,9 +93,9 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"DATABASE_READ_URL": {"canary", "mysql://canary@h/x"},
 		"DATABASE_SCHEMA":   {"Canary", "a b", `x"; drop`, "pg_canary", "1a", strings.Repeat("x", 64), "information_schema"},
 		"DATABASE_GRANT_TO": {"canary\n", `"canary"`, strings.Repeat("x", 64)},
-		"DATABASE_HINTS":    {"canary", "Off", "0"},
+		"DATABASE_HINTS":    {"canary", "o ff", "0"},
 		"DATABASE_POOL_MAX": {
-			"0", "-1", "+5", " 5", "5 ", "5.0", "1e2", "0x10", "1_000", "1001", "999999999999999999999999", "five", "٥", "५",
+			"0", "-1", "+5", " ", "1 0", "5.0", "1e2", "0x10", "1_000", "1001", "999999999999999999999999", "five", "٥", "५",
 		},
 		"HOST":                           {"can ary", "127.0.0.1:80", "[::1]", "http://canary", "-canary", "canary/"},
 		"WORKER_PAYLOAD_MEMORY_MB":       {"0", "2001"},
@@ -104,7 +105,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"API_REQUIRE_REASON":             {"canary"},
 		"API_MEMORY_MB":                  {"15", "1048577", "128MB"},
 		"API_MAX_CONNECTIONS":            {"0", "15", "1048577"},
-		"DOCS":                           {"yes", "TRUE", "2", " true"},
+		"DOCS":                           {"yes", "T", "2", " "},
 		"CONSOLE":                        {"yes", "on"},
 		"USERS":                          {"yes"},
 		"USERS_RETENTION_DAYS":           {"0", "3651"},
@@ -115,8 +116,8 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"DEMO":                           {"on"},
 		"CHANNELS":                       {",", "EMAIL,", "EMAIL, SMS", "EMAIL,EMAIL", "1A", "canary!", strings.Repeat("x", 65)},
 		"MAX_RETRIES":                    {"-1", "1000"},
-		"AMBIGUOUS_POLICY":               {"canary", "Retry"},
-		"RECIPIENT_FORMS":                {"canary", "Together", "true"},
+		"AMBIGUOUS_POLICY":               {"canary", "retry,park"},
+		"RECIPIENT_FORMS":                {"canary", "true"},
 		"EMAIL_SENDERS":                  {"*", "shop.example,acme=acme.example"},
 		"RECIPIENT_COUNTRY":              {"canary", "gb", "UK", "GB "},
 		"TEMPLATES_LOCALE":               {"canary.UTF-8", "de,canary"},
@@ -139,12 +140,12 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"PROVIDER_URL_DEDUPLICATES":      {"canary"},
 		"PROVIDER_URL_RAW_BODY":          {"canary"},
 		"EMAIL_ANY_SENDER_NAME":          {"canary"},
-		"LOW_PRIORITY_SHARE":             {"0.91", "-0", "NaN", "Inf", "1e-1", "0x1p-2", ".5", "0.", "0,5", " 0"},
+		"LOW_PRIORITY_SHARE":             {"0.91", "-0", "NaN", "Inf", "1e-1", "0x1p-2", ".5", "0.", "0,5", "0 .5"},
 		"RATE_LIMIT_MAX":                 {"-1", "10001"},
 		"RATE_LIMIT_RESERVE":             {"-1", "10000", "1"},
 		"REQUEST_EVENTS":                 {"maybe"},
 		"RATE_LIMIT_WINDOW_SECONDS":      {"0", "2678401"},
-		"PROVIDER":                       {"canary", "SMTP"},
+		"PROVIDER":                       {"canary", "smtp mock"},
 		"MOCK_FAILURE_RATE":              {"1.1", "2", "50%", "nan"},
 		"SMTP_URL":                       {"canary", "http://canary", "smtp://canary:canary@h?x=canary", "smtp://u:canary%zz@h", "smtp://h?helo=canary..h", "smtp://h?messageIdDomain=-canary"},
 		"SMTP_FROM":                      {"can\nary", "canary", "canary@", "canary@h,canary@h", "Canary <canary>"},
@@ -185,6 +186,58 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		names[row.name] = true
 	}
 	require.Len(t, names, 99)
+}
+
+func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {
+	t.Parallel()
+	fixed := []string{
+		databaseEnv, "PUBLIC_URL=https://n.example", "RESEND_API_KEY=re_1", "RESEND_FROM=a@b.example", "EU_PROVIDER_URL=http://h/p",
+		"EU_SMTP_URL=smtp://h", "EU_SMTP_FROM=a@b.example",
+	}
+	plain := []string{
+		"USERS=true", "PROVIDER=mock", "AMBIGUOUS_POLICY=park", "REPORT_WAIT_MS=20", "METRICS_PORT=9090", "WORKER_BATCH_SIZE=50",
+		"PROVIDER_EMAIL=resend, eu_smtp", "PROVIDER_EMAIL_ALLOW_DUPLICATES=true", "PROVIDER_EMAIL_MAX_PAYLOAD_BYTES=70000",
+		"PROVIDER_EMAIL_EU_SMTP_RATE_PER_SECOND=0.5", "PROVIDER_EMAIL_EU_SMTP_RATE_SHARED=true", "RESEND_BATCH_SIZE=10",
+		"PROVIDER_SMS=eu_http", "EU_PROVIDER_URL_DEDUPLICATES=true",
+	}
+
+	// Every default is a keyword or a number, except for these names.
+	for _, row := range table(&Settings{}) {
+		if row.defaultText != "" && !slices.Contains([]string{"DATABASE_SCHEMA", "HOST", "CHANNELS"}, row.name) {
+			plain = append(plain, row.name+"="+row.defaultText)
+		}
+	}
+
+	for _, spell := range []func(string) string{
+		strings.ToUpper,
+		func(value string) string { return " " + value + " " },
+		func(value string) string { return "\t" + strings.ToUpper(value[:1]) + value[1:] + "\u00a0\r\n" },
+		func(value string) string { return `"` + strings.ToUpper(value) + `" ` },
+	} {
+		usual := append(slices.Concat(fixed, plain), "PROVIDER_PUSH_TENANTS=Acme=eu_http")
+		unusual := append(slices.Clone(fixed), "PROVIDER_PUSH_TENANTS=Acme="+spell("eu_http"))
+		for _, entry := range plain {
+			name, value, _ := strings.Cut(entry, "=")
+			unusual = append(unusual, name+"="+spell(value))
+		}
+
+		for _, o := range []Options{{Role: RoleAPI}, {Role: RoleWorker}, {Role: RoleWorker, Channel: "SMS"}} {
+			want, err := Load(usual, o)
+			require.NoError(t, err)
+			got, err := Load(unusual, o)
+			require.NoError(t, err)
+
+			require.Equal(t, want.Warnings, got.Warnings)
+			require.Equal(t, want.String(), got.String())
+			require.Equal(t, want.Compared(o.Role), got.Compared(o.Role))
+			require.Equal(t, want.IgnoredBy(o.Role, usual), got.IgnoredBy(o.Role, unusual))
+			require.Equal(t, want, got)
+
+			if o.Channel == "" {
+				require.Equal(t, map[string]string{"Acme": "eu_http"}, got.Own["PUSH"].Tenants, "a tenant's name keeps its case")
+			}
+		}
+	}
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

@@ -167,7 +167,9 @@ func prefixesOf(given map[string]string, channels []notifyq.Channel) []string {
 	for _, channel := range channels {
 		setting := channelSetting(channel)
 		found = append(found, setting)
-		for _, account := range accountLabel.FindAllStringSubmatch(given[setting]+","+given[setting+tenantsSuffix], -1) {
+
+		providers := strings.ToLower(given[setting] + "," + given[setting+tenantsSuffix])
+		for _, account := range accountLabel.FindAllStringSubmatch(providers, -1) {
 			found = append(found, strings.ToUpper(account[1]))
 		}
 	}

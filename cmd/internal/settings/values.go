@@ -31,6 +31,9 @@ type value struct {
 	form string
 	read func(text string) error
 	show func() string // returns empty if unset
+
+	// keyword marks a number or a word from a fixed list. read gets it in lower case, without surrounding whitespace.
+	keyword bool
 }
 
 // checkedString stores a string unchanged if check accepts it.
@@ -73,7 +76,8 @@ func integer(into *int, least, most int64) value {
 			*into = int(n)
 			return nil
 		},
-		show: func() string { return strconv.Itoa(*into) },
+		show:    func() string { return strconv.Itoa(*into) },
+		keyword: true,
 	}
 }
 
@@ -110,7 +114,8 @@ func durationIn(into *time.Duration, unit time.Duration, short string, least, mo
 			*into = time.Duration(n) * unit
 			return nil
 		},
-		show: func() string { return strconv.FormatInt(int64(*into/unit), 10) },
+		show:    func() string { return strconv.FormatInt(int64(*into/unit), 10) },
+		keyword: true,
 	}
 }
 
@@ -138,7 +143,8 @@ func fraction(into *float64, most float64) value {
 			*into = f
 			return nil
 		},
-		show: func() string { return strconv.FormatFloat(*into, 'f', -1, 64) },
+		show:    func() string { return strconv.FormatFloat(*into, 'f', -1, 64) },
+		keyword: true,
 	}
 }
 
@@ -156,7 +162,8 @@ func rate(into *float64) value {
 			*into = f
 			return nil
 		},
-		show: func() string { return strconv.FormatFloat(*into, 'f', -1, 64) },
+		show:    func() string { return strconv.FormatFloat(*into, 'f', -1, 64) },
+		keyword: true,
 	}
 }
 
@@ -174,7 +181,8 @@ func boolean(into *bool) value {
 			}
 			return nil
 		},
-		show: func() string { return strconv.FormatBool(*into) },
+		show:    func() string { return strconv.FormatBool(*into) },
+		keyword: true,
 	}
 }
 
@@ -193,7 +201,8 @@ func enum[T ~string](into *T, words ...T) value {
 			*into = T(text)
 			return nil
 		},
-		show: func() string { return string(*into) },
+		show:    func() string { return string(*into) },
+		keyword: true,
 	}
 }
 
@@ -214,14 +223,15 @@ func level(into *slog.Level) value {
 	return value{
 		form: form,
 		read: func(text string) error {
-			found, ok := levels[strings.ToLower(text)]
+			found, ok := levels[text]
 			if !ok {
 				return errors.New("must be " + form)
 			}
 			*into = found
 			return nil
 		},
-		show: func() string { return strings.ToLower(into.String()) },
+		show:    func() string { return strings.ToLower(into.String()) },
+		keyword: true,
 	}
 }
 
@@ -525,6 +535,7 @@ func metricsPort(into **int) value {
 			}
 			return strconv.Itoa(**into)
 		},
+		keyword: true,
 	}
 }
 
