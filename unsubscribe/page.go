@@ -4,27 +4,29 @@ import (
 	_ "embed"
 	"html/template"
 	"net/http"
+	"net/url"
 	"sync"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/server/linkpage"
 )
 
 //go:embed page.html
 var pageSource string
 
-var pageTemplate = sync.OnceValue(func() *template.Template { return template.Must(template.New("").Parse(pageSource)) })
+var pageTemplate = sync.OnceValue(func() *template.Template { return linkpage.Parse(pageSource) })
 
 // page names its title and text by their keys in the catalogue.
 type page struct {
 	status       int
 	subscription notifyq.Subscription
+	form         url.Values // of a POST
 	Title        string
 	Text         string
 	Action       string // the button: "unsubscribe", "undo" or none
 	Name         string // of the subscription
-	Sender       string
+	Sender       linkpage.Sender
 	Words        locale.Page
 	Nonce        string
 }
@@ -68,6 +70,6 @@ func (p page) withSubscription(s notifyq.Subscription) page {
 
 func (p page) write(w http.ResponseWriter) {
 	w.Header().Set("Allow", "GET, HEAD, POST")
-	p.Nonce = optout.WritePageHeader(w, p.status)
+	p.Nonce = linkpage.WriteHeader(w, p.status, p.Sender)
 	_ = pageTemplate().Execute(w, p) // fails only if the client has disconnected
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/linkpage"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -43,12 +44,12 @@ type Options struct {
 	// Logger receives database errors. The default is slog.Default().
 	Logger *slog.Logger
 
-	// Templates supplies the default locale and the files messages.LOCALE.json, which change the page's words or add
-	// languages. Without it, the page is in English, German, French or Spanish, as the browser prefers.
+	// Templates supplies the tenant's brand, the default locale and the files messages.LOCALE.json, which change the page's words
+	// or add languages. Without it, the page is in English, German, French or Spanish, as the browser prefers.
 	Templates *templates.Set
 
 	// SenderName returns the name of the application or tenant, which heads the page as plain text. It is called concurrently,
-	// for each request with a valid link. If it is nil or returns "", the page names nobody.
+	// for each request with a valid link. If it is nil or returns "", the page shows the name of the brand, if any.
 	SenderName func(ctx context.Context, tenant string) string
 }
 
@@ -64,6 +65,7 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	return &handler{
 		suppressions: client.Suppressions(),
 		options:      o,
+		senders:      linkpage.Senders{Name: o.SenderName, Templates: o.Templates},
 		connections:  semaphore.NewWeighted(maxConnections),
 	}
 }
@@ -71,6 +73,7 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 type handler struct {
 	suppressions notifyq.Suppressions
 	options      Options
+	senders      linkpage.Senders
 	connections  *semaphore.Weighted
 }
 
@@ -85,9 +88,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.Words = catalogue.Page("", r.Header.Get("Accept-Language"), defaultLocale)
 	if p.status == http.StatusOK {
 		p.Name = h.describe(p.subscription, p.Words)
-		if name := h.options.SenderName; name != nil {
-			p.Sender = name(r.Context(), p.subscription.Tenant)
-		}
+		p.Sender = h.senders.For(r.Context(), p.subscription.Tenant, p.form)
 	}
 
 	p.write(w)
@@ -116,12 +117,19 @@ func (h *handler) handlePost(w http.ResponseWriter, r *http.Request) page {
 	// Mail clients encode the one-click body in several ways, so every other body unsubscribes. Middleware may already
 	// have consumed the form.
 	form, _ := url.ParseQuery(string(body))
-	action := cmp.Or(form.Get("action"), r.PostForm.Get("action"))
-	if action == "undo" {
-		return h.applyAction(r, h.suppressions.Resubscribe, undonePage, keptPage)
+	if form.Get("action") == "" && r.PostForm != nil {
+		form = r.PostForm
 	}
 
-	return h.applyAction(r, h.suppressions.Unsubscribe, confirmPage, unsubscribedPage)
+	var p page
+	if form.Get("action") == "undo" {
+		p = h.applyAction(r, h.suppressions.Resubscribe, undonePage, keptPage)
+	} else {
+		p = h.applyAction(r, h.suppressions.Unsubscribe, confirmPage, unsubscribedPage)
+	}
+
+	p.form = form
+	return p
 }
 
 // applyAction applies an action to the request's token, and returns the page for the resulting state.

@@ -10,6 +10,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -318,4 +319,92 @@ func TestPageNamesTheSender(t *testing.T) {
 	s.handler = unsubscribe.Handler(s.client, unsubscribe.Options{SenderName: func(_ context.Context, tenant string) string { return "Shop " + tenant }})
 	require.Contains(t, s.request("GET", s.send(mail{tenant: "<b>"})[0].UnsubscribeURL, "", 200), "<bdi>Shop &lt;b&gt;</bdi>")
 	require.NotContains(t, s.request("GET", base+"x", "", 404), "Shop")
+}
+
+// brandedBy gives the handler a Set with a brand file and a function.
+func (s *shop) brandedBy(file string, find func(context.Context, string) (templates.Brand, error)) *templates.Set {
+	set, err := templates.New(templates.Config{
+		Brand:  find,
+		Logger: silent,
+		FS: fstest.MapFS{
+			"news/email.tmpl":    {Data: []byte(`{{define "subject"}}Hi{{end}}Hi`)},
+			"notifyq-brand.json": {Data: []byte(file)},
+		},
+	})
+	require.NoError(s, err)
+
+	s.handler = unsubscribe.Handler(s.client, unsubscribe.Options{Templates: set})
+	return set
+}
+
+func TestPageShowsOnlyItsTenantsBrand(t *testing.T) {
+	s := open(t)
+	set := s.brandedBy(`{"name": "Platform", "logoUrl": "https://platform.example/logo.png", "footer": "Platform Ltd", "tenants": {
+		"acme": {"name": "<Acme>", "url": "https://acme.example/", "logoUrl": "https://cdn.acme.example:8443/a;b.png?c=\"",
+			"color": "#ffee00", "footer": "<b>Acme\nBerlin"},
+		"nameless": {"url": "https://n.example/", "logoUrl": "https://n.example/logo.png"},
+		"invalid": {"name": "Plain", "url": "javascript:x", "logoUrl": "https://a.example;script-src/", "color": "red;}"}}}`, nil)
+	linkOf := func(tenant string) string { return s.send(mail{tenant: tenant})[0].UnsubscribeURL }
+	get := func(link string) (page, policy string) {
+		w := httptest.NewRecorder()
+		s.handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, link, nil))
+		require.Equal(t, "no-referrer", w.Header().Get("Referrer-Policy"))
+		return w.Body.String(), w.Header().Get("Content-Security-Policy")
+	}
+
+	acme := linkOf("acme")
+	page, policy := get(acme)
+	require.Contains(t, policy, "; img-src data: https://cdn.acme.example:8443; form-action")
+	require.Contains(t, page, `<a href="https://acme.example/" rel="noreferrer"><img src="https://cdn.acme.example:8443/a;b.png?c=%22" `+
+		`alt="" referrerpolicy="no-referrer"><bdi>&lt;Acme&gt;</bdi></a>`)
+	require.Contains(t, page, " · &lt;Acme&gt;</title>")
+	require.Contains(t, page, "&lt;b&gt;Acme\nBerlin</footer>")
+	require.Contains(t, page, "background: #ffee00; color: #000000;")
+	require.Equal(t, 1, strings.Count(page, "#ffee00"), "the color only fills buttons")
+	require.NotContains(t, page, "Platform")
+
+	page, _ = get(linkOf("unlisted"))
+	require.Contains(t, page, "Platform Ltd</footer>")
+	page, _ = get(linkOf("nameless"))
+	require.Contains(t, page, `aria-label="https://n.example/"><img`)
+
+	page, policy = get(linkOf("invalid"))
+	require.Contains(t, policy, "; img-src data:; ")
+	require.Contains(t, page, `<p class="sender"><bdi>Plain</bdi></p>`)
+	require.NotContains(t, page, "--edge")
+	require.NotContains(t, page, "footer")
+
+	page, policy = get(acme + "x")
+	require.Contains(t, policy, "; img-src data:; ")
+	require.NotRegexp(t, `(?i)acme|platform`, page)
+
+	for name, want := range map[string]string{"Support": "Support", "": "&lt;Acme&gt;"} {
+		s.handler = unsubscribe.Handler(s.client, unsubscribe.Options{
+			Templates:  set,
+			SenderName: func(context.Context, string) string { return name },
+		})
+		page, _ = get(acme)
+		require.Contains(t, page, `"no-referrer"><bdi>`+want+"</bdi>")
+	}
+}
+
+func TestOneClickDoesNotLookUpTheBrand(t *testing.T) {
+	s := open(t)
+	var calls atomic.Int32
+	s.brandedBy(`{}`, func(context.Context, string) (templates.Brand, error) {
+		calls.Add(1)
+		return templates.Brand{}, errors.New("unavailable")
+	})
+	link := s.send(mail{})[0].UnsubscribeURL
+
+	for _, body := range []string{oneClick, "", "--boundary\r\n;%"} {
+		s.request("POST", link, body, 200)
+	}
+	s.request("GET", link+"x", "", 404)
+	require.Len(t, s.entries(), 1)
+	require.Zero(t, calls.Load())
+
+	require.NotContains(t, s.request("POST", link, "action=undo", 200), `class="sender"`)
+	require.Empty(t, s.entries(), "a failing function does not stop the page")
+	require.Eventually(t, func() bool { return calls.Load() == 1 }, time.Minute, time.Millisecond)
 }

@@ -54,7 +54,7 @@ type Config struct {
 	// Without it, a user's job gets the link for its address, from WorkerConfig.UnsubscribeURL.
 	URL string
 
-	// Templates renders notices. Without it, Notice.Extra holds the payloads.
+	// Templates renders notices, and supplies the pages' words and brands. Without it, Notice.Extra holds the payloads.
 	Templates *templates.Set
 
 	// Retention is how long inbox items are kept, and repeated notices are recognized, after their last job is due. It is
@@ -74,7 +74,7 @@ type Config struct {
 	ShowKeys bool
 
 	// SenderName returns the name of the application or tenant, which heads the preference and unsubscribe pages as plain text.
-	// It is called concurrently, for each request with a valid link. If it is nil or returns "", the pages name nobody.
+	// It is called concurrently, for each request with a valid link. If it is nil or returns "", the pages show the brand's name.
 	SenderName func(ctx context.Context, tenant string) string
 }
 

@@ -7,9 +7,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/templates"
 )
 
 func TestComponentIsOneModuleUnder10KB(t *testing.T) {
@@ -60,6 +63,38 @@ func TestPreferencePageNamesTheSender(t *testing.T) {
 	}
 	forged := signer{ref: s.signer().ref, secret: []byte("wrong")}.link(subject{})
 	require.NotContains(t, s.do("GET "+pagePath+forged, "").Body.String(), "acme")
+}
+
+func TestPreferencePageShowsTheTenantsBrand(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email})
+
+	const file = `{"name": "Platform", "tenants": {"acme":
+		{"name": "Acme", "url": "https://acme.example", "logoUrl": "https://cdn.example/a.png", "color": "#000080", "footer": "Acme Ltd"}}}`
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"news/email.tmpl":    {Data: []byte(`{{define "subject"}}Hi{{end}}Hi`)},
+		"notifyq-brand.json": {Data: []byte(file)},
+	}})
+	require.NoError(t, err)
+	s.all.cfg.Templates = set
+	s.handler = s.all.Handler()
+
+	w := s.do("GET "+s.link(), "")
+	require.Contains(t, w.Header().Get("Content-Security-Policy"), "; img-src data: https://cdn.example; ")
+	require.Equal(t, "no-referrer", w.Header().Get("Referrer-Policy"))
+	for _, page := range []string{w.Body.String(), s.post(s.link(), "action=save"), s.post(s.link(), "action=unsubscribe")} {
+		require.Contains(t, page, `<a href="https://acme.example" rel="noreferrer"><img src="https://cdn.example/a.png"`)
+		require.Contains(t, page, "<bdi>Acme</bdi>")
+		require.Contains(t, page, "background: #000080; color: #ffffff;")
+		require.Contains(t, page, "Acme Ltd</footer>")
+		require.NotContains(t, page, "Platform")
+	}
+
+	forged := signer{ref: s.signer().ref, secret: []byte("wrong")}.link(subject{})
+	require.NotRegexp(t, "Acme|Platform", s.do("GET "+pagePath+forged, "").Body.String())
+	for _, oneClick := range []string{"List-Unsubscribe=One-Click", ""} {
+		require.NotRegexp(t, "Acme|Platform", s.post(s.link(), oneClick))
+	}
 }
 
 func TestAChannelThatWaitsIsNotLabelledImmediately(t *testing.T) {

@@ -13,20 +13,20 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/linkpage"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 //go:embed page.html
 var pageSource string
 
-var pageTemplate = sync.OnceValue(func() *template.Template { return template.Must(template.New("").Parse(pageSource)) })
+var pageTemplate = sync.OnceValue(func() *template.Template { return linkpage.Parse(pageSource) })
 
 // view is the content of the preference page.
 type view struct {
 	status  int
-	Sender  string
+	Sender  linkpage.Sender
 	Title   string
 	Text    string
 	Action  string // the button for the link's category: "unsubscribe", "undo" or none
@@ -79,7 +79,7 @@ func (h *handler) pageWords(r *http.Request, stored string) locale.Page {
 
 func (v view) write(w http.ResponseWriter, words locale.Page) {
 	v.Words = words
-	v.Nonce = optout.WritePageHeader(w, v.status)
+	v.Nonce = linkpage.WriteHeader(w, v.status, v.Sender)
 	_ = pageTemplate().Execute(w, v) // fails only if the client has disconnected
 }
 
@@ -110,8 +110,10 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, sess session
 	}
 
 	var v view
+	var form url.Values
 	err = sess.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) (err error) {
-		v, err = sess.submit(ctx, linked, pageForm(r, body), words)
+		form = pageForm(r, body)
+		v, err = sess.submit(ctx, linked, form, words)
 		if err != nil {
 			return err
 		}
@@ -121,9 +123,8 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, sess session
 		return err
 	}
 
-	if name := h.client.cfg.SenderName; name != nil {
-		v.Sender = name(r.Context(), sess.tenant)
-	}
+	senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.cfg.Templates}
+	v.Sender = senders.For(r.Context(), sess.tenant, form)
 
 	v.write(w, words)
 	return nil

@@ -3,8 +3,10 @@ package dev
 import (
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -77,7 +79,13 @@ func TestInboxNeedsAnUnrestrictedKey(t *testing.T) {
 func TestUsersGetABellAndANamedPreferencePage(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	r := run(t, db, "USERS=true", "PUBLIC_NAME=Tracker;acme=Acme")
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
+		"news/email.tmpl":    {Data: []byte(`{{define "subject"}}Hi{{end}}Hi`)},
+		"notifyq-brand.json": {Data: []byte(`{"footer": "Tracker Ltd", "tenants": {"acme": {"name": "Other", "footer": "Acme Ltd"}}}`)},
+	}))
+
+	r := run(t, db, "USERS=true", "PUBLIC_NAME=Tracker;acme=Acme", "TEMPLATES_DIR="+dir)
 	r.shows(t, "/inbox?bell")
 	_, page := r.inbox(t, func(req *http.Request) { req.URL.RawQuery = "bell" })
 	require.Contains(t, page, "<notifyq-inbox>")
@@ -92,5 +100,6 @@ func TestUsersGetABellAndANamedPreferencePage(t *testing.T) {
 		require.NoError(t, err)
 		_, page = r.inbox(t, func(req *http.Request) { req.URL.Path = path })
 		require.Contains(t, page, "<bdi>"+name+"</bdi>")
+		require.Contains(t, page, name+" Ltd</footer>")
 	}
 }

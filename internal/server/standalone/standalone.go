@@ -55,7 +55,7 @@ type Config struct {
 	// Users serves the routes of package users/api. If it is nil, they say how to enable them.
 	Users *users.Client
 
-	// Templates has the words of the unsubscribe page. It may be nil.
+	// Templates has the words and brands of the unsubscribe page. It may be nil.
 	Templates *templates.Set
 
 	// SenderName returns the name on the unsubscribe page. It may be nil.
