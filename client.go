@@ -190,7 +190,8 @@ type Client struct {
 	itemChecks        *itemChecks
 	lastLogged        *lastLogged
 
-	notice *noticeChecks // set only by withNotice
+	notice         *noticeChecks // set only by withNotice
+	warnOfTemplate func(string)  // set only by withTemplateWarnings
 
 	clientInternals
 }

@@ -304,6 +304,7 @@ type lastLogged struct {
 	refused    atomic.Pointer[time.Time]
 	future     atomic.Pointer[time.Time]
 	unsearched atomic.Pointer[time.Time]
+	template   atomic.Pointer[time.Time]
 }
 
 // warnSparingly always passes text to a collector, but logs it at most once a minute.

@@ -44,7 +44,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 		return Scheduled{}, err
 	}
 
-	job, err := c.newJob(n)
+	job, err := c.withTemplateWarnings(ctx).newJob(n)
 	if err != nil {
 		// The request may repeat one that was valid when it was stored. A batch looks for that job before it refuses.
 		if job.Key != "" {
@@ -279,6 +279,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	if len(ns) > 1 {
 		c = c.withNotice(ctx, ns)
 	}
+	c = c.withTemplateWarnings(ctx)
 
 	trace := c.traceContext(ctx)
 	return c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {

@@ -67,11 +67,22 @@ func (c *Client) validate(n Notification) error {
 
 const noTemplates = "names a template, but the client has none; call templates.Set.Attach before NewClient"
 
+// withTemplateWarnings returns a client for one call, which passes the warnings of rendering to ctx's collector or to the log.
+func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
+	if core.Of(&c.cfg).Templates == nil {
+		return c
+	}
+
+	clone := *c
+	clone.warnOfTemplate = func(text string) { c.warnSparingly(ctx, "schedule", &c.lastLogged.template, text) }
+	return &clone
+}
+
 // renderAndCheck returns n's payload as it would be sent, if its entry in Payloads accepts that.
 func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
 	if render := core.Of(&c.cfg).Render; render != nil && content.IsTemplate(n.Payload) {
-		rendered, err := render(n, check)
+		rendered, err := render(n, check, c.warnOfTemplate)
 		if err != nil {
 			return nil, asInvalid("Notification", err)
 		}

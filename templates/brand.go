@@ -58,9 +58,8 @@ func (s *Set) pageBrand(ctx context.Context, tenant string) brand.Brand {
 // A brandFinder returns a job's brand, and any warning for the job.
 type brandFinder func() (b brand.Brand, warning string)
 
-// fileBrand never calls Config.Brand. At scheduling, that could wait for a second connection inside the caller's transaction.
-func (l *library) fileBrand(tenant string) brandFinder {
-	return func() (brand.Brand, string) { return l.brandFile.For(tenant), "" }
+func fixedBrand(b brand.Brand) brandFinder {
+	return func() (brand.Brand, string) { return b, "" }
 }
 
 // Brand returns the brand of the job's tenant. It is not in Data, because jobs share that and the output of loops over it.
@@ -102,9 +101,10 @@ func (j *job) renderToFit(f *file, v *view, kept members, steps []step) (members
 	j.cutSubject = cutSubject
 
 	unbranded, stillExcess, err := j.fit(f, v, kept, steps)
-	if err != nil || stillExcess != nil || j.cutSubject != cutSubject {
+	helps := err == nil && stillExcess == nil && j.cutSubject == cutSubject
+	if !helps {
 		*j = branded
-		return rendered, excess, nil //nolint:nilerr // the first result stands
+		return rendered, excess, nil
 	}
 
 	j.findBrand = branded.findBrand

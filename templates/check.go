@@ -17,6 +17,7 @@ import (
 	"unicode"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/textfile"
@@ -54,8 +55,9 @@ var (
 )
 
 // Check renders every file with the variables in its directory's sample.json, as scheduling would: with and without an
-// unsubscribe link, and as a digest. It also finds wrong calls and date layouts in the branches that the sample does not reach.
-// It returns its findings in the order of their files. It needs no database.
+// unsubscribe link, as a digest, and with the application's brand and an empty one. It also finds wrong calls and date layouts in
+// the branches that the sample does not reach. It returns its findings in the order of their files. It needs no database, and
+// never calls Config.Brand.
 func (s *Set) Check() []Finding {
 	supplied := map[string]bool{}
 	l, err := s.loadForCheck(supplied)
@@ -140,6 +142,10 @@ func (c *checker) addFinding(severity slog.Level, name, text string) Finding {
 
 func (c *checker) checkSources() {
 	for name, source := range c.sources {
+		if name == brand.FileName {
+			continue
+		}
+
 		for i, line := range strings.Split(source, "\n") {
 			if encodedAction.MatchString(line) {
 				fault := fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1)
@@ -149,7 +155,8 @@ func (c *checker) checkSources() {
 
 		rest, nested := strings.CutPrefix(name, "templates/")
 		if nested && isTemplate(name) && strings.Contains(rest, "/") {
-			c.addFinding(slog.LevelWarn, "templates", `is part of the templates' names, so this is probably the parent of the right directory`)
+			const fault = `is part of the templates' names, so this is probably the parent of the right directory; in Go, use fs.Sub`
+			c.addFinding(slog.LevelWarn, "templates", fault)
 		}
 	}
 }
@@ -196,6 +203,7 @@ func (c *checker) checkFile(f *file) {
 		switch {
 		case unsubscribe != "":
 			c.checkMessage(f, j, rendered)
+			c.checkWithoutBrand(f, data, j)
 		case rendered.printsNoLink() && baseOf(string(j.channel)) == "inbox":
 			c.addFinding(slog.LevelError, f.path, "prints .UnsubscribeURL, which an inbox item does not have")
 		case rendered.printsNoLink():
@@ -203,6 +211,35 @@ func (c *checker) checkFile(f *file) {
 		}
 
 		c.checkDigest(f, data, unsubscribe)
+	}
+}
+
+// checkWithoutBrand reports what only an empty brand causes. A tenant may have one, and gets one if Config.Brand fails.
+func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
+	if !branded.usedBrand {
+		return
+	}
+
+	unbranded := &checker{library: c.library}
+	j, rendered, err := c.renderSampleWith(brand.Brand{}, f, data, sampleLink, false)
+	if err != nil {
+		unbranded.addFinding(slog.LevelError, f.path, err.Error())
+	} else {
+		unbranded.addNotes(f, j.notes)
+		unbranded.checkMessage(f, j, rendered)
+	}
+
+	for _, found := range unbranded.findings {
+		if found.Severity > slog.LevelInfo && !slices.Contains(c.findings, found) {
+			c.addFinding(found.Severity, f.path, found.Message+" (with an empty brand)")
+		}
+	}
+}
+
+// checkLinks may quote the links, because they come from a sample.
+func (c *checker) checkLinks(f *file, m members) {
+	for link := range m.relativeLinks() {
+		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
 	}
 }
 
@@ -259,6 +296,7 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 		c.addFinding(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
 
+	c.checkLinks(f, rendered)
 	notes := slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest })
 	c.addNotes(f, notes)
 }
@@ -294,6 +332,7 @@ func (c *checker) checkMessage(f *file, j *job, m members) {
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		c.addFinding(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
 	}
+	c.checkLinks(f, m)
 	if page := stringOf(m["html"]); len(page) > size.GmailClipBytes {
 		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has %d bytes of HTML, and Gmail clips mail after %d", len(page), size.GmailClipBytes))
 	}
@@ -346,8 +385,12 @@ func readSample(fsys fs.FS, name string) (members, error) {
 	return membersOf(bytes.TrimSpace(source)), nil
 }
 
-// renderSample renders f for a job that selects it. The job has the notes, also after an error.
+// renderSample renders f for a job that selects it and has no tenant. The job has the notes, also after an error.
 func (l *library) renderSample(f *file, data members, unsubscribe link, digest bool) (j *job, rendered members, err error) {
+	return l.renderSampleWith(l.brandFile.For(""), f, data, unsubscribe, digest)
+}
+
+func (l *library) renderSampleWith(b brand.Brand, f *file, data members, unsubscribe link, digest bool) (j *job, rendered members, err error) {
 	channel := strings.TrimSuffix(path.Base(f.path), path.Ext(f.path))
 	language := ""
 	if ending := path.Ext(channel); ending != "" && locale.IsLanguage(ending[1:]) {
@@ -360,7 +403,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		channel:    notifyq.Channel(strings.ToUpper(channel)),
 		link:       unsubscribe,
 		sampleChat: chatsByFile[baseOf(channel)],
-		findBrand:  l.fileBrand(""),
+		findBrand:  fixedBrand(b),
 	}
 	payload := parsedPayload{
 		name:   path.Dir(f.path),

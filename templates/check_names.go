@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/suggest"
 )
@@ -130,6 +131,9 @@ func isCopy(right string, present map[string]bool) bool {
 
 // rightName returns the path that a misnamed file was probably meant to have, or "".
 func (l *library) rightName(name string, present map[string]bool) string {
+	if name != brand.FileName && normalize(path.Base(name)) == brand.FileName {
+		return brand.FileName
+	}
 	if right := rightCatalogueName(name); right != "" {
 		return right
 	}

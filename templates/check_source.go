@@ -16,7 +16,7 @@ import (
 const maxStandIns = 3
 
 // standIns has a value of each kind that a built-in function accepts. "%[1]v" is a format for any number of values.
-var standIns = []any{1, "EUR", "2030-01-31T08:00:00Z", 1.5, true, "%[1]v"}
+var standIns = []any{1, "EUR", "2030-01-31T08:00:00Z", 1.5, true, "%[1]v", "UTC"}
 
 var (
 	viewType = reflect.TypeFor[*view]()
@@ -29,6 +29,7 @@ var (
 type knownValue struct {
 	kind    reflect.Type
 	literal parse.Node
+	dict    *dictCall
 }
 
 // bindings have the variables by name, and the dot under ".". A variable $x that is reassigned also has the key "=$x".
@@ -62,6 +63,7 @@ type inspection struct {
 type visit struct {
 	tree *parse.Tree
 	dot  reflect.Type
+	dict parse.Node // the call that made the dot, if any
 }
 
 // inspect follows the file's parts into its layout and partials.
@@ -80,11 +82,12 @@ func (c *checker) inspect(key string, ofSample []Finding) {
 	maps.Copy(in.definitions, layoutDefs)
 	maps.Copy(in.definitions, fileDefs)
 
-	in.checkDefinition(fileDefs[f.path], viewType)
+	root := knownValue{kind: viewType}
+	in.checkDefinition(fileDefs[f.path], root)
 	for _, part := range partNames {
-		in.checkDefinition(fileDefs[part], viewType)
+		in.checkDefinition(fileDefs[part], root)
 		if f.isMail && f.parts[part] != nil {
-			in.checkDefinition(layoutDefs[part], viewType)
+			in.checkDefinition(layoutDefs[part], root)
 		}
 	}
 }
@@ -101,20 +104,23 @@ func (c *checker) inspectUnreached() {
 			// Its language is that of the file that will call it. Arabic has every plural form.
 			f := &file{path: tree.ParseName, language: "ar", markup: plain}
 			in := &inspection{checker: c, file: f, visited: map[visit]bool{}}
-			in.checkDefinition(tree, nil)
+			in.checkDefinition(tree, knownValue{})
 		}
 	}
 }
 
-func (in *inspection) checkDefinition(tree *parse.Tree, dot reflect.Type) {
-	key := visit{tree: tree, dot: dot}
+func (in *inspection) checkDefinition(tree *parse.Tree, dot knownValue) {
+	key := visit{tree: tree, dot: dot.kind}
+	if dot.dict != nil {
+		key.dict = dot.dict.call
+	}
 	if tree == nil || in.visited[key] {
 		return
 	}
 	in.visited[key] = true
 	in.reached[tree] = true
 
-	vars := bindings{".": {kind: dot}, "$": {kind: dot}}
+	vars := bindings{".": dot, "$": dot}
 	walk(tree.Root, func(node parse.Node) {
 		if pipe := pipeOf(node); pipe != nil && pipe.IsAssign {
 			for _, v := range pipe.Decl {
@@ -153,7 +159,8 @@ func (in *inspection) checkList(list *parse.ListNode, outer bindings) {
 		otherwise := maps.Clone(inner)
 		switch node := node.(type) {
 		case *parse.TemplateNode:
-			in.checkDefinition(in.definitions[node.Name], result.kind)
+			in.checkArguments(node.Name, result.dict)
+			in.checkDefinition(in.definitions[node.Name], result.withoutLiteral())
 		case *parse.RangeNode, *parse.WithNode:
 			inner["."] = result
 		}
@@ -213,6 +220,9 @@ func (in *inspection) checkValue(node parse.Node, args []knownValue, whole parse
 			return in.checkMembers(vars[node.Ident[0]], node.Ident[1:], args, whole)
 		}
 	case *parse.IdentifierNode:
+		if node.Ident == "dict" && in.funcs["dict"] == nil {
+			return knownValue{dict: in.checkDict(args, whole)}
+		}
 		in.checkCall(node.Ident, args, whole)
 	}
 
@@ -222,6 +232,11 @@ func (in *inspection) checkValue(node parse.Node, args []knownValue, whole parse
 // checkMembers follows a path such as .User.Name. The last name gets the arguments.
 func (in *inspection) checkMembers(from knownValue, names []string, args []knownValue, whole parse.Node) knownValue {
 	for i, name := range names {
+		if from.dict != nil {
+			from = from.dict.values[name]
+			continue
+		}
+
 		var given []knownValue
 		if i == len(names)-1 {
 			given = args
@@ -282,7 +297,7 @@ func (in *inspection) checkCall(name string, args []knownValue, whole parse.Node
 	}
 
 	// These need a function or a collection, for which there is no stand-in.
-	if name == "dict" || name == "call" || name == "index" || name == "slice" {
+	if name == "call" || name == "index" || name == "slice" {
 		return
 	}
 

@@ -17,6 +17,9 @@ package templates
 // payload memory, and drops an entry within two seconds of its last use. A job finds an entry by its tenant and its own
 // payload's bytes, so erasure needs no invalidation.
 //
+// A brand is a method of the view and not a part of .Data, so shared loops and fingerprints never contain it. A job asks
+// brand.Cache once, when a template first reads it, so all trials of one attempt see the same brand.
+//
 // Reveal renders a job again, so no copy is stored. sentSQL records the inputs that the job lacks, a hash of the
 // templates and a short checksum (store.Rendering). The stand-in for the unsubscribe link has the real link's length, so
 // the message is shortened in the same way.

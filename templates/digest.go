@@ -34,6 +34,9 @@ const (
 	heading = `<h2>{{.Subject}}</h2>`
 	// sectionsChannel is the channel of the same mail for items that bring their heading; see asSections.
 	sectionsChannel = "sections"
+	// combinedFrame gives the text of a layout's HTML, with itemsMark in place of the items.
+	combinedFrame = `{{define "subject"}}{{.Subject}}{{end}}{{define "text"}}{{.TextFromHTML}}{{end}}
+{{define "html"}}<p>{{_itemsMark}}</p>{{end}}`
 )
 
 // maxExcerptBytes lets the subjects and texts of 1,000 items fit maxRenderedBytes, in both parts and however they are escaped.
@@ -41,6 +44,11 @@ const maxExcerptBytes = 500
 
 // unfilledLink stands for a plain item's unsubscribe placeholder if the digest has no link. Unlike noLink, it holds nothing back.
 var unfilledLink = rand.Text()
+
+// itemsMark is printed by a function, because a file's version covers its source, and must be the same in every process.
+var itemsMark = rand.Text()
+
+func (f *file) isCombined() bool { return strings.HasPrefix(f.path, combinedDir+"/") }
 
 // addCombined compiles the built-in digest mail for each top-level layout.
 func (l *library) addCombined() error {
@@ -55,6 +63,7 @@ func (l *library) addCombined() error {
 			continue
 		}
 
+		frame := l.compileFrame(key)
 		for channel, source := range sources {
 			name := combinedDir + "/" + channel + strings.TrimPrefix(key, layout)
 			fileDefs, err := l.parseFile(name, source)
@@ -67,11 +76,25 @@ func (l *library) addCombined() error {
 				return err
 			}
 
+			l.files[name].frame = frame
 			l.addLocale(name)
 		}
 	}
 
 	return nil
+}
+
+// compileFrame returns nil unless a layout has HTML and no text.
+func (l *library) compileFrame(key string) *file {
+	layoutDefs := l.layouts[key]
+	if layoutDefs["html"] == nil || layoutDefs["text"] != nil {
+		return nil
+	}
+
+	name := combinedDir + "/frame" + strings.TrimPrefix(key, layout)
+	fileDefs, _ := l.parseFile(name, combinedFrame)         // the text is valid
+	frame, _ := l.compile(name, name, fileDefs, layoutDefs) // the digest itself reports a broken layout
+	return frame
 }
 
 // isSummary reports whether d is a digest that no earlier hook has rendered.
@@ -248,7 +271,8 @@ func needsBuiltInDigest(items []item, rendered members, err error) bool {
 func (j *job) digestView(items []item) *view {
 	whole := *items[len(items)-1].view
 	whole.items = nil
-	whole.Subject = ""
+	whole.subject = ""
+	whole.keptSubject = ""
 	whole.Text = ""
 	whole.HTML = ""
 
@@ -379,6 +403,7 @@ func (it item) lacksBody() bool { return it.lacksText() && !it.hasHTML() }
 
 // combineMail returns the built-in digest mail with its envelope. It abridges the items if a requested digest is too large.
 func (j *job) combineMail(whole *view, items []item, directions []direction) (members, error) {
+	j.deriveTexts(items)
 	lacksText := slices.ContainsFunc(items, item.lacksText) // before abridge derives one
 
 	rendered, err := j.joinMail(whole, items, directions)
@@ -400,6 +425,45 @@ func (j *job) combineMail(whole *view, items []item, directions []direction) (me
 	}
 
 	return j.shortenItems(items, step{}).with(rendered), nil
+}
+
+// deriveTexts gives each item without a text that of its HTML, if the digest's layout has "autotext".
+func (j *job) deriveTexts(items []item) {
+	f, err := j.find(combinedDir, notifyq.ChannelEmail, j.language)
+	if err != nil { // joinMail reports it
+		return
+	}
+	if !f.autoText {
+		return
+	}
+
+	for _, it := range items {
+		if it.lacksText() {
+			it.view.Text = escaped(f.formats().textOf(string(it.view.HTML)))
+		}
+	}
+}
+
+// addLayoutText surrounds the built-in digest's text with the text of its layout's HTML, such as a footer and the unsubscribe link.
+// A single mail gets those from TextFromHTML, but an item is rendered without the layout.
+func (j *job) addLayoutText(f *file, whole *view, mail members) {
+	derived := f.autoText || slices.ContainsFunc(whole.items, func(v *view) bool { return v.derivesText })
+	if f.frame == nil || !derived || j.keepsLayouts {
+		return
+	}
+
+	frame, err := f.frame.forReader(j.language)
+	if err != nil {
+		return
+	}
+	d, err := j.runFile(frame, frame.parts, whole, lengths{})
+	if err != nil { // the layout has just worked with this view
+		return
+	}
+
+	if before, after, found := strings.Cut(stringOf(d.members["text"]), itemsMark); found {
+		mail["text"] = quote(before + stringOf(mail["text"]) + strings.ReplaceAll(after, itemsMark, ""))
+	}
 }
 
 // joinWithFile renders the application's digest file.
@@ -475,7 +539,7 @@ func (j *job) joinMail(whole *view, items []item, directions []direction) (membe
 	}
 
 	words := j.digestWords(j.language, len(whole.items))
-	whole.Subject = escaped(j.digestTitle(words, len(whole.items)))
+	whole.subject = escaped(j.digestTitle(words, len(whole.items)))
 
 	parts := f.parts
 	if j.keepsLayouts {
@@ -484,6 +548,7 @@ func (j *job) joinMail(whole *view, items []item, directions []direction) (membe
 	if d, err := j.runFile(f, parts, whole, lengths{}); err == nil {
 		lacksLink := (arePlain(items) || j.isChosen()) && d.printsNoLink()
 		if !lacksLink {
+			j.addLayoutText(f, whole, d.members)
 			return d.members, nil
 		}
 	}
@@ -502,7 +567,7 @@ func (j *job) renderItem(it *item, maxLengths lengths) error {
 		parts := it.file.bareParts
 		if j.keepsLayouts {
 			parts = it.file.parts
-			it.view.Subject = "" // as in a single mail
+			it.view.subject = "" // as in a single mail
 		}
 
 		var err error
@@ -533,7 +598,7 @@ func (v *view) setContent(subject, text, page string) {
 		page = `<p style="white-space:pre-wrap">` + htmltemplate.HTMLEscapeString(text) + "</p>"
 	}
 
-	v.Subject = escaped(subject)
+	v.subject = escaped(subject)
 	v.Text = escaped(text)
 	v.HTML = htmltemplate.HTML(page)
 }
@@ -544,7 +609,7 @@ func (v *view) abridge() {
 	if text == "" {
 		text = strings.Join(strings.Fields(textOf(string(v.HTML))), " ")
 	}
-	v.setContent(shorten(string(v.Subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
+	v.setContent(shorten(string(v.subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
 }
 
 // A dialect is a markup, and the parse_mode under which Telegram reads it, if any.
@@ -575,12 +640,12 @@ func (it item) isMarkdown() bool { return it.file != nil && it.file.markup == ma
 // convert rewrites the item's texts if they are to be shown in another dialect than their own.
 func (it item) convert(to dialect) {
 	from, known := it.dialect()
-	texts := []*escaped{&it.view.Subject, &it.view.Text}
+	texts := []*escaped{&it.view.subject, &it.view.Text}
 	hasPlainTitle := it.file == nil && known && it.view.job.isChosen() // its parse_mode applies only to its text
 
 	// Such a subject has no markup to convert, and only needs escaping.
 	if it.isMarkdown() || hasPlainTitle {
-		it.view.Subject = escaped(it.view.chat.escape(to.markup, string(it.view.Subject)))
+		it.view.subject = escaped(it.view.chat.escape(to.markup, string(it.view.subject)))
 		texts = texts[1:]
 	}
 

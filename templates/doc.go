@@ -84,6 +84,9 @@
 // The "digest" file is skipped if it fails on items that are all plain payloads. The layout is left out of a combined email if
 // the items lack its variables. If all items are plain, either is also left out if it prints a missing unsubscribe link.
 //
+// If the layout has no "text", and has "autotext" or an item uses .TextFromHTML, the combined email's text includes that of the
+// layout's HTML.
+//
 // If two items have different images with one contentId, the later items go into the next digest. If all items are plain, the
 // default summary remains instead, as it does beyond 20 attachments. While only some workers have templates, the attempts of a
 // digest of plain items can differ. They have the same delivery key, recipient and items.

@@ -101,12 +101,17 @@ func (f formats) money(code string, value any) (string, error) {
 	}
 
 	n := parseNumber(value)
-	if n == nil || !n.IsInt() {
+	if n == nil {
 		return "", problem(minorUnitsRule)
 	}
 
-	if doubt := doubtOf(value); doubt > f.tolerates {
+	if doubt := doubtOf(value); n.IsInt() && doubt > f.tolerates {
 		return "", doubt
+	}
+
+	n, isWhole := nearestWhole(n)
+	if !isWhole {
+		return "", problem(minorUnitsRule)
 	}
 
 	minorPerMajor := parseNumber(fmt.Sprint("1e", digits))
@@ -116,6 +121,13 @@ func (f formats) money(code string, value any) (string, error) {
 	}
 
 	return f.formatAmount(n, digits, code), nil
+}
+
+// nearestWhole reports whether n is within a millionth of a whole number. In floating point, 19.99*100 is 1998.9999999999998.
+func nearestWhole(n *big.Rat) (whole *big.Rat, ok bool) {
+	whole, _ = new(big.Rat).SetString(n.FloatString(0))
+	distance := new(big.Rat).Sub(n, whole)
+	return whole, distance.Abs(distance).Cmp(big.NewRat(1, 1_000_000)) <= 0
 }
 
 // A doubt arises from a whole number that was written with decimals, and so is probably in major units. As an error, it stops a run,

@@ -31,6 +31,8 @@ func (f *file) functions(own map[string]any) template.FuncMap {
 		"printf":     printf,
 		"default":    orDefault,
 		"dict":       dict,
+		"inZone":     inNamedZone,
+		"_itemsMark": func() string { return itemsMark },
 		"linebreaks": linebreaks,
 		"raw":        func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) },
 		"eq":         equalsAny,

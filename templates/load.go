@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
@@ -50,6 +51,8 @@ type library struct {
 
 	// modifiesData is set if one of funcs could modify a variable, so that each job needs its own copy.
 	modifiesData bool
+
+	hasBrandFunc bool
 
 	// files and layouts are keyed by directory and lowercase stem, as in "mention/email.de".
 	files   map[string]*file
@@ -96,6 +99,9 @@ type file struct {
 
 	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
 	wasText bool
+
+	// frame is set for the built-in digest if its layout has only HTML; see addLayoutText.
+	frame *file
 
 	dates dateCalls
 
@@ -177,6 +183,7 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 		funcs:        cfg.Funcs,
 		schemes:      cfg.URLSchemes,
 		modifiesData: mayModifyArguments(cfg.Funcs),
+		hasBrandFunc: cfg.Brand != nil,
 		files:        map[string]*file{},
 		layouts:      map[string]trees{},
 		names:        map[string]bool{},
@@ -382,7 +389,7 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 	}
 
 	if !l.names[name] {
-		return nil, fmt.Errorf("the template %q does not exist", name)
+		return nil, fmt.Errorf("the template %q does not exist%s", name, templateaccess.PrefixHint(l.stems, name))
 	}
 
 	return nil, fmt.Errorf("the template %q has no file %s%s for the channel %s", name, baseOf(string(channel)), extension, channel)

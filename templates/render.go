@@ -96,6 +96,10 @@ type job struct {
 	out      *output     // of the part that started last
 	lastHTML printedHTML // in this run of the file
 
+	// The subject that this run of the file has rendered, and for which view.
+	subject   string
+	subjectOf *view
+
 	// What the templates have read.
 	usedUser   bool
 	usedZone   bool
@@ -113,13 +117,16 @@ type view struct {
 	ScheduledAt time.Time
 
 	// The rendered content of an item, for the template "digest".
-	Subject escaped
+	subject escaped
 	Text    escaped
 	HTML    htmltemplate.HTML
 
 	job   *job
 	user  user
 	items []*view
+
+	keptSubject string // of the payload, which replaces the rendered one
+	derivesText bool   // its part "text" has called TextFromHTML
 
 	// forTelegram is set if the payload has the member "telegram".
 	forTelegram bool
@@ -136,6 +143,7 @@ func (j *job) newView(payload parsedPayload, scheduledAt time.Time) *view {
 		ScheduledAt: scheduledAt.UTC(),
 		job:         j,
 		user:        payload.user,
+		keptSubject: stringOf(payload.kept["subject"]),
 		forTelegram: payload.kept["telegram"] != nil,
 		chat:        cmp.Or(chatOf(payload.kept["subscription"]), j.sampleChat),
 		shared:      payload.shared,
@@ -172,6 +180,21 @@ func (r reader) Unread() (int, error) {
 	return n, nil
 }
 
+// Subject returns the message's subject, or that of a digest's item. It is escaped like a variable, unless it is already in the
+// channel's markup.
+func (v *view) Subject() any {
+	j := v.job
+	switch {
+	case j.subjectOf != v:
+		return v.subject
+	case v.keptSubject != "":
+		return v.keptSubject
+	case j.file.markup == slack || j.file.markup == telegram:
+		return escaped(j.subject)
+	}
+	return j.subject
+}
+
 // UnsubscribeURL returns the recipient's opt-out link.
 func (v *view) UnsubscribeURL() link {
 	v.job.usedLink = true
@@ -190,6 +213,10 @@ func (v *view) TextFromHTML() (string, error) {
 	page := j.page
 	if page == nil {
 		return "", problem(`needs the part "html", and cannot be used in it`)
+	}
+
+	if j.out.part == "text" {
+		v.derivesText = true
 	}
 
 	// A call from within the part "html" must fail instead of recursing.
@@ -271,6 +298,7 @@ type draft struct {
 func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths lengths) (draft, error) {
 	j.dependOn(f.version)
 	j.lastHTML = printedHTML{}
+	j.subjectOf = nil
 	d := draft{members: members{}}
 	left := maxRenderedBytes
 
@@ -307,6 +335,12 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 		out.placeVariables(s)
 		if err := j.setPart(&d, f, part, s); err != nil {
 			return draft{}, err
+		}
+
+		if part == "subject" && !f.isCombined() { // the built-in digest is given its subject
+			j.subject = stringOf(d.members[part])
+			j.subjectOf = v
+			j.lastHTML = printedHTML{} // it may lack the subject
 		}
 	}
 

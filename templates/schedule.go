@@ -21,6 +21,7 @@ type checkResult struct {
 	listsItems bool        // its own file reads .Items
 	tooLong    error       // it does not fit its channel
 	lengths    map[int]int // of its variables, if it was shortened
+	warning    string      // of a relative link
 }
 
 // checkNotification renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
@@ -32,7 +33,7 @@ func (l *library) checkNotification(n notifyq.Notification, payload parsedPayloa
 		zone:         n.TimeZone,
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
-		findBrand:    l.fileBrand(n.Tenant),
+		findBrand:    fixedBrand(l.brandFile.For(n.Tenant)), // Config.Brand could wait for a second connection
 	}
 	f, err := j.find(payload.name, n.Channel, payload.locale)
 	if err != nil {
@@ -82,7 +83,8 @@ func (l *library) checkNotification(n notifyq.Notification, payload parsedPayloa
 	return result, nil
 }
 
-// dryRun renders a job alone, and as a digest if there are items. It updates the result's listsItems, lengths and tooLong.
+// dryRun renders a job alone, and as a digest if there are items. It updates the result's listsItems, lengths, tooLong and
+// warning.
 func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem, result *checkResult) (alone, digest members, err error) {
 	j.cachedLengths = result.lengths // the search would take most of the caller's transaction
 	j.usedItems = false
@@ -107,6 +109,9 @@ func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem,
 
 	if err := j.refusal(); err != nil {
 		return nil, nil, err
+	}
+	if result.warning == "" {
+		result.warning = j.linkWarning(f, v, alone, digest)
 	}
 	if result.tooLong == nil {
 		result.tooLong = j.tooLongError(f, cmp.Or(excess, j.cutSubject))
@@ -143,6 +148,7 @@ type cacheKey struct {
 	chat         chat
 	locale       string
 	kept         string
+	subject      string // of the payload, which a layout may print
 	policyZone   string
 	data         [sha256.Size]byte
 	minute       int64
@@ -161,6 +167,7 @@ func newCacheKey(n *notifyq.Notification, m *parsedPayload, f *file, policyZone 
 		file:         f,
 		chat:         chatOf(m.kept["subscription"]),
 		locale:       m.locale,
+		subject:      stringOf(m.kept["subject"]),
 		policyZone:   policyZone,
 		minute:       now.Unix(),
 		isDigestItem: n.Digest != nil,
@@ -233,7 +240,7 @@ func (c *cache) get(key cacheKey, u user, zone string) (checkResult, bool) {
 func (c *cache) put(key cacheKey, result checkResult) {
 	const entryOverhead = 512
 
-	weight := entryOverhead + len(key.kept) + len(key.user.ID) + len(key.user.Name)
+	weight := entryOverhead + len(key.kept) + len(key.subject) + len(key.user.ID) + len(key.user.Name)
 	for _, value := range result.rendered {
 		weight += len(value)
 	}

@@ -184,7 +184,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 
 	cfg.Validate = markedLike(validate, func(n notifyq.Notification) error {
 		if content.IsTemplate(n.Payload) {
-			rendered, err := s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User))
+			rendered, err := s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User), nil)
 			if err != nil {
 				return err
 			}
@@ -209,8 +209,8 @@ func markedLike[T any](original, wrapper func(T) error) func(T) error {
 
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the
 // default language. Otherwise, it fails alone when it is sent.
-func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) error) (json.RawMessage, error) {
-	rendered, err := s.render(n, itemOptions{}, true)
+func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) error, warn func(string)) (json.RawMessage, error) {
+	rendered, err := s.render(n, itemOptions{warn: warn}, true)
 	if err != nil {
 		return nil, asInvalid(err)
 	}
@@ -236,7 +236,7 @@ func (s *Set) renderLenient(n notifyq.Notification, check func(json.RawMessage) 
 	reference := members{"name": quote(m.name), "data": []byte(data)}
 	n.Payload = content.WithTemplate(m.kept.encode(), reference.encode(), content.User{ID: m.user.ID, Name: "Any Body"})
 
-	rendered, err := s.renderValid(n, check)
+	rendered, err := s.renderValid(n, check, nil)
 	if err != nil {
 		return nil, false
 	}
@@ -277,6 +277,7 @@ type itemOptions struct {
 	policyZone   string
 	untranslated bool
 	chosen       bool
+	warn         func(string) // gets a likely mistake; it may be nil
 }
 
 func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
@@ -292,7 +293,12 @@ func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
 		n.Digest = &notifyq.Digest{}
 	}
 
-	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen}
+	options := itemOptions{
+		policyZone:   i.PolicyZone,
+		untranslated: i.Untranslated,
+		chosen:       i.Chosen,
+		warn:         i.Warn,
+	}
 	return s.render(n, options, false)
 }
 
@@ -340,6 +346,10 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 
 	if options.chosen && !canJoin(rendered, parsed.kept, result.listsItems) {
 		return nil, &content.RenderError{Cause: errNotJoined}
+	}
+
+	if result.warning != "" && options.warn != nil && !parsed.kept.hasAny("html") {
+		options.warn(result.warning)
 	}
 	return rendered.payload(), nil
 }

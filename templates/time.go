@@ -97,20 +97,53 @@ func markUTC(list *parse.ListNode) {
 	}
 }
 
-// Date formats a time in the zone that inZone chooses. A date without a time is the same in every zone.
+// A zonedTime is shown in its own zone, whoever reads it.
+type zonedTime struct{ time time.Time }
+
+// String is what a template prints without Date.
+func (z zonedTime) String() string { return z.time.Format(time.RFC3339) }
+
+// inNamedZone is the function inZone. It returns a value for Date.
+func inNamedZone(name string, value any) (any, error) {
+	zone := timing.Zone(name)
+	if zone == nil {
+		return nil, problem("needs an IANA time zone that this process knows, such as Europe/London")
+	}
+
+	t, hasClock, err := parseTime(value)
+	if err != nil {
+		return nil, err
+	}
+	if !hasClock {
+		return value, nil
+	}
+	return zonedTime{time: t.In(zone)}, nil
+}
+
+func parseTime(value any) (t time.Time, hasClock bool, err error) {
+	switch value := value.(type) {
+	case time.Time:
+		return value, true, nil
+	case zonedTime:
+		return value.time, true, nil
+	case string:
+		if t, hasClock, ok := timing.ParseDateOrTime(value); ok {
+			return t, hasClock, nil
+		}
+	}
+	return time.Time{}, false, timeRule
+}
+
+// Date formats a time in the zone that the template names, or else in the one that job.inZone chooses. A date without a time is the
+// same in every zone.
 func (v *view) Date(layout string, value any) (string, error) {
 	j := v.job
 	f := j.file.formats()
 	f.readerLocale = v.Locale
 
-	t, hasClock := value.(time.Time)
-	if !hasClock {
-		var ok bool
-		s, _ := value.(string)
-		t, hasClock, ok = timing.ParseDateOrTime(s)
-		if !ok {
-			return "", timeRule
-		}
+	t, hasClock, err := parseTime(value)
+	if err != nil {
+		return "", err
 	}
 
 	layout, labelled := strings.CutPrefix(layout, utcMark)
@@ -118,8 +151,16 @@ func (v *view) Date(layout string, value any) (string, error) {
 
 	if hasClock {
 		literalUTC := labelled || saysUTC.MatchString(layout)
-		local := j.inZone(t, layout, literalUTC)
-		return f.date(local, layout), nil
+		printedZone := "another time zone"
+		if _, named := value.(zonedTime); !named {
+			t = j.inZone(t, literalUTC)
+			printedZone = "the job's own time zone"
+		}
+
+		if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
+			j.addNote(note{text: j.file.path + ": the template says UTC, but .Date printed " + printedZone + "; write MST or Z07:00 instead"})
+		}
+		return f.date(t, layout), nil
 	}
 
 	printed := f.date(t, layout)
@@ -132,7 +173,7 @@ func (v *view) Date(layout string, value any) (string, error) {
 }
 
 // inZone returns t in the job's zone, or else in the policy's, or else with its own offset.
-func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
+func (j *job) inZone(t time.Time, literalUTC bool) time.Time {
 	j.usedZone = true
 	name := j.zone
 	if name == "" && !literalUTC && j.policyZone != nil {
@@ -147,11 +188,7 @@ func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 		zone = cmp.Or(zone, time.UTC)
 	}
 
-	t = t.In(cmp.Or(zone, t.Location()))
-	if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
-		j.addNote(note{text: j.file.path + ": the template says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
-	}
-	return t
+	return t.In(cmp.Or(zone, t.Location()))
 }
 
 // dateCalls is what a file's source shows of its calls of Date and money.

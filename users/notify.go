@@ -158,6 +158,9 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		c.warnOfExtra(warnCtx, &n, &f.category)
 	}
 	c.warnOfDevices(warnCtx, f)
+	if f.payloads.mistake != "" {
+		c.warn(warnCtx, "notify", f.payloads.mistake)
+	}
 
 	result.Warning = warnings()
 	if result.Warning != "" {

@@ -312,7 +312,8 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 				return covers(notifyq.Channel(stem), notifyq.Channel(own))
 			})
 			if !found {
-				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s", name, own, channel))
+				hint := templateaccess.PrefixHint(files, name)
+				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s%s", name, own, channel, hint))
 			}
 		}
 	}

@@ -40,6 +40,7 @@ type payloadBuilder struct {
 
 	missingChannels []notifyq.Channel // the channels for which check found no file
 	warnings        []channelGap
+	mistake         string // the first likely mistake in a template, such as a relative link
 
 	shapes map[shapeKey]payloadShape
 	parts  map[notifyq.Channel]sharedParts
@@ -454,6 +455,7 @@ func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.
 		InDigest:  digest != nil,
 		Sensitive: p.notice.Sensitive,
 		Tenant:    p.tenant,
+		Warn:      func(text string) { p.mistake = cmp.Or(p.mistake, text) },
 	})
 
 	return rendered, withFieldName("Template", err)
@@ -519,7 +521,11 @@ func (c *Client) missingFiles(ctx context.Context) ([]templateaccess.MissingFile
 		category := all[name]
 		for _, channel := range category.channels() {
 			if len(templateaccess.Serving(stems, string(channel))) == 0 {
-				missing = append(missing, templateaccess.MissingFile{Category: name, Channel: string(channel)})
+				missing = append(missing, templateaccess.MissingFile{
+					Category: name,
+					Channel:  string(channel),
+					Hint:     templateaccess.PrefixHint(files, name),
+				})
 			}
 		}
 	}

@@ -2,8 +2,10 @@ package users_test
 
 import (
 	"context"
+	"encoding/json"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/jackc/pgx/v5/stdlib"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/suppressioncsv"
+	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -27,6 +30,40 @@ func TestNotifyWarnsOfDevicesThatPushDoesNotCover(t *testing.T) {
 	}
 	require.Empty(t, warningsAfter("PUSH.ios"))
 	require.Contains(t, warningsAfter("IOS"), `The category "news" skips devices on "IOS"`)
+}
+
+func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	mail := &fstest.MapFile{Data: []byte(`{{define "subject"}}Hi{{end}}<a href="{{.Data.url}}">Open</a>`)}
+	open := func(file string) (*users.App, error) {
+		set, err := templates.New(templates.Config{FS: fstest.MapFS{file: mail}})
+		require.NoError(t, err)
+		return users.Open(t.Context(), a.pool, newSetup(t, a.db, func(s *users.Setup, d *users.Declaration) {
+			s.Config.Templates = set
+			d.Via = []users.Via{{Channel: email}}
+		}))
+	}
+
+	_, err := open("templates/news/email.tmpl")
+	require.ErrorContains(t, err, `fs.Sub(files, "templates")`)
+
+	app, err := open("news/email.tmpl")
+	require.NoError(t, err)
+	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com")))
+
+	const want = "news/email.tmpl has a relative link"
+	data := json.RawMessage(`{"url":"/c/1"}`)
+	result, err := app.Users.Notify(t.Context(), users.Notice{Key: "n", Category: "news", To: []string{"ann"}, Data: data})
+	require.NoError(t, err)
+	require.Contains(t, result.Warning, want)
+
+	payload, err := templates.Payload("news", "", data)
+	require.NoError(t, err)
+	require.Contains(t, a.warningsOf(func(ctx context.Context) error {
+		_, err := app.Queue.Schedule(ctx, notifyq.Notification{IdempotencyKey: "j", Channel: email, Recipient: "ann@example.com", Payload: payload})
+		return err
+	}), want)
 }
 
 // warningsOf returns the warnings of a call that succeeds.

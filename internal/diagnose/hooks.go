@@ -186,7 +186,7 @@ func (s *snapshot) hookProblems() []Problem {
 			Category: m.Category,
 			Channel:  m.Channel,
 			Text: "The category " + m.Category + " has the channel " + m.Channel +
-				", but its template has no file for it in the default language.",
+				", but its template has no file for it in the default language" + m.Hint + ".",
 			Advice: Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
 		})
 	}

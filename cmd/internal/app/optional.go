@@ -84,7 +84,7 @@ func (n *Node) withChecks(cfg notifyq.ClientConfig) notifyq.ClientConfig {
 		served[channel] = true
 	}
 
-	core.Of(&cfg).Render = func(job notifyq.Notification, _ func(json.RawMessage) error) (json.RawMessage, error) {
+	core.Of(&cfg).Render = func(job notifyq.Notification, _ func(json.RawMessage) error, _ func(string)) (json.RawMessage, error) {
 		if !store.EntryFor(served, job.Channel, job.User) {
 			return job.Payload, nil
 		}

@@ -73,7 +73,10 @@ func (b Brand) LogoOrigin() string { return originOf(b.LogoURL) }
 // originOf returns "" unless link uses HTTPS, or HTTP on loopback, and has no credentials.
 func originOf(link string) string {
 	u, err := url.Parse(link)
-	if err != nil || u.User != nil {
+	if err != nil {
+		return ""
+	}
+	if u.User != nil {
 		return ""
 	}
 
@@ -90,7 +93,10 @@ func originOf(link string) string {
 	if !validHost.MatchString(host) {
 		host, err = idna.Lookup.ToASCII(host)
 	}
-	if err != nil || !validHost.MatchString(host) {
+	if err != nil {
+		return ""
+	}
+	if !validHost.MatchString(host) {
 		return ""
 	}
 

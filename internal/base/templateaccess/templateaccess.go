@@ -92,6 +92,8 @@ type Item struct {
 	Chosen       bool // it is an error if the message could not join a digest that its user has chosen
 	Untranslated bool // it gets the default language, but still its reader's formats
 	Payload      []byte
+
+	Warn func(string) // gets a likely mistake; it may be nil
 }
 
 // RenderItem is like the Render method of set, but a template that fails gives a *content.RenderError.
@@ -101,6 +103,28 @@ func RenderItem(set Set, item *Item) ([]byte, error) { return set.sampleSource()
 type MissingFile struct {
 	Category string
 	Channel  string
+	Hint     string // see [PrefixHint]
+}
+
+// PrefixHint returns the end of an error's text if a template is missing only because all are in one subdirectory, as with
+// "//go:embed templates". Otherwise it returns "". files is a result of [Files].
+func PrefixHint(files map[string][]string, name string) string {
+	prefix := ""
+	for found := range files {
+		if dir, ok := strings.CutSuffix(found, "/"+name); ok && (prefix == "" || len(dir) < len(prefix)) {
+			prefix = dir
+		}
+	}
+
+	for found := range files {
+		if !strings.HasPrefix(found, prefix+"/") {
+			return ""
+		}
+	}
+	if prefix == "" {
+		return ""
+	}
+	return `; all templates are in "` + prefix + `", so use that directory, as with fs.Sub(files, "` + prefix + `")`
 }
 
 // Stem returns a channel as file names are compared, such as "push.ios".

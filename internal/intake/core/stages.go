@@ -14,8 +14,8 @@ import (
 // ClientStages is what this module's other packages add to a notifyq.ClientConfig.
 type ClientStages[Notification any] struct {
 	// Render returns the payload of a templated notification, rendered and accepted by check, which may be nil.
-	// templates.Set.Attach sets it, together with the Templates for Reveal.
-	Render    func(n Notification, check func(json.RawMessage) error) (json.RawMessage, error)
+	// It passes a likely mistake to warn, which may be nil too. templates.Set.Attach sets it, together with the Templates for Reveal.
+	Render    func(n Notification, check func(json.RawMessage) error, warn func(string)) (json.RawMessage, error)
 	Templates *templateaccess.Source
 
 	// AcceptsRecipient is set if all validators only call the checks of providers. It reports whether they accept a recipient

@@ -43,6 +43,7 @@ var invariants = []struct {
 	{"contact", callsGoToCurrentContacts},
 	{"zone", callsHaveTheirUsersZone},
 	{"clock", timesAreInTheirZone},
+	{"brand", brandsAreTheTenants},
 	{"move", onlyUnsentJobsMove},
 	{"preference", preferencesHold},
 	{"read", readItemsAreNotSent},

@@ -31,6 +31,20 @@ const appointment = "2030-07-01T10:00:00+02:00"
 // appointmentIn has what a message shows, by its zone. The texts are equally long, so that they do not affect shortening.
 var appointmentIn = map[string]string{"Asia/Tokyo": "17:00 +0900", "UTC": "08:00 +0000", "": "10:00 +0200"}
 
+// brandOf has the member "brand" of a message, by its tenant. It comes from the file, because a pause would make a function time out.
+var brandOf = map[string]string{"": "App", "acme": "Acme", "bolt": "App"}
+
+// brandsAreTheTenants covers the messages that a template has rendered, which all have a clock.
+func brandsAreTheTenants(l *ledger, fail failFunc) {
+	for _, c := range l.calls {
+		for _, m := range c.messages {
+			if m.Clock != "" && m.Brand != brandOf[c.Tenant] {
+				fail("%v shows the brand %q to the tenant %q", c, m.Brand, c.Tenant)
+			}
+		}
+	}
+}
+
 // withoutClock removes the appointment, which each attempt shows in the zone that applies then; see timesAreInTheirZone.
 func withoutClock(payload []byte) string {
 	text := string(payload)
@@ -46,10 +60,12 @@ func newTemplates() (*templates.Set, error) {
 	const item = `{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{.Data.text}} `
 	const text = `{{range .Items}}` + item + `{{.Data.link}} {{end}}`
 	const html = `{{define "html"}}{{range .Items}}{{range .Data.articles}}{{.key}}{{end}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
-	const clock = `{{define "json"}}{"clock":"{{.Date "15:04 -0700" "` + appointment + `"}}"}{{end}}`
+	const clock = `{{define "json"}}{"clock":"{{.Date "15:04 -0700" "` + appointment + `"}}","brand":"{{.Brand.Name}}"}{{end}}`
 	mail := `{{define "subject"}}` + subject + `{{end}}` + strings.Replace(clock, `{"clock"`, `{ {{with .Data.cc}}"cc":{{.}},{{end}}"clock"`, 1)
 	padded := clock + `{{if .Data.long}}{{$p := "` + strings.Repeat(padding, 5000) + `"}}{{$p}} {{end}}` + text
 	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
+		"notifyq-brand.json": {Data: []byte(`{"name":"App","tenants":{"acme":{"name":"Acme"}}}`)},
+
 		"single/email.tmpl": {Data: []byte(mail + `{{define "text"}}` + item + `{{.Data.link}}{{end}}`)},
 		"single/sms.tmpl":   {Data: []byte(clock + item + `{{.Data.link}}`)},
 		"single/push.tmpl":  {Data: []byte(clock + item + `{{define "url"}}{{.Data.link}}{{end}}`)},

@@ -67,6 +67,7 @@ type message struct {
 	Data         json.RawMessage `json:"data,omitempty"`
 	Card         json.RawMessage `json:"chatwebhook,omitempty"`
 	Clock        string          `json:"clock,omitempty"`
+	Brand        string          `json:"brand,omitempty"`
 	Answers      string          `json:"_answers,omitempty"`
 	Prepare      string          `json:"prepare,omitempty"`
 	Shared       string          `json:"shared,omitempty"`
