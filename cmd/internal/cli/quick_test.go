@@ -12,6 +12,7 @@ var quick = []string{
 	"TestSupportCaseFromSearchToErasure",
 	"TestSuppressionsAreAddedListedAndRemoved",
 	"TestTemplatesCheck",
+	"TestTemplatesInitPassesTheStrictCheck",
 
 	// Rules for every command
 	"TestAChangeNeedsAReason",

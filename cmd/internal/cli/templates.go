@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/starter"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -20,11 +22,16 @@ import (
 func templatesCommand() command {
 	return command{
 		name:    "templates",
-		args:    "check [DIR]",
-		summary: "render every template with its sample.json and report faults",
+		args:    "init DIR | check [DIR]",
+		summary: "write starter templates, or check templates for faults",
 		local:   true,
-		details: "It needs no API and no database. DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the\n" +
-			"server. Each file is rendered with the sample.json in its directory: with and without an unsubscribe link, and as a digest.\n" +
+		details: "It needs no API and no database.\n" +
+			"\n" +
+			"init writes a layout, a brand file and the templates welcome, login-code and mention. It creates DIR if necessary. It\n" +
+			"writes nothing if DIR has templates or one of these files. -o json prints an object with the members directory and files.\n" +
+			"\n" +
+			"check renders each file with the sample.json in its directory: with and without an unsubscribe link, and as a digest.\n" +
+			"DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the server.\n" +
 			"In the branches that the sample does not select, only calls, fields and layouts are checked.\n" +
 			"\n" +
 			"An ERROR makes the exit code 1. These are errors:\n" +
@@ -46,10 +53,13 @@ func templatesCommand() command {
 		example: "notifyq templates check -strict",
 		access:  "none",
 		prepare: func(flags *flag.FlagSet) runFunc {
-			strict := flags.Bool("strict", false, "also exit with 1 if there is a warning")
+			strict := flags.Bool("strict", false, "with check, also exit with 1 if there is a warning")
 			return func(s *session, _ context.Context, args []string) error {
+				if len(args) > 0 && args[0] == "init" {
+					return s.initTemplates(args[1:], *strict)
+				}
 				if len(args) == 0 || args[0] != "check" || len(args) > 2 {
-					return usageError("expected check, and at most one directory")
+					return usageError("expected check or init, and at most one directory")
 				}
 
 				dir := s.env("TEMPLATES_DIR")
@@ -66,6 +76,45 @@ func templatesCommand() command {
 			}
 		},
 	}
+}
+
+func (s *session) initTemplates(args []string, strict bool) error {
+	if len(args) != 1 || args[0] == "" {
+		return usageError("init needs one directory, as in: notifyq templates init templates")
+	}
+	if strict {
+		return usageError("-strict applies only to check")
+	}
+
+	dir := args[0]
+	names, err := starter.Write(dir)
+	if err != nil {
+		return err
+	}
+
+	if s.json {
+		raw, err := json.Marshal(struct {
+			Directory string   `json:"directory"`
+			Files     []string `json:"files"`
+		}{dir, names})
+		if err != nil {
+			return err
+		}
+		return s.printJSON(raw)
+	}
+
+	s.println("Wrote " + countNoun(len(names), "file") + " to " + dir + ":")
+	for _, name := range names {
+		s.println("  " + name)
+	}
+
+	s.println("")
+	s.println("Next, put your name, logo and color into " + filepath.Join(dir, "notifyq-brand.json") + ".")
+	if quoted, ok := shellQuote(dir); ok {
+		s.println("To preview the emails at http://localhost:3000/inbox?template, run:")
+		s.println("  TEMPLATES_DIR=" + quoted + " notifyq-api -dev")
+	}
+	return nil
 }
 
 var (

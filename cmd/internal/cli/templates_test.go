@@ -2,6 +2,7 @@ package cli
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -53,5 +54,33 @@ func TestTemplatesCheck(t *testing.T) {
 		require.Regexp(t, c.want, got.out+got.err, c.args)
 		require.Equal(t, c.code, got.code, c.args)
 	}
+	require.Empty(t, api.requests())
+}
+
+func TestTemplatesInitPassesTheStrictCheck(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, nil)
+	dir := filepath.Join(t.TempDir(), "my app", "templates")
+
+	for _, args := range [][]string{{}, {""}, {dir, dir}, {dir, "-strict"}} {
+		got := api.run(t, append([]string{"templates", "init"}, args...)...)
+		require.Equal(t, exitUsage, got.code, args)
+		require.NoDirExists(t, dir)
+	}
+
+	got := api.run(t, "templates", "init", dir)
+	require.Equal(t, exitDone, got.code, got.err)
+	require.Contains(t, got.out, "\n  welcome/email.tmpl\n")
+	require.Contains(t, got.out, "TEMPLATES_DIR='"+dir+"' notifyq-api -dev\n")
+
+	got = api.run(t, "templates", "check", "-strict", dir)
+	require.Equal(t, "OK: "+dir+" has 0 errors and 0 warnings.\n", got.out+got.err)
+
+	got = api.run(t, "templates", "init", dir)
+	require.Equal(t, exitFailed, got.code)
+	require.Contains(t, got.err, "already has templates")
+
+	got = api.run(t, "templates", "init", t.TempDir(), "-o", "json")
+	require.Regexp(t, `^{"directory":".+","files":\["layout.tmpl",.+\]}\n$`, got.out)
 	require.Empty(t, api.requests())
 }
