@@ -20,17 +20,6 @@ var _ = users.Setup{
 	},
 }
 
-func _(people *users.Client) {
-	_, err := people.Notify(ctx, users.Notice{
-		Key:       "comment-981",
-		Category:  "comment",
-		To:        []string{"u42"},
-		DigestKey: "post-42",
-		Data:      []byte(`{"author":"Ben","text":"Looks good"}`),
-	})
-	check(err)
-}
-
 func _(notification *notifyq.Notification) {
 	notification.Digest = &notifyq.Digest{Key: "post-42", Window: 15 * time.Minute}
 }

@@ -53,17 +53,10 @@ func _() {
 	check(err)
 }
 
-func _(t *testing.T, remindTomorrow func(*notifyq.Client, string)) {
-	schema := notifyqtest.NewSchema(t, pool)
-	provider := &notifyqtest.Provider{}
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema})
-	require.NoError(t, err)
-	remindTomorrow(client, "ann@example.com") // your code
-
+func _(t *testing.T, schema string) {
 	require.NoError(t, notifyqtest.Advance(ctx, pool, schema, 25*time.Hour))
 	require.NoError(t, notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
 		Schema:    schema,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
 	}))
-	require.Len(t, provider.To("ann@example.com"), 1)
 }

@@ -10,12 +10,11 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/smtp"
-	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
 
-// The snippets of docs/guides/users.md. Its first program is in usersprogram.
-func _(tx pgx.Tx, watchers []string, data json.RawMessage, token string) {
+// The snippets of docs/guides/users.md.
+func _(tx pgx.Tx, notice users.Notice, token string) {
 	people := app.Users // stores and notifies users
 	client := app.Queue // the *notifyq.Client, for jobs, delivery reports and the console
 	mux := http.NewServeMux()
@@ -34,12 +33,7 @@ func _(tx pgx.Tx, watchers []string, data json.RawMessage, token string) {
 		},
 	}
 
-	result, err := people.In(tx).Notify(ctx, users.Notice{
-		Key:      "comment-981",
-		Category: "comment",
-		To:       watchers,
-		Data:     data,
-	})
+	result, err := people.In(tx).Notify(ctx, notice)
 	use(result, err)
 
 	err = people.AddDevice(ctx, "u42", users.Device{Channel: "PUSH.ios", Token: token})
@@ -50,20 +44,7 @@ func _(tx pgx.Tx, watchers []string, data json.RawMessage, token string) {
 }
 
 // The snippet of the README.
-//
-//nolint:errcheck // a snippet
-func _(set *templates.Set, providers map[notifyq.Channel]notifyq.ProviderConfig, tx pgx.Tx, watchers []string, data []byte) {
-	app, err := users.Open(ctx, pool, users.Setup{
-		Config: users.Config{Templates: set, URL: "https://example.com"},
-		Worker: notifyq.WorkerConfig{Providers: providers},
-		Categories: map[string]users.Declaration{"mention": {
-			Via:    []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelPush}, {Channel: notifyq.ChannelEmail}},
-			Policy: &notifyq.Policy{Unsubscribe: true},
-		}},
-	})
-	app.Mount(mux) // the inbox, the preference page and unsubscribe links
-	go app.Run(ctx)
-
+func _(tx pgx.Tx, watchers []string, data []byte, err error) {
 	_, err = app.Users.In(tx).Notify(ctx, users.Notice{
 		Key:      "comment-981",
 		Category: "mention",

@@ -1,0 +1,146 @@
+// Command tutorial is the program from docs/tutorial.md.
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"embed"
+	"fmt"
+	"io/fs"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
+)
+
+//go:embed templates
+var files embed.FS
+
+const page = `<!doctype html>
+<script type="module" src="/me/inbox.js"></script>
+<notifyq-inbox token-url="/inbox-token"></notifyq-inbox>
+<form method="post" action="/comments"><button>Mention Ann</button></form>`
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+
+	if err := run(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	pool, err := pgxpool.New(ctx, os.Getenv("DATABASE_URL"))
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
+		return err
+	}
+
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(os.Getenv("ADDR"), "127.0.0.1:8080"))
+	if err != nil {
+		return err
+	}
+
+	url := "http://" + listener.Addr().String()
+	app, err := open(ctx, pool, notifyq.DefaultSchema, url, notifyq.ProviderFunc(saveMail))
+	if err != nil {
+		return err
+	}
+
+	go func() { log.Fatal(http.Serve(listener, routes(app))) }()
+	fmt.Println("Open", url)
+	return app.Run(ctx) // sends email until Ctrl-C
+}
+
+func open(ctx context.Context, pool *pgxpool.Pool, schema, url string, email notifyq.Provider) (*users.App, error) {
+	dir, err := fs.Sub(files, "templates") // the layout must be at the top
+	if err != nil {
+		return nil, err
+	}
+
+	set, err := templates.New(templates.Config{FS: dir})
+	if err != nil {
+		return nil, err
+	}
+
+	app, err := users.Open(ctx, pool, users.Setup{
+		Config: users.Config{Templates: set, URL: url}, // where unsubscribe links lead
+		Client: notifyq.ClientConfig{Schema: schema},
+		Worker: notifyq.WorkerConfig{
+			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: email}},
+		},
+		Categories: map[string]users.Declaration{"mention": {
+			Title:  "Mentions",
+			Via:    []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelEmail}},
+			Policy: &notifyq.Policy{Unsubscribe: true},
+		}},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return app, app.Users.Put(ctx, users.User{ // normally when she signs up
+		ID:        "u42",
+		Name:      "Ann",
+		Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: "ann@example.com"},
+	})
+}
+
+func mentionAnn(ctx context.Context, app *users.App, commentID string) error {
+	_, err := app.Users.Notify(ctx, users.Notice{
+		Key:      "comment-" + commentID,
+		Category: "mention",
+		To:       []string{"u42"},
+		Data:     []byte(`{"author": "Ben", "title": "Launch plan", "comment": "Ready?", "url": "https://example.com/plan"}`),
+	})
+	return err
+}
+
+func routes(app *users.App) *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, page) })
+
+	mux.HandleFunc("POST /comments", func(w http.ResponseWriter, r *http.Request) {
+		if err := mentionAnn(r.Context(), app, rand.Text()); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		http.Redirect(w, r, "/", http.StatusSeeOther)
+	})
+
+	mux.HandleFunc("POST /inbox-token", func(w http.ResponseWriter, r *http.Request) {
+		token, err := app.Users.Token(r.Context(), "u42", time.Hour) // use the signed-in user's ID
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		_, _ = fmt.Fprint(w, token)
+	})
+
+	app.Mount(mux) // after your own routes; adds /me/ and /unsubscribe/
+	return mux
+}
+
+func saveMail(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+	mail, err := message.ParseEmail(d.Payload)
+	if err != nil {
+		return notifyq.Receipt{}, notifyq.Permanent(err)
+	}
+	return notifyq.Receipt{}, os.WriteFile("mail.html", []byte(mail.HTML), 0o600)
+}
