@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/dev/inbox"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/health"
@@ -52,8 +53,15 @@ type NodeConfig struct {
 	// OpenBroker is required for a worker with OUTBOX_BROKER_URL.
 	OpenBroker OpenBroker
 
-	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker. It also reloads and previews templates.
+	// Inbox serves the start page at /, and the messages of the mock provider at /inbox. It needs API and Worker. It also reloads
+	// and previews templates.
 	Inbox bool
+
+	// BaseURL is the node's own address, for the start page.
+	BaseURL string
+
+	// TemporaryDB means that the database is deleted on exit, so the start page may store samples.
+	TemporaryDB bool
 
 	// OnReady, if set, is called once, when /readyz first succeeds.
 	OnReady func()
@@ -163,8 +171,7 @@ func (n *Node) isPolling() bool {
 
 // initClients loads the templates, and creates the clients for the queue and for users. replica may be nil.
 func (n *Node) initClients(replica *pgxpool.Pool) error {
-	s := n.cfg.Settings
-	webhooks, err := tenantWebhooks(s)
+	cfg, err := n.clientConfig(replica)
 	if err != nil {
 		return err
 	}
@@ -174,7 +181,24 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 		return err
 	}
 
-	cfg := notifyq.ClientConfig{
+	n.client, err = notifyq.NewClient(n.pool, n.withChecks(cfg))
+	if err != nil {
+		return err
+	}
+
+	n.users, err = n.newUsers()
+	return err
+}
+
+// clientConfig returns a configuration without validators. replica may be nil.
+func (n *Node) clientConfig(replica *pgxpool.Pool) (notifyq.ClientConfig, error) {
+	s := n.cfg.Settings
+	webhooks, err := tenantWebhooks(s)
+	if err != nil {
+		return notifyq.ClientConfig{}, err
+	}
+
+	return notifyq.ClientConfig{
 		Reads:          replica,
 		Schema:         s.DatabaseSchema,
 		Logger:         n.log,
@@ -187,14 +211,7 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 		TraceContext:   traceContext,
 		RecipientKey:   recipientKey(s),
 		TenantWebhooks: webhooks,
-	}
-	n.client, err = notifyq.NewClient(n.pool, n.withChecks(cfg))
-	if err != nil {
-		return err
-	}
-
-	n.users, err = n.newUsers()
-	return err
+	}, nil
 }
 
 // healthConfig returns the health checks for the database and its replica, which may be nil.
@@ -317,15 +334,21 @@ func (n *Node) apiRoutes() (http.Handler, error) {
 		cfg.Demo = receiver
 	}
 
+	var preview *inbox.Inbox
 	if n.cfg.Inbox {
-		inbox := provider.NewInbox(s, n.worker.providers, n.client, n.log)
-		inbox.Users = s.Users
-		cfg.Inbox = inbox
+		preview = provider.NewInbox(s, n.worker.providers, n.client, n.log)
+		preview.Users = s.Users
+		cfg.Inbox = n.devPages(preview)
 	}
 
-	api, err := standalone.New(cfg)
+	var api http.Handler
+	api, err = standalone.New(cfg)
 	if err != nil {
 		return nil, err
+	}
+
+	if n.hasSamples() {
+		api = n.routeSamples(api, cfg, preview)
 	}
 
 	patterns, err := standalone.Patterns()

@@ -45,7 +45,7 @@ func Run(ctx context.Context, d app.Development) error {
 	if err = prepareDatabase(ctx, s, temporaryDB, show); err != nil {
 		err = ignoreInterrupt(ctx, err)
 	} else {
-		err = serve(ctx, d, s, listener)
+		err = serve(ctx, d, s, listener, temporaryDB)
 	}
 
 	err = errors.Join(err, db.Stop())
@@ -54,7 +54,7 @@ func Run(ctx context.Context, d app.Development) error {
 }
 
 // serve runs everything on a database that is ready.
-func serve(ctx context.Context, d app.Development, s settings.Settings, listener net.Listener) error {
+func serve(ctx context.Context, d app.Development, s settings.Settings, listener net.Listener, temporaryDB bool) error {
 	address := ownAddress(s.Host, listener.Addr())
 	useDemoWebhook(&s, address)
 	allowTenantWebhooks(&s, listener.Addr())
@@ -63,13 +63,15 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	s.PublicURL = cmp.Or(s.PublicURL, baseURL)
 
 	node, err := app.NewNode(ctx, app.NodeConfig{
-		Name:     "notifyq-api",
-		Settings: s,
-		Logger:   app.NewLogger(d.Stderr, s.LogLevel),
-		API:      true,
-		Worker:   true,
-		Inbox:    true,
-		OnReady:  func() { screen{out: d.Stdout}.printWelcome(s, baseURL) },
+		Name:        "notifyq-api",
+		Settings:    s,
+		Logger:      app.NewLogger(d.Stderr, s.LogLevel),
+		API:         true,
+		Worker:      true,
+		Inbox:       true,
+		BaseURL:     baseURL,
+		TemporaryDB: temporaryDB,
+		OnReady:     func() { screen{out: d.Stdout}.printWelcome(s, baseURL, app.NoSamples(s, temporaryDB) == "") },
 	})
 	if err != nil {
 		return err

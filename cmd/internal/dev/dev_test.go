@@ -225,13 +225,13 @@ func TestWelcomeScreenMatchesSettings(t *testing.T) {
 	require.Equal(t, "the providers ses, twilio, which send real notifications,", describeProviders(settings.Settings{
 		Provider: settings.ProviderMock, Own: map[notifyq.Channel]settings.Own{"EMAIL": {Provider: "ses"}, "SMS": {Provider: "twilio"}},
 	}))
-	screen{&w}.printWelcome(settings.Settings{Provider: settings.ProviderSMTP, WebhookURL: "https://shop.example/hook"}, base)
+	screen{&w}.printWelcome(settings.Settings{Provider: settings.ProviderSMTP, WebhookURL: "https://shop.example/hook"}, base, false)
 	require.Contains(t, w.String(), "with the smtp provider, which sends real notifications, and the webhook endpoint at WEBHOOK_URL.")
 	require.NotContains(t, w.String(), "mock")
 	require.NotContains(t, w.String(), "/docs")
 	require.NotContains(t, w.String(), "shop.example")
 	require.NotContains(t, w.String(), "/console")
-	screen{&w}.printWelcome(settings.Settings{Console: true}, base)
+	screen{&w}.printWelcome(settings.Settings{Console: true}, base, false)
 	require.Contains(t, w.String(), "Web console: "+base+"/console/\n")
 
 	for text, how := range map[string]struct {

@@ -30,7 +30,7 @@ func (s screen) printDatabase(at *pgx.ConnConfig, schema string) {
 }
 
 // printWelcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
-func (s screen) printWelcome(set settings.Settings, base string) {
+func (s screen) printWelcome(set settings.Settings, base string, hasSamples bool) {
 	s.printLine("\nnotifyq is running, with %s and %s. Try:\n", describeProviders(set), describeWebhook(set, base))
 	if runtime.GOOS == "windows" {
 		s.printLine("  # Use a POSIX shell such as Git Bash. cmd.exe and Windows PowerShell treat the quotes differently.")
@@ -69,14 +69,20 @@ func (s screen) printWelcome(set settings.Settings, base string) {
 	}
 
 	if set.Docs {
-		s.printLine("\nAPI documentation: %s/docs and %s/openapi.json. Press Ctrl-C to stop.\n", base, base)
-	} else {
-		s.printLine("\nPress Ctrl-C to stop.\n")
+		s.printLine("\nAPI documentation: %s/docs and %s/openapi.json", base, base)
 	}
 
 	if len(set.APIKeys) > 0 {
-		s.printLine("API_KEYS is set: add -H 'Authorization: Bearer ...' with one of the keys to each command.\n")
+		s.printLine("\nAPI_KEYS is set: add -H 'Authorization: Bearer ...' with one of the keys to each command.")
 	}
+
+	// The last lines are the ones that stay in view.
+	if hasSamples {
+		s.printLine("\nStart here: open %s/ and send a sample with one click.", base)
+	} else {
+		s.printLine("\nStart page: %s/", base)
+	}
+	s.printLine("Press Ctrl-C to stop.\n")
 }
 
 func describeProviders(set settings.Settings) string {

@@ -220,6 +220,9 @@ func Load(environ []string, o Options) (Settings, error) {
 	c := &checker{settings: s, opts: o, given: given, invalid: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
 	s.deriveDefaults(given)
+	if o.Dev && s.DatabaseURL == "" && given["USERS"] == "" {
+		s.Users = true
+	}
 
 	var lists []setting
 	if o.Only == "" {

@@ -11,7 +11,7 @@ func userRows(s *Settings) []setting {
 	return group(
 		groupUsers,
 		row("USERS", "false", boolean(&s.Users),
-			"enable users, notices, preferences and inboxes; set it for the API and workers"),
+			"enable users, notices, preferences and inboxes; set it for the API and workers; -dev turns it on for its temporary database"),
 		row("USERS_RETENTION_DAYS", "90", integer(&s.UsersRetentionDays, 1, maxKeepDays),
 			"days for which inbox items are kept and repeated notices are recognized").readBy(RoleWorker),
 		row("USERS_ALLOWED_ORIGINS", "", origins(&s.UsersOrigins),

@@ -93,6 +93,16 @@ func (in *Inbox) Add(d notifyq.Delivery) {
 	}
 }
 
+// Find returns the newest message that matches.
+func (in *Inbox) Find(matches func(notifyq.Delivery) bool) (notifyq.Delivery, bool) {
+	for _, e := range in.list() {
+		if matches(e.Delivery) {
+			return e.Delivery, true
+		}
+	}
+	return notifyq.Delivery{}, false
+}
+
 func (in *Inbox) list() []*entry {
 	in.mu.Lock()
 	defer in.mu.Unlock()

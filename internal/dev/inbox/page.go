@@ -53,13 +53,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		HasTemplates: in.Templates.FS != nil,
 	}
 
-	h := w.Header()
-	h.Set("Content-Security-Policy", contentSecurityPolicy+"; script-src 'nonce-"+p.Nonce+"'")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("X-DNS-Prefetch-Control", "off")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cache-Control", "no-store")
+	SetHeaders(w.Header(), p.Nonce)
 
 	query := r.URL.Query()
 	id := query.Get("id")
@@ -85,6 +79,16 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.Payload = truncate(string(p.Selected.Payload), maxPayloadRunes)
 		p.render(w, "inbox")
 	}
+}
+
+// SetHeaders protects a page that shows messages. Only scripts with the nonce may run.
+func SetHeaders(h http.Header, nonce string) {
+	h.Set("Content-Security-Policy", contentSecurityPolicy+"; script-src 'nonce-"+nonce+"'")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("X-DNS-Prefetch-Control", "off")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cache-Control", "no-store")
 }
 
 func (p page) render(w http.ResponseWriter, name string) {

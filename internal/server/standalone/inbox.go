@@ -9,14 +9,15 @@ import (
 	"github.com/notifyq/notifyq/internal/server/route"
 )
 
-// addInbox mounts the preview. It shows every tenant's messages unmasked, so it needs an unrestricted key
+// addInbox mounts the preview and the start page. The preview shows every tenant's messages unmasked, so it needs an unrestricted key
 // once keys exist. A browser sends the key as the password of basic authentication.
 func (h *Handler) addInbox(keys *auth.Door) {
-	h.Add(route.Hidden(http.MethodGet, "/inbox", func(w http.ResponseWriter, r *http.Request) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
 		if authorizeInbox(keys, w, r) {
 			h.cfg.Inbox.ServeHTTP(w, r)
 		}
-	}))
+	}
+	h.Add(route.Hidden(http.MethodGet, "/inbox", serve), route.Hidden(http.MethodGet, "/{$}", serve))
 }
 
 // authorizeInbox reports whether the request may see the preview. If not, it writes the response.

@@ -46,7 +46,7 @@ type Config struct {
 	// Demo serves POST /webhooks/mock. Nil disables it.
 	Demo http.Handler
 
-	// Inbox serves /inbox in -dev mode. It may be nil.
+	// Inbox serves / and /inbox in -dev mode. It may be nil.
 	Inbox http.Handler
 
 	// Reports serves /reports/{provider}. It may be nil.
