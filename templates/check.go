@@ -238,7 +238,7 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 
 // checkLinks may quote the links, because they come from a sample.
 func (c *checker) checkLinks(f *file, m members) {
-	for link := range m.relativeLinks() {
+	for _, link := range m.relativeLinks() {
 		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
 	}
 }

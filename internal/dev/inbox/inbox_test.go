@@ -3,6 +3,7 @@ package inbox
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/google/uuid"
@@ -43,6 +44,15 @@ func TestPageShowsEveryChannelAsText(t *testing.T) {
 		require.NotContains(t, body, "<i>")
 	}
 	require.Len(t, in.list(), 5)
+}
+
+func TestPageWarnsOfRelativeLinks(t *testing.T) {
+	t.Parallel()
+	in := newInbox()
+	for link, warns := range map[string]bool{"/c/1": true, "https://example.com/c/1": false} {
+		query := add(in, notifyq.ChannelEmail, `{"subject":"s","html":"<a href='`+link+`'>Open</a>"}`)
+		require.Equal(t, warns, strings.Contains(get(in, query).Body.String(), "Relative links lead nowhere"), link)
+	}
 }
 
 func TestAttachmentIsDownloaded(t *testing.T) {

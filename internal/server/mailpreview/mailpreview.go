@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/wire/maillink"
 	"github.com/notifyq/notifyq/message"
 )
 
@@ -50,6 +51,9 @@ func Parse(payload json.RawMessage) (Mail, error) {
 	}
 	return m, nil
 }
+
+// RelativeLinks returns the links and images that lead nowhere in a mail.
+func (m Mail) RelativeLinks() []string { return maillink.Relative(m.HTML) }
 
 func joinAddresses(addresses []message.Address) string {
 	texts := make([]string, len(addresses))

@@ -1,0 +1,73 @@
+// Package maillink finds the links that lead nowhere in a mail, because a mail has no base URL.
+package maillink
+
+import (
+	"slices"
+	"strings"
+
+	"golang.org/x/net/html"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+)
+
+const spaces = " \t\n\f\r"
+
+// attributes are those with one URL that mail clients open or load.
+var attributes = []string{"href", "src", "background"}
+
+var (
+	hasScheme = lazyregexp.New(`^[a-zA-Z][a-zA-Z0-9+.-]*:`)
+
+	// vendorPlaceholder matches the start of {{url}}, %url%, <%url%>, *|URL|*, [url], ${url}, -url- and the like. A variable's
+	// delimiters are percent-encoded, which the pattern's % also covers.
+	vendorPlaceholder = lazyregexp.New(`^(?:[{%<*\[$@|]|[-_=:~!+]\S*[-_=:~!+]$)`)
+)
+
+// Relative returns the relative links and images of an HTML page. It omits fragments, vendors' placeholders, and links that start
+// with one of the caller's own placeholders.
+func Relative(page string, placeholders ...string) []string {
+	if !mayHaveRelative(page, placeholders) {
+		return nil
+	}
+
+	var links []string
+	tokenizer := html.NewTokenizer(strings.NewReader(page))
+	for tokenizer.Next() != html.ErrorToken {
+		for _, a := range tokenizer.Token().Attr {
+			if slices.Contains(attributes, a.Key) && isRelative(a.Val, placeholders) {
+				links = append(links, a.Val)
+			}
+		}
+	}
+	return links
+}
+
+// mayHaveRelative spares most pages the tokenizer, because scheduling may run inside the caller's transaction.
+func mayHaveRelative(page string, placeholders []string) bool {
+	for {
+		before, after, found := strings.Cut(page, "=")
+		if !found {
+			return false
+		}
+		page = after
+
+		before = strings.TrimRight(before, spaces)
+		endsWith := func(name string) bool { return strings.EqualFold(before[max(len(before)-len(name), 0):], name) }
+		value := strings.TrimLeft(after, spaces+`"'`)
+		if slices.ContainsFunc(attributes, endsWith) && !strings.HasPrefix(value, "https://") && !hasAnyPrefix(value, placeholders) {
+			return true
+		}
+	}
+}
+
+func isRelative(link string, placeholders []string) bool {
+	link = strings.TrimSpace(link)
+	if link == "" || link[0] == '#' {
+		return false
+	}
+	return !hasScheme.MatchString(link) && !vendorPlaceholder.MatchString(link) && !hasAnyPrefix(link, placeholders)
+}
+
+func hasAnyPrefix(s string, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(s, prefix) })
+}

@@ -1,0 +1,21 @@
+package maillink_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/wire/maillink"
+)
+
+func FuzzRelative(f *testing.F) {
+	f.Add(`<a href="https://example.com"><img src='cid:l'><a href=OWN/1><a href="#top">`)
+	f.Add(`=<a href=`)
+	f.Fuzz(func(t *testing.T, rest string) {
+		links := maillink.Relative(`<a href="/c/1">`+rest, "OWN")
+		require.Equal(t, "/c/1", links[0])
+		for _, link := range links {
+			require.NotRegexp(t, `^(https:|cid:|#|OWN|$)`, link)
+		}
+	})
+}
