@@ -67,13 +67,19 @@ func (c *Client) validate(n Notification) error {
 
 const noTemplates = "names a template, but the client has none; call templates.Set.Attach before NewClient"
 
-// withTemplateWarnings returns a client for one call, which passes the warnings of rendering to ctx's collector or to the log.
+// withTemplateWarnings returns a client for one call, which passes the warnings of rendering to ctx's notice or collector, or to
+// the log.
 func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
 	if core.Of(&c.cfg).Templates == nil {
 		return c
 	}
 
 	clone := *c
+	if notice := core.NoticeOf(ctx); notice != nil {
+		clone.warnOfTemplate = notice.Warn
+		return &clone
+	}
+
 	clone.warnOfTemplate = func(text string) { c.warnSparingly(ctx, "schedule", &c.lastLogged.template, text) }
 	return &clone
 }

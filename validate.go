@@ -342,7 +342,7 @@ func (c *Client) validatorFor(n Notification, similar *similarJobs) func(payload
 
 // noticeChecks is the state of validating one batch of a notice.
 type noticeChecks struct {
-	renders core.Renders
+	renders func(channel string, payload []byte) bool
 	similar map[similarKey]*similarJobs
 }
 
@@ -374,13 +374,13 @@ func (s *similarJobs) verdict() (known bool, err error) {
 
 // withNotice returns a client for one batch, if package users is scheduling a notice for several users.
 func (c *Client) withNotice(ctx context.Context, ns []Notification) *Client {
-	renders := core.NoticeOf(ctx)
-	if renders == nil || !slices.ContainsFunc(ns, func(n Notification) bool { return n.User != ns[0].User }) {
+	notice := core.NoticeOf(ctx)
+	if notice == nil || !slices.ContainsFunc(ns, func(n Notification) bool { return n.User != ns[0].User }) {
 		return c
 	}
 
 	clone := *c
-	clone.notice = &noticeChecks{renders: renders, similar: map[similarKey]*similarJobs{}}
+	clone.notice = &noticeChecks{renders: notice.Renders, similar: map[similarKey]*similarJobs{}}
 	return &clone
 }
 

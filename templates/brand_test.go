@@ -229,3 +229,50 @@ func TestCheckCoversBrands(t *testing.T) {
 	require.Regexp(t, `ERROR t/sms.tmpl:.* \(with an empty brand\)`, got)
 	require.Contains(t, got, "has no field Logo")
 }
+
+func TestASlowBrandLeavesTimeToRender(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var delay time.Duration
+		set := loadWithBrands(t, func(string) (templates.Brand, error) {
+			time.Sleep(delay)
+			return templates.Brand{Name: "Acme"}, nil
+		}, "t/sms.tmpl", `Code {{.Brand.Name}}`)
+
+		d := notifyq.Delivery{Channel: "SMS", Sensitive: true, Payload: payload("t", "", `{}`)}
+		send(t, set, d)
+		time.Sleep(time.Minute)
+		delay = time.Minute
+
+		// A worker gives the hook the provider's timeout.
+		var warnings content.Warnings
+		ctx, cancel := context.WithTimeout(warnings.In(t.Context()), time.Second)
+		defer cancel()
+
+		require.NoError(t, set.Prepare(ctx, &d))
+		expired := ctx.Err()
+		time.Sleep(delay)
+
+		require.NoError(t, expired)
+		require.JSONEq(t, `{"text":"Code Acme"}`, string(d.Payload))
+		require.Contains(t, warnings.String(), "last known brand")
+	})
+}
+
+func TestSchedulingAcceptsAJobThatFailsOnlyWithItsBrand(t *testing.T) {
+	t.Parallel()
+	set := load(t,
+		brand.FileName, `{"name":"Acme"}`,
+		"t/email.tmpl", `«subject:s»«text:Code {{with .Brand.Name}}{{slice . 0 11}}{{end}}»`,
+	)
+	for range 2 { // the second result is cached
+		require.Contains(t, warningAtScheduling(t, set, `{}`), "An empty brand is used, because of t/email.tmpl")
+	}
+	require.Contains(t, send(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: payload("t", "", `{}`)}), "Code")
+}
+
+func TestTheDefaultLanguageAlsoGetsAnEmptyBrand(t *testing.T) {
+	t.Parallel()
+	set := load(t, brand.FileName, brandFile, "t/sms.de.tmpl", `{{.Data.x}}`, "t/sms.tmpl", `Code {{if .Brand.Name}}{{.Data.x}}{{end}}`)
+	require.JSONEq(t, `{"text":"Code"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "de", `{}`)}))
+}

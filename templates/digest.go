@@ -271,7 +271,7 @@ func needsBuiltInDigest(items []item, rendered members, err error) bool {
 func (j *job) digestView(items []item) *view {
 	whole := *items[len(items)-1].view
 	whole.items = nil
-	whole.subject = ""
+	whole.Subject = escaped("")
 	whole.keptSubject = ""
 	whole.Text = ""
 	whole.HTML = ""
@@ -539,7 +539,7 @@ func (j *job) joinMail(whole *view, items []item, directions []direction) (membe
 	}
 
 	words := j.digestWords(j.language, len(whole.items))
-	whole.subject = escaped(j.digestTitle(words, len(whole.items)))
+	whole.Subject = escaped(j.digestTitle(words, len(whole.items)))
 
 	parts := f.parts
 	if j.keepsLayouts {
@@ -567,7 +567,7 @@ func (j *job) renderItem(it *item, maxLengths lengths) error {
 		parts := it.file.bareParts
 		if j.keepsLayouts {
 			parts = it.file.parts
-			it.view.subject = "" // as in a single mail
+			it.view.Subject = escaped("") // as in a single mail
 		}
 
 		var err error
@@ -598,7 +598,7 @@ func (v *view) setContent(subject, text, page string) {
 		page = `<p style="white-space:pre-wrap">` + htmltemplate.HTMLEscapeString(text) + "</p>"
 	}
 
-	v.subject = escaped(subject)
+	v.Subject = escaped(subject)
 	v.Text = escaped(text)
 	v.HTML = htmltemplate.HTML(page)
 }
@@ -609,7 +609,7 @@ func (v *view) abridge() {
 	if text == "" {
 		text = strings.Join(strings.Fields(textOf(string(v.HTML))), " ")
 	}
-	v.setContent(shorten(string(v.subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
+	v.setContent(shorten(v.itemSubject(), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
 }
 
 // A dialect is a markup, and the parse_mode under which Telegram reads it, if any.
@@ -640,13 +640,12 @@ func (it item) isMarkdown() bool { return it.file != nil && it.file.markup == ma
 // convert rewrites the item's texts if they are to be shown in another dialect than their own.
 func (it item) convert(to dialect) {
 	from, known := it.dialect()
-	texts := []*escaped{&it.view.subject, &it.view.Text}
 	hasPlainTitle := it.file == nil && known && it.view.job.isChosen() // its parse_mode applies only to its text
 
 	// Such a subject has no markup to convert, and only needs escaping.
-	if it.isMarkdown() || hasPlainTitle {
-		it.view.subject = escaped(it.view.chat.escape(to.markup, string(it.view.subject)))
-		texts = texts[1:]
+	hasPlainSubject := it.isMarkdown() || hasPlainTitle
+	if hasPlainSubject {
+		it.view.Subject = escaped(it.view.chat.escape(to.markup, it.view.itemSubject()))
 	}
 
 	if from == to || (!known && to.mode == "") { // the channel would have read a plain payload as markup too
@@ -657,9 +656,14 @@ func (it item) convert(to dialect) {
 		return
 	}
 
-	for _, s := range texts {
-		shown := size.TelegramText(string(*s), from.mode, true)
-		*s = escaped(it.view.chat.escape(to.markup, shown))
+	converted := func(s string) escaped {
+		shown := size.TelegramText(s, from.mode, true)
+		return escaped(it.view.chat.escape(to.markup, shown))
+	}
+
+	it.view.Text = converted(string(it.view.Text))
+	if !hasPlainSubject {
+		it.view.Subject = converted(it.view.itemSubject())
 	}
 }
 

@@ -46,7 +46,7 @@ func (j *job) directionOf(it item) direction {
 		return d
 	}
 
-	subject := string(it.view.subject)
+	subject := it.view.itemSubject()
 	body := cmp.Or(string(it.view.Text), string(it.view.HTML))
 	if !locale.MayBeRightToLeft(subject) && !locale.MayBeRightToLeft(body) {
 		d.dir = locale.LeftToRight
@@ -95,13 +95,13 @@ func asSections(whole *view, items []item, directions []direction) *view {
 	sections.items = make([]*view, len(items))
 	for i, it := range items {
 		section := *it.view
-		heading := "<h2>" + htmltemplate.HTMLEscapeString(string(section.subject)) + "</h2>"
+		heading := "<h2>" + htmltemplate.HTMLEscapeString(section.itemSubject()) + "</h2>"
 		section.HTML = htmltemplate.HTML(heading) + section.HTML
 		if directions != nil {
 			section.HTML = directions[i].wrap(section.HTML)
 		}
 		if it.isMarkdown() {
-			section.subject = escaped(markdown.escape(string(section.subject)))
+			section.Subject = escaped(markdown.escape(section.itemSubject()))
 		}
 
 		sections.items[i] = &section

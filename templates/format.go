@@ -125,6 +125,10 @@ func (f formats) money(code string, value any) (string, error) {
 
 // nearestWhole reports whether n is within a millionth of a whole number. In floating point, 19.99*100 is 1998.9999999999998.
 func nearestWhole(n *big.Rat) (whole *big.Rat, ok bool) {
+	if n.IsInt() {
+		return n, true
+	}
+
 	whole, _ = new(big.Rat).SetString(n.FloatString(0))
 	distance := new(big.Rat).Sub(n, whole)
 	return whole, distance.Abs(distance).Cmp(big.NewRat(1, 1_000_000)) <= 0

@@ -283,6 +283,8 @@ func requirePresent(source string, value any) (any, error) {
 	switch value := value.(type) {
 	case nil:
 		return nil, problem(source + nullRule)
+	case arguments: // a script would get null
+		return nil, problem(source + objectRule)
 	case lines:
 		safe := htmltemplate.HTMLEscapeString(string(value))
 		return htmltemplate.HTML(lineBreak.ReplaceAllString(safe, "<br>")), nil

@@ -76,7 +76,7 @@ func escapeHTML(allDefs trees, funcs template.FuncMap, allowed schemes) (executo
 
 	// html/template analyzes a template on its first run. Errors that the missing data causes have another type.
 	t := set.Lookup("html")
-	err := t.Execute(io.Discard, &view{job: &job{}})
+	err := t.Execute(io.Discard, &view{Subject: escaped(""), job: &job{}})
 	if escapeErr, ok := errors.AsType[*htmltemplate.Error](err); ok {
 		return nil, escapeErr
 	}

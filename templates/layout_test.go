@@ -222,3 +222,17 @@ func TestNamedZonesAndRoundedMoney(t *testing.T) {
 		require.ErrorContains(t, err, "whole number of minor units", value)
 	}
 }
+
+func TestItemsPrintedAsJSONHaveTheirSubjects(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", `«subject:Hello»«text:t»`, "digest/email.tmpl", `«subject:News»«text:t»«json:{"items":{{.Items}} }»`)
+	one := payload("t", "", `{}`)
+	require.Contains(t, send(t, set, *digest("EMAIL", one, one)), `"Subject":"Hello"`)
+}
+
+func TestADictInAScriptIsAnError(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", `«subject:s»«html:<script type="application/ld+json">{{dict "a" 1}}</script>»`)
+	_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: payload("t", "", `{}`)})
+	require.ErrorContains(t, err, "cannot be printed")
+}

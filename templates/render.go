@@ -96,10 +96,6 @@ type job struct {
 	out      *output     // of the part that started last
 	lastHTML printedHTML // in this run of the file
 
-	// The subject that this run of the file has rendered, and for which view.
-	subject   string
-	subjectOf *view
-
 	// What the templates have read.
 	usedUser   bool
 	usedZone   bool
@@ -116,8 +112,8 @@ type view struct {
 	Locale      string
 	ScheduledAt time.Time
 
-	// The rendered content of an item, for the template "digest".
-	subject escaped
+	// The rendered content of an item, for the template "digest". Subject is escaped too, except after setOwnSubject.
+	Subject any
 	Text    escaped
 	HTML    htmltemplate.HTML
 
@@ -141,6 +137,7 @@ func (j *job) newView(payload parsedPayload, scheduledAt time.Time) *view {
 		Template:    payload.name,
 		Locale:      cmp.Or(payload.locale, j.locale),
 		ScheduledAt: scheduledAt.UTC(),
+		Subject:     escaped(""),
 		job:         j,
 		user:        payload.user,
 		keptSubject: stringOf(payload.kept["subject"]),
@@ -180,19 +177,23 @@ func (r reader) Unread() (int, error) {
 	return n, nil
 }
 
-// Subject returns the message's subject, or that of a digest's item. It is escaped like a variable, unless it is already in the
+// itemSubject returns the subject that setContent has set.
+func (v *view) itemSubject() string {
+	s, _ := v.Subject.(escaped)
+	return string(s)
+}
+
+// setOwnSubject lets a file's later parts print its subject. That is escaped like a variable, unless it is already in the
 // channel's markup.
-func (v *view) Subject() any {
-	j := v.job
+func (v *view) setOwnSubject(f *file, rendered string) {
 	switch {
-	case j.subjectOf != v:
-		return v.subject
 	case v.keptSubject != "":
-		return v.keptSubject
-	case j.file.markup == slack || j.file.markup == telegram:
-		return escaped(j.subject)
+		v.Subject = v.keptSubject
+	case f.markup == slack || f.markup == telegram:
+		v.Subject = escaped(rendered)
+	default:
+		v.Subject = rendered
 	}
-	return j.subject
 }
 
 // UnsubscribeURL returns the recipient's opt-out link.
@@ -298,9 +299,11 @@ type draft struct {
 func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths lengths) (draft, error) {
 	j.dependOn(f.version)
 	j.lastHTML = printedHTML{}
-	j.subjectOf = nil
 	d := draft{members: members{}}
 	left := maxRenderedBytes
+
+	givenSubject := v.Subject
+	defer func() { v.Subject = givenSubject }()
 
 	for _, part := range partNames {
 		if parts[part] == nil {
@@ -321,6 +324,7 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 		}
 		s, err := j.executeOnce(out, parts[part], v)
 		if doubt, ok := errors.AsType[doubt](err); ok && f.variants != nil {
+			v.Subject = givenSubject
 			return j.runTolerating(doubt, err, f, parts, v, maxLengths)
 		}
 		if err != nil {
@@ -338,8 +342,7 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 		}
 
 		if part == "subject" && !f.isCombined() { // the built-in digest is given its subject
-			j.subject = stringOf(d.members[part])
-			j.subjectOf = v
+			v.setOwnSubject(f, shorten(s, maxSubjectBytes))
 			j.lastHTML = printedHTML{} // it may lack the subject
 		}
 	}

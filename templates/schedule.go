@@ -21,20 +21,36 @@ type checkResult struct {
 	listsItems bool        // its own file reads .Items
 	tooLong    error       // it does not fit its channel
 	lengths    map[int]int // of its variables, if it was shortened
-	warning    string      // of a relative link
+	warning    string      // of a likely mistake, such as a relative link
 }
 
-// checkNotification renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
+// checkNotification renders a job at scheduling. Like a worker, it uses an empty brand if a template fails with the tenant's.
 func (l *library) checkNotification(n notifyq.Notification, payload parsedPayload, options itemOptions) (checkResult, error) {
-	j := &job{
+	j := job{
 		library:      l,
 		channel:      n.Channel,
 		userID:       n.User,
 		zone:         n.TimeZone,
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
-		findBrand:    fixedBrand(l.brandFile.For(n.Tenant)), // Config.Brand could wait for a second connection
 	}
+
+	branded := j
+	branded.findBrand = fixedBrand(l.brandFile.For(n.Tenant)) // Config.Brand could wait for a second connection
+	result, err := branded.check(n, payload, options, "")
+	if err == nil || !branded.usedBrand {
+		return result, err
+	}
+
+	result, unbrandedErr := j.check(n, payload, options, "An empty brand is used, because of "+err.Error()+".")
+	if unbrandedErr != nil {
+		return checkResult{}, err
+	}
+	return result, nil
+}
+
+// check also tries what only the worker will know: a link, and other items. A given warning is cached with the result.
+func (j *job) check(n notifyq.Notification, payload parsedPayload, options itemOptions, warning string) (checkResult, error) {
 	f, err := j.find(payload.name, n.Channel, payload.locale)
 	if err != nil {
 		return checkResult{}, err
@@ -43,11 +59,12 @@ func (l *library) checkNotification(n notifyq.Notification, payload parsedPayloa
 	now := time.Now().Truncate(time.Minute)
 	payload.user.ID = cmp.Or(payload.user.ID, n.User)
 	key := newCacheKey(&n, &payload, f, options.policyZone, now)
-	result, ok := l.cache.get(key, payload.user, n.TimeZone)
+	result, ok := j.cache.get(key, payload.user, n.TimeZone)
 	if ok {
 		return result, nil
 	}
 
+	result.warning = warning
 	j.policyZone = func() string { return options.policyZone }
 	v := j.newView(payload, now)
 
@@ -78,7 +95,7 @@ func (l *library) checkNotification(n notifyq.Notification, payload parsedPayloa
 	}
 
 	if !n.Sensitive {
-		l.cache.put(key.withUsed(j.usedUser, payload.user, j.usedZone, n.TimeZone), result)
+		j.cache.put(key.withUsed(j.usedUser, payload.user, j.usedZone, n.TimeZone), result)
 	}
 	return result, nil
 }

@@ -124,7 +124,7 @@ func (s *summary) renderLines(shortening step) []string {
 		}
 		it.convert(s.dialect)
 
-		line := s.line(string(it.view.subject), string(it.view.Text))
+		line := s.line(it.view.itemSubject(), string(it.view.Text))
 		if it.file == nil && shortening.kinds != 0 {
 			line = cut(line, shortening.minLength, s.markup, ellipsisOf(s.limits))
 		}

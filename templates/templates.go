@@ -293,12 +293,7 @@ func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
 		n.Digest = &notifyq.Digest{}
 	}
 
-	options := itemOptions{
-		policyZone:   i.PolicyZone,
-		untranslated: i.Untranslated,
-		chosen:       i.Chosen,
-		warn:         i.Warn,
-	}
+	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen}
 	return s.render(n, options, false)
 }
 
@@ -497,6 +492,7 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 	fallback := *j
 	fallback.untranslated = true
 	if fallbackErr := fallback.prepare(&fallbackDelivery, m); fallbackErr != nil {
+		result.usedBrand = first.usedBrand || fallback.usedBrand
 		return result, err
 	}
 	if err == nil && fallback.refusal() != nil { // the default language is no better

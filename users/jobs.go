@@ -110,7 +110,7 @@ const expiryMargin = 10 * time.Second
 const maxBatchBytes = 16 << 20
 
 func (f *fanOut) scheduleJobs(ctx context.Context) error {
-	ctx = core.WithNotice(ctx, f.payloads.canRender)
+	ctx = core.WithNotice(ctx, &core.Notice{Renders: f.payloads.canRender, Warn: f.payloads.noteMistake})
 	var waiting []plannedJob
 	for _, user := range f.toNotify {
 		waiting = append(waiting, user.jobs...)

@@ -410,7 +410,9 @@ func templateRefusal(err error) error {
 	return err
 }
 
-// canRender reports whether a payload can be rendered. It is a core.Renders.
+func (p *payloadBuilder) noteMistake(text string) { p.mistake = cmp.Or(p.mistake, text) }
+
+// canRender reports whether a payload can be rendered.
 func (p *payloadBuilder) canRender(channel string, payload []byte) bool {
 	if p.templates == nil {
 		return true
@@ -455,7 +457,6 @@ func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.
 		InDigest:  digest != nil,
 		Sensitive: p.notice.Sensitive,
 		Tenant:    p.tenant,
-		Warn:      func(text string) { p.mistake = cmp.Or(p.mistake, text) },
 	})
 
 	return rendered, withFieldName("Template", err)

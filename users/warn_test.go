@@ -3,6 +3,7 @@ package users_test
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -36,11 +37,13 @@ func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	mail := &fstest.MapFile{Data: []byte(`{{define "subject"}}Hi{{end}}<a href="{{.Data.url}}">Open</a>`)}
+	var log strings.Builder
 	open := func(file string) (*users.App, error) {
 		set, err := templates.New(templates.Config{FS: fstest.MapFS{file: mail}})
 		require.NoError(t, err)
 		return users.Open(t.Context(), a.pool, newSetup(t, a.db, func(s *users.Setup, d *users.Declaration) {
 			s.Config.Templates = set
+			s.Client.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			d.Via = []users.Via{{Channel: email}}
 		}))
 	}
@@ -51,12 +54,16 @@ func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
 	app, err := open("news/email.tmpl")
 	require.NoError(t, err)
 	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com")))
+	require.NoError(t, app.Users.Put(t.Context(), person("bob", "bob@example.com")))
 
 	const want = "news/email.tmpl has a relative link"
 	data := json.RawMessage(`{"url":"/c/1"}`)
-	result, err := app.Users.Notify(t.Context(), users.Notice{Key: "n", Category: "news", To: []string{"ann"}, Data: data})
-	require.NoError(t, err)
-	require.Contains(t, result.Warning, want)
+	for key, to := range map[string][]string{"one": {"ann"}, "two": {"ann", "bob"}} {
+		result, err := app.Users.Notify(t.Context(), users.Notice{Key: key, Category: "news", To: to, Data: data})
+		require.NoError(t, err)
+		require.Contains(t, result.Warning, want)
+	}
+	require.Equal(t, 1, strings.Count(log.String(), want))
 
 	payload, err := templates.Payload("news", "", data)
 	require.NoError(t, err)

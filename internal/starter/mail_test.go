@@ -3,14 +3,17 @@ package starter_test
 import (
 	"encoding/json"
 	"io/fs"
+	"strings"
 	"testing"
 	"testing/fstest"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/starter"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -118,4 +121,32 @@ from Eve
 Orbit
 Orbit Ltd
 Unsubscribe: https://example.com/stop`, mail.Text)
+}
+
+func TestAChosenDigestHasOneLayout(t *testing.T) {
+	t.Parallel()
+	set := withBrand(t, `{"name": "Orbit", "logoUrl": "https://orbit.example/logo.png", "footer": "Orbit Ltd"}`)
+	long, err := templates.Payload("mention", "", map[string]string{
+		"author":  "Eve",
+		"title":   "Plan",
+		"comment": strings.Repeat("unabridged", 30), // the preheader cuts it
+		"url":     "https://example.com/1",
+	})
+	require.NoError(t, err)
+
+	for _, other := range []string{"mention", "welcome"} {
+		items := []notifyq.DigestItem{{ID: uuid.New(), Payload: long}, {ID: uuid.New(), Payload: samplePayload(t, other)}}
+		d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: []byte(`{"digest":{}}`), Items: items}
+
+		var warnings content.Warnings
+		ctx := warnings.In(t.Context())
+		content.SetChoice(ctx, &content.Choice{Items: []uuid.UUID{items[0].ID, items[1].ID}})
+		require.NoError(t, set.Prepare(ctx, &d), other)
+		require.Empty(t, warnings.String(), other)
+
+		mail, err := message.ParseEmail(d.Payload)
+		require.NoError(t, err)
+		require.Equal(t, 1, strings.Count(mail.HTML, "Orbit Ltd"), other)
+		require.Equal(t, 1, strings.Count(mail.Text, "Orbit Ltd"), other)
+	}
 }

@@ -36,6 +36,7 @@ type Cache struct {
 
 // An entry is one call. Its result and expiry are set before done is closed.
 type entry struct {
+	last    result // of the previous call
 	done    chan struct{}
 	result  result
 	expires time.Time // zero during the call
@@ -57,20 +58,46 @@ func NewCache(find Func, log *slog.Logger) *Cache {
 	}
 }
 
-// Get returns a tenant's brand within a second. After a failure, that is the tenant's last brand, or an empty one. The warning
-// then says why, and contains nothing that the function returned. A nil Cache has only the file.
+// Get returns a tenant's brand within a second, or within half of the time that ctx has left. After a failure, that is the tenant's
+// last brand, or an empty one. The warning then says why, and contains nothing that the function returned. A nil Cache has only
+// the file.
 func (c *Cache) Get(ctx context.Context, tenant string, file File) (b Brand, warning string) {
 	if c == nil {
 		return file.For(tenant), ""
 	}
 
-	e := c.entryFor(ctx, tenant)
-	<-e.done
-
-	if e.result.usesFile {
-		return file.For(tenant), e.result.warning
+	r := c.entryFor(ctx, tenant).wait(ctx)
+	if r.usesFile {
+		return file.For(tenant), r.warning
 	}
-	return e.result.brand, e.result.warning
+	return r.brand, r.warning
+}
+
+// wait leaves the caller time to render. A worker gives Prepare the provider's timeout, which may be shorter than the function's.
+func (e *entry) wait(ctx context.Context) result {
+	select {
+	case <-e.done:
+		return e.result
+	default:
+	}
+
+	var late <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok {
+		late = time.After(time.Until(deadline) / 2)
+	}
+
+	select {
+	case <-e.done:
+		return e.result
+	case <-late:
+		return e.last.because("did not return in time")
+	}
+}
+
+// because returns r with the warning for a failed call.
+func (r result) because(failure string) result {
+	r.warning = "the tenant's last known brand or an empty one was used, because Config.Brand " + failure
+	return r
 }
 
 // entryFor starts a call unless one is running or recent.
@@ -78,20 +105,21 @@ func (c *Cache) entryFor(ctx context.Context, tenant string) *entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	var last result
-	if old := c.entries[tenant]; old == nil {
-		c.makeRoom()
-	} else if old.expires.IsZero() || time.Now().Before(old.expires) {
+	old := c.entries[tenant]
+	if old != nil && (old.expires.IsZero() || time.Now().Before(old.expires)) {
 		return old
-	} else {
-		last = old.result
 	}
 
 	e := &entry{done: make(chan struct{})}
+	if old == nil {
+		c.makeRoom()
+	} else {
+		e.last = old.result
+	}
 	c.entries[tenant] = e
 
 	// Other jobs wait for this call, so the first caller's cancellation must not end it.
-	go c.fill(context.WithoutCancel(ctx), e, tenant, last)
+	go c.fill(context.WithoutCancel(ctx), e, tenant)
 	return e
 }
 
@@ -105,12 +133,12 @@ func (c *Cache) makeRoom() {
 	}
 }
 
-func (c *Cache) fill(ctx context.Context, e *entry, tenant string, last result) {
+func (c *Cache) fill(ctx context.Context, e *entry, tenant string) {
 	found, err := c.call(ctx, tenant)
 
-	r := last
+	var r result
 	if err != nil {
-		r.warning = "the tenant's last known brand or an empty one was used, because Config.Brand " + describe(err)
+		r = e.last.because(describe(err))
 	} else {
 		r = resultOf(found)
 	}

@@ -92,8 +92,6 @@ type Item struct {
 	Chosen       bool // it is an error if the message could not join a digest that its user has chosen
 	Untranslated bool // it gets the default language, but still its reader's formats
 	Payload      []byte
-
-	Warn func(string) // gets a likely mistake; it may be nil
 }
 
 // RenderItem is like the Render method of set, but a template that fails gives a *content.RenderError.

@@ -64,20 +64,23 @@ func Warn(ctx context.Context, log *slog.Logger, action string, warnings ...stri
 	}
 }
 
-// Renders reports whether a complete payload can be rendered.
-type Renders func(channel string, payload []byte) bool
+// Notice lets the validation of jobs call back into the notice that they belong to.
+type Notice struct {
+	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
+	Warn    func(text string)                         // gets a likely mistake in a template
+}
 
 type noticeKey struct{}
 
 // WithNotice says that the jobs scheduled with the returned context belong to one notice.
-func WithNotice(ctx context.Context, renders Renders) context.Context {
-	return context.WithValue(ctx, noticeKey{}, renders)
+func WithNotice(ctx context.Context, notice *Notice) context.Context {
+	return context.WithValue(ctx, noticeKey{}, notice)
 }
 
 // NoticeOf returns the argument of [WithNotice], or nil.
-func NoticeOf(ctx context.Context) Renders {
-	renders, _ := ctx.Value(noticeKey{}).(Renders)
-	return renders
+func NoticeOf(ctx context.Context) *Notice {
+	notice, _ := ctx.Value(noticeKey{}).(*Notice)
+	return notice
 }
 
 type actorKey struct{}
