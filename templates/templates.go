@@ -52,7 +52,8 @@ type Config struct {
 	//
 	// It is called concurrently, for pages, reveals and messages that read .Brand, but never at scheduling. It has one second,
 	// and its result is cached for 30 seconds, for up to 10,000 tenants. After an error, a panic or a timeout, the message is sent
-	// with a warning, and with the tenant's last brand or an empty one. The error's text is not logged.
+	// with a warning, and with the tenant's last brand or an empty one. While calls keep timing out, messages wait only 50 ms.
+	// The error's text is not logged.
 	Brand func(ctx context.Context, tenant string) (Brand, error)
 
 	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.

@@ -215,3 +215,35 @@ func TestTenantsAndHungCallsAreBounded(t *testing.T) {
 		close(release)
 	})
 }
+
+func TestAHungFunctionDoesNotDelayEveryTenant(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var recovered atomic.Bool
+		find := func(ctx context.Context, tenant string) (Brand, error) {
+			if !recovered.Load() {
+				<-ctx.Done()
+				return Brand{}, ctx.Err()
+			}
+			time.Sleep(4 * stalledWait)
+			return Brand{Name: tenant}, nil
+		}
+		cache := NewCache(find, slog.New(slog.DiscardHandler))
+
+		start := time.Now()
+		for i := range 100 {
+			_, warning := cache.Get(t.Context(), fmt.Sprint(i), File{})
+			require.NotEmpty(t, warning)
+		}
+		require.Less(t, time.Since(start), 10*time.Second)
+
+		time.Sleep(timeout)
+		recovered.Store(true)
+		cache.Get(t.Context(), "first", File{})
+		time.Sleep(timeout)
+
+		b, warning := cache.Get(t.Context(), "second", File{})
+		require.Equal(t, "second", b.Name)
+		require.Empty(t, warning)
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
@@ -15,6 +16,10 @@ const (
 	// timeout is short, because a job holds one of its worker's slots while it waits.
 	timeout  = time.Second
 	cacheFor = 30 * time.Second
+
+	// After stalledAfter consecutive timeouts, callers wait only stalledWait. Otherwise, each of many tenants would hold a slot.
+	stalledAfter = 5
+	stalledWait  = 50 * time.Millisecond
 
 	maxTenants = 10_000
 	// maxCalls bounds the goroutines of a function that ignores its context.
@@ -29,6 +34,8 @@ type Cache struct {
 	find  Func
 	log   *slog.Logger
 	slots chan struct{}
+
+	timeouts atomic.Int64 // since a call last returned in time
 
 	mu      sync.Mutex
 	entries map[string]*entry
@@ -66,7 +73,7 @@ func (c *Cache) Get(ctx context.Context, tenant string, file File) (b Brand, war
 		return file.For(tenant), ""
 	}
 
-	r := c.entryFor(ctx, tenant).wait(ctx)
+	r := c.wait(ctx, c.entryFor(ctx, tenant))
 	if r.usesFile {
 		return file.For(tenant), r.warning
 	}
@@ -74,22 +81,25 @@ func (c *Cache) Get(ctx context.Context, tenant string, file File) (b Brand, war
 }
 
 // wait leaves the caller time to render. A worker gives Prepare the provider's timeout, which may be shorter than the function's.
-func (e *entry) wait(ctx context.Context) result {
+func (c *Cache) wait(ctx context.Context, e *entry) result {
 	select {
 	case <-e.done:
 		return e.result
 	default:
 	}
 
-	var late <-chan time.Time
+	limit := 2 * timeout // the call ends before that
+	if c.timeouts.Load() >= stalledAfter {
+		limit = stalledWait
+	}
 	if deadline, ok := ctx.Deadline(); ok {
-		late = time.After(time.Until(deadline) / 2)
+		limit = min(limit, time.Until(deadline)/2)
 	}
 
 	select {
 	case <-e.done:
 		return e.result
-	case <-late:
+	case <-time.After(limit):
 		return e.last.because("did not return in time")
 	}
 }
@@ -135,6 +145,11 @@ func (c *Cache) makeRoom() {
 
 func (c *Cache) fill(ctx context.Context, e *entry, tenant string) {
 	found, err := c.call(ctx, tenant)
+	if errors.Is(err, context.DeadlineExceeded) {
+		c.timeouts.Add(1)
+	} else {
+		c.timeouts.Store(0)
+	}
 
 	var r result
 	if err != nil {
