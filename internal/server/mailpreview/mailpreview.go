@@ -65,9 +65,11 @@ func joinAddresses(addresses []message.Address) string {
 
 const prologue = `<!doctype html><meta http-equiv="Content-Security-Policy" ` +
 	`content="default-src 'none'; style-src 'unsafe-inline'; img-src data:; form-action 'none'; base-uri 'none'">` +
-	`<style>html{background:#fff;font-family:sans-serif}a{color:#0b57b8;text-decoration:underline}</style>`
+	`<style>html{font-family:sans-serif}a{color:#0b57b8;text-decoration:underline}</style>`
 
 // Frame returns an iframe that shows the HTML body, or "" if there is none. The response needs [AllowFrame].
+//
+// The page must give .mail-preview a white background. The document has none, so that the mail's own fills the whole frame.
 func (m Mail) Frame() template.HTML {
 	if m.HTML == "" {
 		return ""
