@@ -120,6 +120,11 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store.RenderState) {
 	job := &revealed.Job
 	set := cmp.Or(core.Of(c).StoredUsers().Templates, core.Of(&c.cfg).Templates)
+	if find := core.Of(c).SampleTemplates; find != nil {
+		if samples := find(job.Category, ""); samples != nil {
+			set = templateaccess.SourceOf(samples)
+		}
+	}
 
 	sent := revealed.Job.Status == StatusSent
 	neverTried := job.AttemptCount == 0 && job.RedriveCount == 0 && job.LastError == ""

@@ -167,6 +167,16 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	return c, nil
 }
 
+// templatesFor returns Config.Templates, except for the samples of -dev; see core.Client.
+func (c *Client) templatesFor(category, user string) *templates.Set {
+	if find := c.core.SampleTemplates; find != nil {
+		if set, ok := find(category, user).(*templates.Set); ok {
+			return set
+		}
+	}
+	return c.cfg.Templates
+}
+
 // ForTenant returns a client for a tenant's users. The same ID in two tenants names two users. If the name is invalid, or c is
 // already scoped to another tenant, every call on the result fails with [notifyq.ErrInvalid].
 func (c *Client) ForTenant(tenant string) *Client {

@@ -145,7 +145,7 @@ func (f *fanOut) run(ctx context.Context) error {
 func (f *fanOut) expand(ctx context.Context) error {
 	f.payloads = payloadBuilder{
 		notice:       f.notice,
-		templates:    f.client.cfg.Templates,
+		templates:    f.client.templatesFor(f.notice.Category, ""),
 		tenant:       f.client.tenant,
 		zone:         f.policyZone,
 		payloadLimit: f.client.queue.PayloadLimit,

@@ -238,6 +238,7 @@ func (c *Client) checkNotice(notice *Notice) error {
 		}
 	}
 
+	isPlain := c.templatesFor(notice.Category, "") == nil
 	switch {
 	case len(notice.To) > maxUsers:
 		return tooMany("To", maxUsers)
@@ -245,9 +246,9 @@ func (c *Client) checkNotice(notice *Notice) error {
 		return invalid("Priority", "must be low (1), normal (2) or high (3)")
 	case notice.Replace && notice.Group == "":
 		return invalid("Replace", "requires a group")
-	case c.cfg.Templates == nil && string(notice.Data) != `{}`:
+	case isPlain && string(notice.Data) != `{}`:
 		return invalid("Data", needsTemplates)
-	case c.cfg.Templates == nil && notice.Template != notice.Category:
+	case isPlain && notice.Template != notice.Category:
 		return invalid("Template", needsTemplates)
 	}
 

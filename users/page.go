@@ -123,7 +123,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, sess session
 		return err
 	}
 
-	senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.cfg.Templates}
+	senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.templatesFor("", sess.id)}
 	v.Sender = senders.For(r.Context(), sess.tenant, form)
 
 	v.write(w, words)

@@ -178,7 +178,7 @@ func (h *hooks) prepare(ctx context.Context, delivery *notifyq.Delivery, hook pr
 
 // render calls the application's hook, and then the templates.
 func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery, hook prepareHook) error {
-	set := h.client.cfg.Templates
+	set := h.client.templatesFor(delivery.Category, "")
 	choice := h.markChosen(ctx, delivery)
 	if choice != nil && set == nil && !digest.HasTemplates(delivery.Payload) {
 		return preparePlainDigest(ctx, delivery, choice, hook)

@@ -19,7 +19,6 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/httpapi"
-	"github.com/notifyq/notifyq/internal/dev/inbox"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/health"
@@ -171,7 +170,8 @@ func (n *Node) isPolling() bool {
 
 // initClients loads the templates, and creates the clients for the queue and for users. replica may be nil.
 func (n *Node) initClients(replica *pgxpool.Pool) error {
-	cfg, err := n.clientConfig(replica)
+	s := n.cfg.Settings
+	webhooks, err := tenantWebhooks(s)
 	if err != nil {
 		return err
 	}
@@ -181,24 +181,7 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 		return err
 	}
 
-	n.client, err = notifyq.NewClient(n.pool, n.withChecks(cfg))
-	if err != nil {
-		return err
-	}
-
-	n.users, err = n.newUsers()
-	return err
-}
-
-// clientConfig returns a configuration without validators. replica may be nil.
-func (n *Node) clientConfig(replica *pgxpool.Pool) (notifyq.ClientConfig, error) {
-	s := n.cfg.Settings
-	webhooks, err := tenantWebhooks(s)
-	if err != nil {
-		return notifyq.ClientConfig{}, err
-	}
-
-	return notifyq.ClientConfig{
+	cfg := notifyq.ClientConfig{
 		Reads:          replica,
 		Schema:         s.DatabaseSchema,
 		Logger:         n.log,
@@ -211,7 +194,19 @@ func (n *Node) clientConfig(replica *pgxpool.Pool) (notifyq.ClientConfig, error)
 		TraceContext:   traceContext,
 		RecipientKey:   recipientKey(s),
 		TenantWebhooks: webhooks,
-	}, nil
+	}
+
+	if n.cfg.Inbox && NoSamples(s, n.cfg.TemporaryDB) == "" {
+		n.client, err = n.newClientWithSamples(n.withChecks(cfg))
+	} else {
+		n.client, err = notifyq.NewClient(n.pool, n.withChecks(cfg))
+	}
+	if err != nil {
+		return err
+	}
+
+	n.users, err = n.newUsers()
+	return err
 }
 
 // healthConfig returns the health checks for the database and its replica, which may be nil.
@@ -334,21 +329,15 @@ func (n *Node) apiRoutes() (http.Handler, error) {
 		cfg.Demo = receiver
 	}
 
-	var preview *inbox.Inbox
 	if n.cfg.Inbox {
-		preview = provider.NewInbox(s, n.worker.providers, n.client, n.log)
+		preview := provider.NewInbox(s, n.worker.providers, n.client, n.log)
 		preview.Users = s.Users
 		cfg.Inbox = n.devPages(preview)
 	}
 
-	var api http.Handler
-	api, err = standalone.New(cfg)
+	api, err := standalone.New(cfg)
 	if err != nil {
 		return nil, err
-	}
-
-	if n.hasSamples() {
-		api = n.routeSamples(api, cfg, preview)
 	}
 
 	patterns, err := standalone.Patterns()

@@ -18,31 +18,24 @@ import (
 
 // newUsers returns nil without USERS.
 func (n *Node) newUsers() (*users.Client, error) {
-	if !n.cfg.Settings.Users {
+	s := n.cfg.Settings
+	if !s.Users {
 		return nil, nil
 	}
-	return users.New(n.pool, n.client, n.usersConfig(n.templates))
-}
 
-func (n *Node) usersConfig(set *templates.Set) users.Config {
-	s := n.cfg.Settings
-	return users.Config{
+	return users.New(n.pool, n.client, users.Config{
 		URL:        s.PublicURL,
 		Origins:    s.UsersOrigins,
 		ShowKeys:   s.UsersShowKeys,
-		Templates:  set,
+		Templates:  n.templates,
 		Retention:  time.Duration(s.UsersRetentionDays) * day,
 		SenderName: s.SenderName,
 		TokenKeys:  s.UsersTokenKeys,
-	}
+	})
 }
 
 // attachHooks adds the hooks of users and templates to a worker.
 func (n *Node) attachHooks(cfg *notifyq.WorkerConfig) {
-	if n.hasSamples() {
-		cfg.Prepare = n.prepareSample
-	}
-
 	switch {
 	case n.users != nil:
 		n.users.Attach(cfg) // it also renders templates

@@ -240,6 +240,14 @@ func TestSamplesLeaveOtherRequestsAlone(t *testing.T) {
 	v := runAsTemporary(t, dbtest.New(t))
 	require.Contains(t, v.message(v.click("mention")), "View the comment")
 
+	preferences := v.find(`href="`+regexp.QuoteMeta(v.base)+`/([^"]+)">Open her preference page`, v.must("GET", "", ""))
+	require.Contains(t, v.must("GET", preferences, ""), "Example Inc.", "the page has the brand of the sample's mail")
+
+	for _, r := range v.plan("mention") {
+		status, response := v.call(r.Method, r.Path, r.Body, func(req *http.Request) { req.ContentLength = -1 })
+		require.Less(t, status, http.StatusMultipleChoices, "with a chunked body: %s", response)
+	}
+
 	const plain = `{"subject":"Hi","text":"Hello"}`
 	v.must("PUT", "categories/mention", `{"via":[{"channel":"EMAIL"}]}`)
 	response := v.must("POST", "notices", `{"idempotencyKey":"a","category":"mention","to":["sample-ann"],"extra":{"EMAIL":`+plain+`}}`)

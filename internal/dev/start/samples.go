@@ -21,9 +21,9 @@ const (
 	bouncer         = "sample-bob"
 )
 
-// IsSample reports whether a category belongs to the samples.
-func IsSample(category string) bool {
-	return category == mentionCategory || category == digestCategory
+// IsSample reports whether a category or a user belongs to the samples.
+func IsSample(category, user string) bool {
+	return category == mentionCategory || category == digestCategory || user == reader || user == bouncer
 }
 
 // mention has the variables of the starter's template "mention".

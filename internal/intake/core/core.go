@@ -50,6 +50,10 @@ type Client[Policy any] struct {
 	// Users is shared with the clients from ForTenant. Use StoredUsers and SetUsers.
 	Users *atomic.Pointer[Users]
 
+	// SampleTemplates is set only by -dev, before the client is used. It returns the set that replaces the configured one for a
+	// category's messages or a user's preference page, or nil. The other argument is empty.
+	SampleTemplates func(category, user string) templateaccess.Set
+
 	Methods[Policy]
 }
 
