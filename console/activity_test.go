@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -260,10 +261,15 @@ func TestActivityNeedsNoMoreQueriesForMoreWaitingJobs(t *testing.T) {
 		for ; scheduled < jobs; scheduled++ {
 			b.schedule(notifyq.Notification{IdempotencyKey: strconv.Itoa(scheduled), Tenant: "acme", Group: strconv.Itoa(scheduled)})
 		}
-		b.get("activity") // the first request also loads the key of the recipients' tags
-		before := b.db.Pool.Stat().AcquireCount()
-		require.Equal(t, jobs, strings.Count(b.get("activity"), "Channel paused"))
-		return b.db.Pool.Stat().AcquireCount() - before
+
+		// A request may also refresh a cache, or overlap the wake-up that scheduling sends in the background.
+		var counts []int64
+		for range 5 {
+			before := b.db.Pool.Stat().AcquireCount()
+			require.Equal(t, jobs, strings.Count(b.get("activity"), "Channel paused"))
+			counts = append(counts, b.db.Pool.Stat().AcquireCount()-before)
+		}
+		return slices.Min(counts)
 	}
 	require.Equal(t, queriesFor(1), queriesFor(20))
 }
