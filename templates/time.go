@@ -97,7 +97,7 @@ func markUTC(list *parse.ListNode) {
 	}
 }
 
-// A zonedTime is shown in its own zone, whoever reads it.
+// A zonedTime is shown in its own zone instead of the reader's.
 type zonedTime struct{ time time.Time }
 
 // String is what a template prints without Date.
