@@ -486,7 +486,7 @@ CREATE INDEX outbox_events_pending ON outbox_events (next_attempt_at, id, status
 CREATE INDEX outbox_events_published ON outbox_events (published_at) WHERE published_at IS NOT NULL AND topic IS NOT NULL;
 CREATE INDEX outbox_events_recipient ON outbox_events (recipient_key) WHERE recipient_key IS NOT NULL;
 CREATE INDEX outbox_events_topic ON outbox_events (( CASE WHEN channel IS NOT NULL OR tenant IS NULL AND key = id::text AND (topic = ANY (ARRAY['suppression.changed'::text, 'preference.changed'::text, 'timing.changed'::text, 'notice.withdrawn'::text, 'contact.changed'::text, 'recipient.erased'::text, 'tenant.purged'::text])) THEN chr(1) || topic ELSE topic END) COLLATE "C", next_attempt_at, id) WHERE topic IS NOT NULL AND num_nonnulls(published_at, parked_at) = 0 AND isfinite(next_attempt_at);
-CREATE INDEX outbox_events_touched ON outbox_events (created_at) WHERE published_at IS NULL AND parked_at IS NULL AND next_attempt_at > created_at;
+CREATE INDEX outbox_events_touched ON outbox_events (created_at) WITH (deduplicate_items=off) WHERE published_at IS NULL AND parked_at IS NULL AND next_attempt_at > created_at;
 CREATE INDEX outbox_events_user ON outbox_events (user_id) WHERE user_id IS NOT NULL;
 
 -- Keys of ordered events that may have a new first event.

@@ -52,6 +52,11 @@ create index concurrently if not exists outbox_events_pending on {{.Schema}}.out
 ---- step: drop outbox_events_due ----
 drop index if exists {{.Schema}}.outbox_events_due;
 
+---- step: stop deduplicating outbox_events_touched ----
+-- Every claim adds entries with the same created_at. Deduplication packs over a thousand into a page, and each attempt to clean up
+-- that page sorts them all, which took a fifth of a claim's time.
+alter index {{.Schema}}.outbox_events_touched set (deduplicate_items = off);
+
 ---- step: let a discard name an event ----
 alter table {{.Schema}}.operations
     drop constraint if exists operations_subject,
@@ -239,5 +244,6 @@ alter table {{.Schema}}.operations
 update {{.Schema}}.outbox_events set next_attempt_at = created_at where order_key is not null and next_attempt_at = 'infinity';
 drop index {{.Schema}}.outbox_events_pending, {{.Schema}}.outbox_events_topic;
 create index outbox_events_due on {{.Schema}}.outbox_events (next_attempt_at, id) where published_at is null and parked_at is null;
+alter index {{.Schema}}.outbox_events_touched reset (deduplicate_items);
 drop table {{.Schema}}.outbox_signals;
 alter table {{.Schema}}.outbox_events drop column headers, drop column order_key, drop column seq;
