@@ -182,53 +182,54 @@ func (c *claimer) findTopics(ctx context.Context) error {
 
 // searchTopics reads the next page of all pending topics.
 func (c *claimer) searchTopics(ctx context.Context) error {
-	queue := &c.topics
-	started := time.Now()
-	if started.Before(queue.search.next) {
-		c.dueAlarm.Set(queue.search.next)
-		return nil
-	}
-
-	ctx, cancel := c.relay.callContext(ctx)
-	defer cancel()
-
-	page, err := c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, queue.nextPage)
-	queue.search.record(started, time.Now(), err)
-	if err != nil {
+	var page store.TopicPage
+	ran, err := c.runPaced(ctx, &c.topics.search, func(ctx context.Context) (more bool, err error) {
+		page, err = c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, c.topics.nextPage)
+		return page.Next != "", err
+	})
+	if !ran || err != nil {
 		return err
 	}
 
-	queue.addPage(page, time.Now())
-	if page.Next != "" {
-		c.dueAlarm.Set(queue.search.next)
-	}
+	c.topics.addPage(page, time.Now())
 	return nil
 }
 
 // findArrivals queues the topics of the events that have fallen due since the last look.
 func (c *claimer) findArrivals(ctx context.Context) error {
-	queue := &c.topics
+	var arrivals store.Arrivals
+	ran, err := c.runPaced(ctx, &c.topics.arrivals, func(ctx context.Context) (more bool, err error) {
+		arrivals, err = c.relay.cfg.Store.Arrivals(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, c.topics.arrivalsFrom)
+		return arrivals.More, err
+	})
+	if !ran || err != nil {
+		return err
+	}
+
+	c.topics.add(arrivals.Due)
+	c.topics.arrivalsFrom = arrivals.Next
+	return nil
+}
+
+// runPaced runs a query if its pace allows. If it must wait, or has more to read, the claimer wakes when it may run again.
+func (c *claimer) runPaced(
+	ctx context.Context, pace *searchPace, query func(context.Context) (more bool, err error),
+) (ran bool, err error) {
 	started := time.Now()
-	if started.Before(queue.arrivals.next) {
-		c.dueAlarm.Set(queue.arrivals.next)
-		return nil
+	if started.Before(pace.next) {
+		c.dueAlarm.Set(pace.next)
+		return false, nil
 	}
 
 	ctx, cancel := c.relay.callContext(ctx)
 	defer cancel()
 
-	arrivals, err := c.relay.cfg.Store.Arrivals(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, queue.arrivalsFrom)
-	queue.arrivals.record(started, time.Now(), err)
-	if err != nil {
-		return err
+	more, err := query(ctx)
+	pace.record(started, time.Now(), err)
+	if err == nil && more {
+		c.dueAlarm.Set(pace.next)
 	}
-
-	queue.add(arrivals.Due)
-	queue.arrivalsFrom = arrivals.Next
-	if arrivals.More {
-		c.dueAlarm.Set(queue.arrivals.next)
-	}
-	return nil
+	return true, err
 }
 
 // failingTopics holds the topics whose events have failed recently. The zero value is ready to use.
