@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/notifyq/notifyq/internal/base/spawn"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
@@ -139,7 +140,7 @@ type Engine struct {
 	recorder          *recorder
 	renewer           *leaseRenewer
 	loader            loader
-	spareWork         chan func() // passes work to an idle goroutine; see spawn
+	goroutines        *spawn.Pool
 	newRedrive        chan struct{}
 	newSweep          chan struct{}
 	usageRead         chan struct{}
@@ -183,7 +184,6 @@ func New(cfg Config) *Engine {
 		cfg:               cfg,
 		log:               cfg.Logger.With("workerId", cfg.ID),
 		jobs:              newClaimedJobs(cfg),
-		spareWork:         make(chan func()),
 		newRedrive:        make(chan struct{}, 1),
 		newSweep:          make(chan struct{}, 1),
 		usageRead:         make(chan struct{}, 1),
@@ -200,7 +200,7 @@ func New(cfg Config) *Engine {
 
 	e.record = e.recorder.Add
 	e.launch = func(j *Job) {
-		e.spawn(func() { e.runFrom(j) })
+		e.goroutines.Go(func() { e.runFrom(j) })
 	}
 	return e
 }
@@ -232,6 +232,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 
 	e.deliveryCtx = deliveries
 	e.databaseCtx = calls
+	e.goroutines = spawn.NewPool(ctx.Done())
 	e.loader.ctx = content.WithMemory(ctx, &derivedMemory{jobs: e.jobs, capacity: e.cfg.PayloadMemory / derivedShare})
 
 	e.log.Info("worker.started",

@@ -174,7 +174,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	}
 
 	done := make(chan Prepared, 1)
-	e.spawn(func() {
+	e.goroutines.Go(func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {
 			if panicked := recover(); panicked != nil {

@@ -27,32 +27,6 @@ func (e *Engine) startRunners() {
 	}
 }
 
-// reuseFor is how long a goroutine from spawn accepts further work.
-const reuseFor = 200 * time.Millisecond
-
-// spawn is like a go statement, but reuses a goroutine. Growing new stacks would take almost a tenth of a templated mail's CPU time.
-func (e *Engine) spawn(f func()) {
-	select {
-	case e.spareWork <- f:
-	default:
-		go e.runSpawned(f)
-	}
-}
-
-func (e *Engine) runSpawned(f func()) {
-	retire := time.After(reuseFor)
-	for {
-		f()
-		select {
-		case f = <-e.spareWork:
-		case <-retire:
-			return
-		case <-e.loader.ctx.Done():
-			return
-		}
-	}
-}
-
 // runFrom delivers j and then further jobs until none can start.
 func (e *Engine) runFrom(j *Job) {
 	if j.batch != nil {

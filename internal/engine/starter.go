@@ -63,7 +63,7 @@ func (s *starter) add(j *Job) {
 	}
 
 	if slices.ContainsFunc(jobs, (*Job).needsPreparing) {
-		s.engine.spawn(func() { s.engine.prepare(jobs) })
+		s.engine.goroutines.Go(func() { s.engine.prepare(jobs) })
 	} else {
 		s.enqueue(jobs...)
 	}

@@ -133,7 +133,7 @@ func (c *claimer) step(ctx context.Context) bool {
 	c.relay.inFlight.add(result.events, result.moreDue)
 	for _, e := range result.events {
 		e.backlog = result.moreDue
-		go c.relay.send(e)
+		c.relay.startSend(e)
 	}
 	return result.moreDue && !result.full
 }

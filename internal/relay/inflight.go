@@ -121,8 +121,13 @@ func (f *inFlight) requestClaim() {
 	signal(f.kick)
 }
 
-// linger bounds the claimer's wait for half of its capacity to be free, because hung sends may never free it.
-const linger = 10 * time.Millisecond
+const (
+	// efficientClaim is how many events amortize a claim's round trip. Waiting for more room would leave the database idle.
+	efficientClaim = 64
+
+	// linger bounds the claimer's wait for room, because hung sends may never free it.
+	linger = 10 * time.Millisecond
+)
 
 // probeOverlap is how long a relay waits for an answer from an unavailable publisher before it tries another event too.
 const probeOverlap = 100 * time.Millisecond
@@ -130,7 +135,7 @@ const probeOverlap = 100 * time.Millisecond
 // room returns how many events, up to limit, and how many bytes to claim now. If no claim is possible or needed, events
 // is 0 and again is when to check next, if known.
 //
-// With a backlog, it waits until half of the capacity is free, to amortize the round trip. While the publisher is
+// With a backlog, it waits until half of the capacity is free, or enough for an efficient claim. While the publisher is
 // unavailable, it allows one event in a claim. Abandoned sends use capacity once they outnumber the in-flight limit,
 // because nothing else bounds them.
 func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time.Time) {
@@ -157,7 +162,7 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 		}
 
 		lingerUntil := f.claimedAt.Add(linger)
-		if 2*free < f.size && now.Before(lingerUntil) {
+		if 2*free < f.size && free < efficientClaim && now.Before(lingerUntil) {
 			return 0, 0, lingerUntil
 		}
 	}

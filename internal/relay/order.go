@@ -127,7 +127,7 @@ func (r *Relay) continueRun(e *Event) bool {
 	}
 
 	r.counts.claimed.Add(1)
-	go r.send(next)
+	r.startSend(next)
 	return true
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/notifyq/notifyq/internal/base/spawn"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
@@ -124,6 +125,7 @@ type Relay struct {
 
 	// sendCtx is the parent context of publisher calls. It stays active until the drain ends.
 	sendCtx context.Context
+	senders *spawn.Pool
 
 	// databaseCtx cancels database calls when the drain times out.
 	databaseCtx context.Context
@@ -169,6 +171,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	defer cancelLate()
 
 	r.sendCtx = sends
+	r.senders = spawn.NewPool(ctx.Done())
 	r.databaseCtx = calls
 
 	// The late loops must outlive the sends.

@@ -14,6 +14,10 @@ func (r *Relay) abandonGrace() time.Duration {
 	return min((r.cfg.Lease-r.cfg.Timeout)/4, time.Second)
 }
 
+func (r *Relay) startSend(event *Event) {
+	r.senders.Go(func() { r.send(event) })
+}
+
 // send makes one attempt, if the event may be sent now. A publisher's panic becomes a result, and so does its exit from the
 // goroutine.
 func (r *Relay) send(event *Event) {
