@@ -55,6 +55,15 @@ func (s *Set) pageBrand(ctx context.Context, tenant string) brand.Brand {
 	return b
 }
 
+// completeBrand stands for what Config.Brand may return.
+var completeBrand = brand.Brand{
+	Name:    "Example",
+	URL:     "https://example.com",
+	LogoURL: "https://example.com/logo.png",
+	Color:   "#1a56db",
+	Footer:  "Example",
+}
+
 // A brandFinder returns a job's brand, and any warning for the job.
 type brandFinder func() (b brand.Brand, warning string)
 
@@ -112,22 +121,38 @@ func (j *job) renderToFit(f *file, v *view, kept members, steps []step) (members
 	return unbranded, nil, nil
 }
 
-// prepareWithAnyBrand uses an empty brand if a template fails with the tenant's, which scheduling may not have seen. It leaves j
-// unchanged.
+// prepareWithAnyBrand falls back to the two brands that scheduling has tried, so that one of them works: an empty one, and the
+// file's. It leaves j unchanged.
 func (j *job) prepareWithAnyBrand(d *notifyq.Delivery, m *parsedPayload) (prepareResult, error) {
 	result, err := j.prepareInAnyLanguage(d, m)
-	if err == nil || !result.usedBrand || errors.Is(err, errNotJoined) {
+	if err == nil || errors.Is(err, errNotJoined) {
 		return result, err
 	}
 
-	unbranded := *j
-	unbranded.findBrand = nil
-	fallback, fallbackErr := unbranded.prepareInAnyLanguage(d, m)
-	if fallbackErr != nil {
-		return result, err
+	var others []brand.Brand
+	if result.usedBrand {
+		others = append(others, brand.Brand{})
+	}
+	if inFile := j.brandFile.For(d.Tenant); j.hasBrandFunc && inFile != (brand.Brand{}) {
+		others = append(others, inFile)
 	}
 
-	reason := note{text: "an empty brand was used, because of " + err.Error()}
-	fallback.notes = append([]note{reason}, fallback.notes...)
-	return fallback, nil
+	for _, other := range others {
+		retry := *j
+		retry.findBrand = fixedBrand(other)
+		fallback, fallbackErr := retry.prepareInAnyLanguage(d, m)
+		if fallbackErr != nil {
+			continue
+		}
+
+		used := "the brand in " + brand.FileName
+		if other == (brand.Brand{}) {
+			used = "an empty brand"
+		}
+
+		reason := note{text: used + " was used, because of " + err.Error()}
+		fallback.notes = append([]note{reason}, fallback.notes...)
+		return fallback, nil
+	}
+	return result, err
 }

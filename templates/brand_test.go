@@ -161,6 +161,18 @@ func TestNoBrandStopsALoginCode(t *testing.T) {
 	}
 }
 
+func TestATemplateThatNeedsABrandGetsTheFilesIfTheFunctionFails(t *testing.T) {
+	t.Parallel()
+	down := func(string) (templates.Brand, error) { return templates.Brand{}, errors.New("down") }
+	set := loadWithBrands(t, down, brand.FileName, brandFile, "t/sms.tmpl", `Code {{slice .Brand.Name 0 2}}`)
+
+	for tenant, want := range map[string]string{"acme": "Code Ac", "other": "Code Ap"} {
+		got, warning := sendWithWarning(t, set, notifyq.Delivery{Tenant: tenant, Channel: "SMS", Payload: payload("t", "", `{}`)})
+		require.JSONEq(t, `{"text":"`+want+`"}`, got)
+		require.Contains(t, warning, "the brand in notifyq-brand.json was used")
+	}
+}
+
 func TestABrandIsEscapedAndShortenedLikeAVariable(t *testing.T) {
 	t.Parallel()
 	link := "https://a.example/" + strings.Repeat("p", 400)

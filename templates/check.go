@@ -3,6 +3,7 @@ package templates
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -121,6 +122,7 @@ type checker struct {
 	*library
 	fs           fs.FS
 	findings     []Finding
+	sampleTexts  []string             // of the file that is being checked
 	reached      map[*parse.Tree]bool // by an inspection
 	faultsByCall map[string]note      // the fault of each call
 
@@ -186,6 +188,7 @@ func (c *checker) checkFile(f *file) {
 		c.addFinding(slog.LevelError, samplePath, err.Error())
 		return
 	}
+	c.sampleTexts = textsOf(data)
 
 	// A job's policy decides whether it has an unsubscribe link, so the file must work in both cases.
 	for _, unsubscribe := range []link{sampleLink, ""} {
@@ -220,7 +223,7 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 		return
 	}
 
-	unbranded := &checker{library: c.library}
+	unbranded := &checker{library: c.library, sampleTexts: c.sampleTexts}
 	j, rendered, err := c.renderSampleWith(brand.Brand{}, f, data, sampleLink, false)
 	if err != nil {
 		unbranded.addFinding(slog.LevelError, f.path, err.Error())
@@ -236,10 +239,31 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 	}
 }
 
-// checkLinks may quote the links, because they come from a sample.
+// checkLinks may quote the links, because they come from a sample. If the sample itself has the link, the template may be right,
+// and a strict check must pass.
 func (c *checker) checkLinks(f *file, m members) {
+	inTemplate := m.relativeLinks(c.sampleTexts...)
 	for _, link := range m.relativeLinks() {
-		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
+		if slices.Contains(inTemplate, link) {
+			c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
+		} else {
+			c.addFinding(slog.LevelInfo, f.path, fmt.Sprintf("has the relative link %.100q from %s, %s", link, sampleName, relativeLinkRule))
+		}
+	}
+}
+
+// textsOf returns the strings in a sample that are not empty.
+func textsOf(data members) []string {
+	var texts []string
+	decoder := json.NewDecoder(bytes.NewReader(data.encode()))
+	for {
+		token, err := decoder.Token()
+		if err != nil {
+			return texts
+		}
+		if text, ok := token.(string); ok && text != "" {
+			texts = append(texts, text)
+		}
 	}
 }
 

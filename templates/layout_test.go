@@ -2,6 +2,7 @@ package templates_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -167,7 +168,13 @@ func TestARelativeLinkInAMailIsAWarning(t *testing.T) {
 			continue
 		}
 
-		require.Regexp(t, `^WARN t/email.tmpl: has the relative link "[^\n]*$`, findingsOf(set), element)
+		if strings.Contains(element, ".Data.url") {
+			require.Empty(t, findingsOf(set), "only the sample may be wrong")
+			require.Contains(t, fmt.Sprint(set.Check()), `INFO t/email.tmpl: has the relative link "/c/secret" from sample.json`)
+		} else {
+			require.Regexp(t, `^WARN t/email.tmpl: has the relative link "[^\n]*$`, findingsOf(set), element)
+		}
+
 		for range 2 { // the second result is cached
 			warning := warningAtScheduling(t, set, data)
 			require.Contains(t, warning, "t/email.tmpl has a relative link", element)

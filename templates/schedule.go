@@ -5,12 +5,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/maillink"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -134,6 +136,35 @@ func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem,
 		result.tooLong = j.tooLongError(f, cmp.Or(excess, j.cutSubject))
 	}
 	return alone, digest, nil
+}
+
+const relativeLinkRule = "which leads nowhere in a mail; start it with https://"
+
+// relativeLinks omits the links that start with one of the given texts.
+func (m members) relativeLinks(except ...string) []string {
+	return maillink.Relative(stringOf(m["html"]), append(slices.Clip(except), noLink, unfilledLink)...)
+}
+
+func (m members) hasRelativeLink() bool { return len(m.relativeLinks()) > 0 }
+
+// linkWarning returns the warning for a job that has a relative link at scheduling, or "". It quotes no link, which may be secret.
+func (j *job) linkWarning(f *file, v *view, alone, digest members) string {
+	if !alone.hasRelativeLink() && !digest.hasRelativeLink() {
+		return ""
+	}
+
+	// In {{.Brand.URL}}/settings, the function may supply what the file lacks.
+	if j.hasBrandFunc {
+		original := *j
+		j.findBrand = fixedBrand(completeBrand)
+		d, err := j.runFile(f, f.parts, v, lengths{})
+		*j = original // the trial must leave no note
+
+		if err == nil && alone.hasRelativeLink() && !d.hasRelativeLink() {
+			return ""
+		}
+	}
+	return "The template " + f.path + " has a relative link, " + relativeLinkRule + "."
 }
 
 // tooLongError returns the error for a message that breaks a limit, or nil if excess is nil.
