@@ -313,6 +313,10 @@ type Routing struct {
 	Pinned bool
 }
 
+// TenantAccount is the provider's name for every account that a worker looks up at run time. The names that users choose start
+// with a letter.
+const TenantAccount = "_tenant"
+
 // A subqueue's scope contains no "@", and a provider's name does not start with "=".
 const (
 	routingSeparator = "@"
