@@ -24,6 +24,13 @@ func CheckPayload(provider any, payload json.RawMessage) error {
 	return nil
 }
 
+// CloseIdleConnections calls the provider's CloseIdleConnections, if it has one.
+func CloseIdleConnections(provider any) {
+	if p, ok := provider.(interface{ CloseIdleConnections() }); ok {
+		p.CloseIdleConnections()
+	}
+}
+
 // Marks tell the worker that a retry may not be deduplicated. They are part of an error, so they pass through wrappers.
 var (
 	// ErrKeyMayBeIgnored means that a retry is safe only if ProviderConfig.Deduplicates is set.
