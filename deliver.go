@@ -453,7 +453,6 @@ func (w *Worker) channelConfig(channel Channel, provider ProviderConfig) engine.
 		})
 	}
 
-	cfg.ExceedsLease = cfg.Timeout > w.cfg.Lease-LeaseMargin
 	if r := provider.Route; r != nil {
 		cfg.Route = &engine.Route{
 			Failover:   members[:len(r.Failover)],
@@ -468,9 +467,33 @@ func (w *Worker) channelConfig(channel Channel, provider ProviderConfig) engine.
 				return r.ForTenant(tenant)
 			}
 		}
+
+		if r.LookUp != nil {
+			given := w.cfg.byKey[providerKey{channel: string(channel), name: store.TenantAccount}]
+			cfg.Timeout = max(cfg.Timeout, cmp.Or(given.Timeout, maxTimeout)) // a provider may declare any timeout
+			cfg.Route.LookUp = w.lookUpAccount(r, given.Timeout)
+			cfg.Route.LookedUp = engine.ProviderConfig{Timeout: given.timeout(), Concurrency: r.LookUpConcurrency}
+		}
 	}
 
+	cfg.ExceedsLease = cfg.Timeout > w.cfg.Lease-LeaseMargin
 	return cfg
+}
+
+// lookUpAccount adapts Route.LookUp to the engine. timeout is the channel's, or 0.
+func (w *Worker) lookUpAccount(route *Route, timeout time.Duration) func(context.Context, string) (*engine.Account, error) {
+	return func(ctx context.Context, tenant string) (*engine.Account, error) {
+		provider, err := route.LookUp(ctx, tenant)
+		if err != nil || provider == nil {
+			return nil, err
+		}
+
+		return &engine.Account{
+			Deliver: func(ctx context.Context, job *engine.Job) engine.Result { return w.deliverWith(ctx, provider, job) },
+			Timeout: ProviderConfig{Provider: provider, Timeout: timeout}.timeout(),
+			Close:   func() { declared.CloseIdleConnections(provider) },
+		}, nil
+	}
 }
 
 func (w *Worker) batchingConfig(provider ProviderConfig) engine.Batching {
@@ -498,6 +521,10 @@ func (w *Worker) deliver(ctx context.Context, job *engine.Job) engine.Result {
 	if provider == nil {
 		return engineResult(ctx, Receipt{}, errNoProvider)
 	}
+	return w.deliverWith(ctx, provider, job)
+}
+
+func (w *Worker) deliverWith(ctx context.Context, provider Provider, job *engine.Job) engine.Result {
 	receipt, err := provider.Deliver(ctx, finalDelivery(job))
 	return w.resultOf(ctx, job, receipt, err)
 }

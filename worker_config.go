@@ -395,6 +395,11 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 			provider.Route = provider.Route.withDefaults(provider)
 		}
 
+		if provider.Route != nil && provider.Route.LookUp != nil {
+			key := providerKey{channel: string(channel), name: store.TenantAccount}
+			cfg.byKey[key] = ProviderConfig{Timeout: provider.Timeout}
+		}
+
 		provider.Timeout = provider.timeout() // after the route, whose providers inherit only a Timeout that was set
 		cfg.Providers[channel] = provider
 
@@ -575,8 +580,12 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 	if route.ForTenant != nil {
 		accounts = append(accounts, "*") // the function itself cannot be compared
 	}
+	if route.LookUp != nil {
+		accounts = append(accounts, store.TenantAccount) // workers of 0.6.0 register only this list
+	}
 
 	all := []registration.Setting{
+		registration.New(key(variable+"_TENANTS", "LookUp"), route.LookUp != nil),
 		registration.Unordered(key(variable+"_TENANTS", "Route.ForTenant"), accounts...),
 		registration.New(key(variable+"_ALLOW_DUPLICATES", "Route.AllowDuplicates"), route.AllowDuplicates),
 		registration.Unordered(key(variable+"_RATE_PER_SECOND", "RatePerSecond with RateShared"), rates...),
@@ -604,7 +613,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 // If a retry is safe only because the service deduplicates it, return RetryAfter(AmbiguousResponse(err), 0). The job is
 // then retried as usual, but only with the same provider.
 type Route struct {
-	// Failover lists the providers that all tenants share, in order of preference. It must not be empty.
+	// Failover lists the providers that all tenants share, in order of preference. It may be empty only with LookUp.
 	Failover []ProviderConfig
 
 	// Accounts lists providers that are used only when ForTenant names them. A route has at most 1,000 providers in all.
@@ -615,11 +624,27 @@ type Route struct {
 	// while it runs, so it must do no I/O. Its result is reused for a second.
 	ForTenant func(tenant string) string
 
+	// LookUp, if set, returns a tenant's own provider, or nil for the Failover list. It may read your database, and has 5 s. See
+	// docs/guides/tenants.md.
+	//
+	// It is not called for jobs without a tenant, or if ForTenant names a provider. Each worker calls it again after 25 s, and then
+	// calls any method CloseIdleConnections of the previous provider. After an error or a panic, a result is used until it is 50 s
+	// old, and then the tenant's jobs wait. The provider is named "_tenant" in jobs and logs. It gets no batches, and does not count as
+	// one that deduplicates.
+	LookUp func(ctx context.Context, tenant string) (Provider, error)
+
+	// LookUpConcurrency limits the concurrent calls of each provider from LookUp. The default is 3, and the maximum is the channel's
+	// Concurrency.
+	LookUpConcurrency int
+
 	// AllowDuplicates also fails over after a call that may have been accepted, such as a timeout or HTTP 500.
 	AllowDuplicates bool
 }
 
-const maxRouteProviders = 1000
+const (
+	maxRouteProviders        = 1000
+	defaultLookUpConcurrency = 3
+)
 
 var providerName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 
@@ -627,6 +652,9 @@ var providerName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 func (r Route) withDefaults(channel ProviderConfig) *Route {
 	r.Failover = r.inherit(r.Failover, channel)
 	r.Accounts = r.inherit(r.Accounts, channel)
+	if r.LookUp != nil {
+		r.LookUpConcurrency = min(cmp.Or(r.LookUpConcurrency, defaultLookUpConcurrency), channel.Concurrency)
+	}
 	return &r
 }
 
@@ -647,8 +675,12 @@ func (r Route) inherit(providers []ProviderConfig, channel ProviderConfig) []Pro
 func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {
 	all := slices.Concat(r.Failover, r.Accounts)
 	switch {
-	case len(r.Failover) == 0:
+	case len(r.Failover) == 0 && r.LookUp == nil:
 		return invalid(field+".Failover", "must not be empty")
+	case r.LookUpConcurrency != 0 && r.LookUp == nil:
+		return invalid(field+".LookUpConcurrency", "must not be set without LookUp")
+	case r.LookUpConcurrency < 0:
+		return invalid(field+".LookUpConcurrency", "must not be negative")
 	case len(all) > maxRouteProviders:
 		return invalid(field, "must have at most 1,000 providers")
 	case len(r.Accounts) > 0 && r.ForTenant == nil:

@@ -191,7 +191,8 @@ func forSubchannels[F any](field string, given map[notifyq.Channel]F, channels [
 	return all, nil
 }
 
-// validatorOf accepts what every provider of a failover list accepts. It cannot see the tenant, so it also accepts what any account does.
+// validatorOf accepts what every provider of a failover list accepts. It cannot see the tenant, so it also accepts what any of
+// Route.Accounts does. The providers of Route.LookUp are not known yet.
 func validatorOf(provider notifyq.ProviderConfig) func(json.RawMessage) error {
 	route := cmp.Or(provider.Route, &notifyq.Route{Failover: []notifyq.ProviderConfig{provider}})
 	return func(payload json.RawMessage) error {
@@ -461,6 +462,16 @@ func instrumentProvider(observer Observer, channel notifyq.Channel, provider not
 	route := *provider.Route
 	route.Failover = instrumentProviders(observer, channel, route.Failover)
 	route.Accounts = instrumentProviders(observer, channel, route.Accounts)
+	if lookUp := route.LookUp; lookUp != nil {
+		route.LookUp = func(ctx context.Context, tenant string) (notifyq.Provider, error) {
+			own, err := lookUp(ctx, tenant)
+			if err != nil || own == nil {
+				return nil, err
+			}
+			return observer.InstrumentProvider(channel, own), nil
+		}
+	}
+
 	provider.Route = &route
 	return provider
 }

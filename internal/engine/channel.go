@@ -21,6 +21,7 @@ const (
 // channelState holds one channel's jobs, slots and providers.
 type channelState struct {
 	ChannelConfig
+	pool        *slotPool
 	share       channelShare
 	slack       time.Duration // how long an admission stays valid; 0: no recipient limit applies
 	needLease   time.Duration // the lease time that a job needs to start; see leaseToStart
@@ -57,11 +58,14 @@ type channelState struct {
 	providers       []*provider
 	failover        []*provider // the first providers, which tenants share
 	tenantProviders tenantProviders
-	breakerVersion  int // the sum of the breakers' versions when the waiting jobs were last checked
+	accounts        channelAccounts
+	lookups         *lookups // nil without Route.LookUp
+	breakerVersion  int      // the sum of the breakers' versions when the waiting jobs were last checked
 	sync            channelSync
 	stats           deliveryStats // lock-free
 
-	skippedTenant atomic.Bool // a tenant was held since the last refreshLimits
+	skippedTenant  atomic.Bool  // a tenant was held since the last refreshLimits
+	lookupLoggedAt atomic.Int64 // in Unix seconds
 }
 
 // priorityState is the jobs of one channel and priority.

@@ -24,6 +24,7 @@ func (cj *claimedJobs) observeCall(j *Job, result *Result, now time.Time) breake
 	ch := j.channel
 	if !j.slow {
 		ch.latency.add(now.Sub(j.startedAt), now)
+		j.noteAccountLatency(now)
 	}
 
 	// A probe that gave evidence has spent its grant. Otherwise forgetLocked keeps the grant for another job.
@@ -113,7 +114,7 @@ func (e *Engine) logCircuitEvents(ch *channelState, p *provider, events []breake
 			log.Info("circuit.closed")
 		case ev.Change == breaker.Confirmed:
 			log.Warn("provider.stopped")
-		case ev.Cause == breaker.Misconfigured:
+		case ev.Cause == breaker.Misconfigured && !ch.isLookedUp(p): // only its tenant can fix such an account
 			log.Error("provider.misconfigured", "pauseMs", ev.Cooldown.Milliseconds())
 		case ev.Change == breaker.Opened && ev.Wide:
 			log.Warn("provider.doubted", "class", classOf(ev.Cause), "pauseMs", ev.Cooldown.Milliseconds())
@@ -151,6 +152,10 @@ func (e *Engine) Outages() []store.OpenCircuit {
 
 	var outages []store.OpenCircuit
 	for _, ch := range e.claimer.channels {
+		if len(ch.failover) == 0 {
+			continue
+		}
+
 		probeAt, job, down := ch.failover[0].breaker.Outage()
 		if down && !slices.ContainsFunc(ch.failover, works) {
 			outages = append(outages, store.OpenCircuit{Channel: ch.Channel, Until: probeAt, Job: job})
@@ -269,7 +274,7 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 
 	cj.mu.Lock()
 	heldPartitions := ch.heldPartitions(p, sent)
-	demand := cj.probeDemandLocked(ch, heldPartitions, sent)
+	demand := cj.probeDemandLocked(ch, p, heldPartitions, sent)
 	changes, needed := p.breaker.Changes(demand, sent)
 	changes.Provider = p.Name
 	ch.markFailedOver(p, changes.Opened, sent)

@@ -73,6 +73,11 @@ func newClaimedJobs(cfg Config) *claimedJobs {
 
 	for _, cc := range cfg.Channels {
 		ch := newChannelState(cfg, cc)
+		ch.pool = &cj.slots
+		if ch.lookups != nil {
+			ch.lookups.wake = cj.wakeClaimer
+		}
+
 		cj.channels = append(cj.channels, ch)
 		cj.byChannel[cc.Channel] = ch
 		cj.hasLongCalls = cj.hasLongCalls || cc.ExceedsLease

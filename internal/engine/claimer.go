@@ -29,7 +29,8 @@ type claimer struct {
 	woken    chan struct{}  // capacity 1; see Engine.Wake
 	checking sync.WaitGroup // see checkInBackground
 
-	resolving sync.WaitGroup // see startHookCalls
+	resolving  sync.WaitGroup // see startHookCalls
+	lookupWork sync.WaitGroup // see runLookups
 
 	cameBackShort bool      // the last claim returned fewer jobs than it asked for
 	arrivedJobs   int       // the jobs that this round's claim found, if it came back short
@@ -177,6 +178,7 @@ func (c *claimer) runRound(ctx context.Context) time.Time {
 
 	now = time.Now()
 	c.engine.startRunners()
+	c.runLookups(ctx)
 
 	if c.failures == 0 {
 		c.engine.counts.polledAt.Store(&now)

@@ -34,6 +34,8 @@
 //	slots.go         which waiting job gets a free slot, and which jobs share its call
 //	send_rate.go     the send rates of channels and providers
 //	routing.go       the choice of provider, and failover
+//	accounts.go      the slots that tenants' own providers may take
+//	lookups.go       the cache of providers that are looked up at run time
 //	circuits.go      circuit breakers: reporting calls and sharing open circuits
 //	probes.go        choosing the jobs that test open circuits
 //	starter.go       the loop that makes the database calls before a start

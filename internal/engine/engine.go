@@ -148,9 +148,10 @@ type Engine struct {
 	orphans           *orphan.Queue
 	counts            counters
 
-	// launch starts a call and record queues an outcome. The simulator replaces both.
-	launch func(*Job)
-	record func(outcome)
+	// launch starts a call, record queues an outcome, and startLookup calls Route.LookUp. The simulator replaces them.
+	launch      func(*Job)
+	record      func(outcome)
+	startLookup func(context.Context, *channelState, *lookup)
 
 	// deliveryCtx is the parent context of provider calls. It stays active until the drain ends.
 	deliveryCtx context.Context
@@ -201,6 +202,9 @@ func New(cfg Config) *Engine {
 	e.record = e.recorder.Add
 	e.launch = func(j *Job) {
 		e.goroutines.Go(func() { e.runFrom(j) })
+	}
+	e.startLookup = func(ctx context.Context, ch *channelState, entry *lookup) {
+		e.claimer.lookupWork.Go(func() { e.lookUp(ctx, ch, entry) })
 	}
 	return e
 }
@@ -270,6 +274,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	tasks.Wait() // awaited last, so that a running recovery does not delay the drain
 	cancelLate()
 	lateLoops.Wait()
+	e.claimer.closeAccounts(ctx)
 
 	e.log.Info("worker.drained", "stuck", len(stuck), "unrecorded", unrecorded, "durationMs", time.Since(began).Milliseconds())
 	return stuck, unrecorded

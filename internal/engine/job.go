@@ -30,6 +30,11 @@ type Job struct {
 	leaseFor     time.Duration
 	expiresAfter time.Duration // measured from leaseFrom; see store.Renewed
 
+	// Set when it takes a slot.
+	account      *Account     // nil unless Route.LookUp has returned its provider
+	accountLoad  *accountLoad // nil for a shared provider
+	lookupFailed bool
+
 	state            jobState
 	queue            *partitionQueue // nil unless the job is waiting
 	slotIndex        int             // index in channel.slots
@@ -194,7 +199,15 @@ func (j *Job) canAdmitEarlyLocked(now time.Time) bool {
 func (j *Job) beginLocked(now time.Time) {
 	j.state = running
 	j.startedAt = now
-	j.deadline = now.Add(j.provider.Timeout)
+	j.deadline = now.Add(j.timeout())
+}
+
+// timeout returns the limit of j's call.
+func (j *Job) timeout() time.Duration {
+	if j.account != nil {
+		return j.account.Timeout
+	}
+	return j.provider.Timeout
 }
 
 // jobIDs lists the ids of jobs.

@@ -470,7 +470,7 @@ func (ch *channelState) worthSearching(part *partition, priority int, now time.T
 
 // blocksNewest reports whether target stops even a job from the end of its partition.
 func (ch *channelState) blocksNewest(target providerTarget, now time.Time) bool {
-	return target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
+	return target.Open || ch.isPending(target.provider) || (target.Ineffective && now.Before(ch.sync.bypassAt))
 }
 
 // addNewest makes the plan claim one of the jobs that were found, if it is their turn.

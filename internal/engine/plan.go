@@ -284,33 +284,15 @@ func (p *channelPlan) addPartitions(allowed *allowance, limit int, newPartitions
 // nextTenants returns the next tenants of the round whose partitions may start a job. With equal weights, the least busy
 // come first. newPartitionsOnly leaves out the partitions that have waiting jobs, which have not qualified for the HIGH slot.
 func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
-	ch := a.channel
-	ps := &a.channel.priorities[a.priority]
-
-	if a.capacity == 0 && !ch.restricted() {
+	if a.capacity == 0 && !a.channel.restricted() {
 		return nil
 	}
 
 	var turns []tenantTurn
-	for tenant := range ps.partitions.tenants {
-		if ch.tenantCapacity(tenant.name, a.priority, a.now) == 0 {
+	for tenant := range a.channel.priorities[a.priority].partitions.tenants {
+		next, ok := a.turnOf(tenant, newPartitionsOnly)
+		if !ok {
 			continue
-		}
-
-		next := tenantTurn{weight: ch.limits.Weight(tenant.name)}
-		for _, part := range tenant.partitions {
-			wanted := a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[part.Partition] == nil)
-			if (wanted || part.unusableJobs > 0) && a.allows(part) { // getting past unusable jobs needs no slot
-				next.partitions = append(next.partitions, part)
-			}
-		}
-
-		if len(next.partitions) == 0 {
-			continue
-		}
-
-		if load := ch.tenants[tenant.name]; load != nil {
-			next.load = *load
 		}
 
 		turns = append(turns, next)
@@ -319,13 +301,32 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
 		}
 	}
 
-	if weightsDiffer(turns) {
-		return turns
+	if !weightsDiffer(turns) {
+		jobs := func(t tenantTurn) int { return t.load.running + t.load.waiting[a.priority] }
+		slices.SortStableFunc(turns, func(x, y tenantTurn) int { return cmp.Compare(jobs(x), jobs(y)) })
+	}
+	return a.withSharedTurnFirst(turns, newPartitionsOnly)
+}
+
+// turnOf returns a tenant's turn, and reports whether any of its partitions may be claimed from.
+func (a *allowance) turnOf(tenant *tenantPartitions, newPartitionsOnly bool) (tenantTurn, bool) {
+	ch := a.channel
+	if ch.tenantCapacity(tenant.name, a.priority, a.now) == 0 {
+		return tenantTurn{}, false
 	}
 
-	jobs := func(t tenantTurn) int { return t.load.running + t.load.waiting[a.priority] }
-	slices.SortStableFunc(turns, func(x, y tenantTurn) int { return cmp.Compare(jobs(x), jobs(y)) })
-	return turns
+	turn := tenantTurn{weight: ch.limits.Weight(tenant.name)}
+	for _, part := range tenant.partitions {
+		wanted := a.capacity > 0 && (!newPartitionsOnly || ch.priorities[a.priority].byPartition[part.Partition] == nil)
+		if (wanted || part.unusableJobs > 0) && a.allows(part) { // getting past unusable jobs needs no slot
+			turn.partitions = append(turn.partitions, part)
+		}
+	}
+
+	if load := ch.tenants[tenant.name]; load != nil {
+		turn.load = *load
+	}
+	return turn, len(turn.partitions) > 0
 }
 
 func (a *allowance) target(part *partition) providerTarget {
@@ -335,11 +336,13 @@ func (a *allowance) target(part *partition) providerTarget {
 // allows reports whether part's jobs could start, as far as its pause, its hooks and its provider's restrictions go.
 func (a *allowance) allows(part *partition) bool {
 	target := a.target(part)
-	lacksSlowSlot := target.Slow && a.slow <= 0
-	if a.now.Before(part.pausedUntil) || lacksSlowSlot || !a.allowsHooks(part) {
+	if a.now.Before(part.pausedUntil) || a.channel.isPending(target.provider) || !a.allowsHooks(part) {
 		return false
 	}
-	return !target.Restricted || a.budget(target.provider).Left(part.traits, a.priority) > 0
+	if !target.Restricted {
+		return true
+	}
+	return a.slotsLeft(part.traits, target) > 0 && a.budget(target.provider).Left(part.traits, a.priority) > 0
 }
 
 // weightsDiffer reports whether the tenants have different weights.

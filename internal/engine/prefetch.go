@@ -203,6 +203,7 @@ type allowance struct {
 	capacity int // want, less the jobs that will start first
 	slow     int // how many of the jobs may be slow
 	budgets  map[*provider]*breaker.Budget
+	accounts accountBudget
 }
 
 // newAllowance counts the free slots and those that will come free, and subtracts the jobs of at least the same priority that
@@ -250,15 +251,32 @@ func (a *allowance) take(traits breaker.Traits, target providerTarget, n int) in
 		return n
 	}
 
-	if target.Slow {
-		n = min(n, max(a.slow, 0))
+	n = a.budget(target.provider).Take(traits, a.priority, min(n, a.slotsLeft(traits, target)))
+	if target.provider.isAccount {
+		a.takeAccountStarts(target.provider, traits.Tenant, n)
 	}
-
-	n = a.budget(target.provider).Take(traits, a.priority, n)
 	if target.Slow {
 		a.slow -= n
 	}
 	return n
+}
+
+// slotsLeft returns how many more starts the slots for slow calls and for accounts allow a restricted job.
+func (a *allowance) slotsLeft(traits breaker.Traits, target providerTarget) int {
+	n := unlimited
+	if target.provider.isAccount {
+		n = a.accountStarts(target.provider, traits.Tenant)
+	}
+	if !target.Slow {
+		return n
+	}
+
+	// Accounts' slow calls must not use up the only slot of a shared provider that is slow too.
+	takesSharedSlot := !target.provider.isAccount && a.channel.sharedSlotIsFree()
+	if takesSharedSlot {
+		return max(a.slow, 1)
+	}
+	return min(n, max(a.slow, 0))
 }
 
 // enqueueLocked lets jobs of one channel wait, and returns those that cannot start soon. A job in a restricted destination or
@@ -272,6 +290,13 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 		if ch.tenantCapacity(j.Tenant, int(j.Priority), now) == 0 {
 			fits = false
 			ch.priorities[j.Priority].partitions.add(j.partition()) // so that the next claim skips it
+		}
+
+		if target.provider.isAccount {
+			ch.accounts.noteUse(now)
+		}
+		if ch.isPending(target.provider) {
+			ch.priorities[j.Priority].partitions.add(j.partition())
 		}
 
 		// A restricted job may wait only if its restrictions let it start within the horizon.
@@ -342,12 +367,20 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 		for _, p := range ch.providers {
 			p.breaker.Tick(now)
 		}
+
+		ch.accounts.tick(now)
+		if ch.lookups != nil {
+			ch.lookups.sweep(now)
+		}
 		surplus = append(surplus, cj.recheckLocked(ch, now)...)
 
 		shouldRelease := func(j *Job) bool {
 			waited := now.Sub(cmp.Or(j.resolvedAt, j.claimedAt))
 			if waited >= maxWait && !cj.keepPrefetched {
 				return true
+			}
+			if waited >= tickEvery && ch.lookups != nil && ch.isPending(ch.targetOf(j, now).provider) {
+				return true // a slow lookup must not keep the batch from other tenants
 			}
 			return ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
 		}
@@ -364,8 +397,7 @@ func (ch *channelState) markSlowCalls(now time.Time) {
 			continue
 		}
 
-		j.slow = true
-		ch.slowSlots++
+		j.markSlow(now)
 		call := j.breakerCall(now)
 		j.provider.breaker.RecordLatency(&call, false)
 	}

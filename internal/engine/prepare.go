@@ -159,7 +159,7 @@ func (e *Engine) endUnprepared(j *Job, prepared Prepared, began time.Time) {
 
 // awaitHook gives the hook a goroutine and a job of its own, so that one that ignores its context can be abandoned.
 func (e *Engine) awaitHook(j *Job) Prepared {
-	ctx, cancel := context.WithTimeout(e.loader.ctx, j.provider.Timeout)
+	ctx, cancel := context.WithTimeout(e.loader.ctx, j.timeout())
 	defer cancel()
 
 	failed := func(text string) Prepared {

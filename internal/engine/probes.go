@@ -100,7 +100,7 @@ func (ch *channelState) waitsFor(p *provider, part *partition, priority int, now
 // probeDemandLocked reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
 // starts that healthy jobs are waiting for.
 func (cj *claimedJobs) probeDemandLocked(
-	ch *channelState, held map[store.Scope][]store.Candidate, now time.Time,
+	ch *channelState, p *provider, held map[store.Scope][]store.Candidate, now time.Time,
 ) map[store.Scope]breaker.Demand {
 	demand := make(map[store.Scope]breaker.Demand, len(held))
 	affordable := ch.backlogPriority == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
@@ -108,17 +108,18 @@ func (cj *claimedJobs) probeDemandLocked(
 		newHigh := slices.ContainsFunc(partitions, func(c store.Candidate) bool {
 			return c.Priority == high && c.At.After(ch.priorities[high].partitions.byName[c.Partition].probedUpTo)
 		})
-		wanted := newHigh || (affordable && ch.hasRoomForProbe(partitions[0].Priority))
+		wanted := newHigh || (affordable && ch.hasRoomForProbe(p, partitions[0].Priority))
 		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbeLocked(ch, partitions[0], now)}
 	}
 	return demand
 }
 
-// hasRoomForProbe reports whether one more probe leaves more than half of the slots to other jobs.
-func (ch *channelState) hasRoomForProbe(priority int16) bool {
+// hasRoomForProbe reports whether one more probe leaves more than half of the slots to other jobs. Accounts' probes do not
+// count against a shared provider's.
+func (ch *channelState) hasRoomForProbe(p *provider, priority int16) bool {
 	probes := 0
 	for _, j := range ch.slots {
-		if j.probe && j.Priority >= priority {
+		if j.probe && j.Priority >= priority && (p.isAccount || !j.provider.isAccount) {
 			probes++
 		}
 	}
@@ -136,13 +137,24 @@ func (cj *claimedJobs) canProbeLocked(ch *channelState, partition store.Candidat
 
 func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candidate, now time.Time) bool {
 	priority := int(partition.Priority)
+	traits := breaker.TraitsOfPartition(partition.Partition)
+	target := ch.partitionTarget(traits, partition.Partition, priority, now)
+
+	// A probe needs a free slot or one that will soon be, also among those that accounts may use.
+	if p := target.provider; p.isAccount {
+		free := ch.freeProviderSlots(p, partition.Tenant, priority, now)
+		if ch.accounts.starts(free.at(priority), now) == 0 || ch.loadOf(p, partition.Tenant).running >= p.Concurrency {
+			return false
+		}
+	} else if ch.sharedSlotIsFree() {
+		return true
+	}
+
 	if priority == high && cj.slots.freeFor(ch, high, now).high > 0 {
 		return true
 	}
 
 	free := cj.slots.obtainableSlots(ch, priority, now)
-	traits := breaker.TraitsOfPartition(partition.Partition)
-	target := ch.partitionTarget(traits, partition.Partition, priority, now)
 	if target.Slow && ch.slowCapacity(priority, free, now) <= 0 {
 		return false
 	}
@@ -219,7 +231,7 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 		}
 
 		own := held[g.provider][g.Scope]
-		if next == nil && len(own) > 0 && ch.hasRoomForProbe(own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
+		if next == nil && len(own) > 0 && ch.hasRoomForProbe(g.provider, own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
 			next = g
 			partitions = own
 		}

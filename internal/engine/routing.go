@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -24,6 +25,13 @@ type Route struct {
 	// ForTenant, if set, returns the name of a tenant's only provider, or "" for Failover. It must not block or panic.
 	ForTenant func(tenant string) string
 
+	// LookUp, if set, returns the account of a tenant for which ForTenant names no provider, or nil for Failover, which may then be
+	// empty. It may panic, exit its goroutine or ignore ctx.
+	LookUp func(ctx context.Context, tenant string) (*Account, error)
+
+	// LookedUp has the Concurrency of each such account, and the Timeout of a job that has none.
+	LookedUp ProviderConfig
+
 	// IgnorePins lets a job fail over although it may have been accepted.
 	IgnorePins bool
 }
@@ -43,9 +51,11 @@ type provider struct {
 	ProviderConfig
 	breaker    *breaker.Breaker
 	sendRate   rateLimiter
-	capped     bool // it may take fewer jobs than the channel could start
-	running    int  // how many slots its calls hold
-	perCall    int  // how many jobs the next call is expected to carry
+	capped     bool        // it may take fewer jobs than the channel could start
+	isAccount  bool        // see accounts.go
+	load       accountLoad // of one of Route.Accounts
+	running    int         // how many slots its calls hold
+	perCall    int         // how many jobs the next call is expected to carry
 	unbatched  struct{ plain, packed time.Time }
 	resumed    int                         // successes already offered to ResumeJobs
 	displacing map[uuid.UUID]bool          // fallbacks that did not probe, because their calls would cancel their primaries
@@ -95,30 +105,46 @@ func (ch *channelState) addProviders(cfg Config) {
 		Batching:    ch.Batching,
 	}
 	if ch.Route == nil {
-		ch.addProvider(cfg, unnamed, false)
+		ch.addProvider(cfg, unnamed, breaker.AllTenants)
 		ch.failover = ch.providers
 		return
 	}
 
 	for _, pc := range ch.Route.Failover {
-		ch.addProvider(cfg, pc, false)
+		ch.addProvider(cfg, pc, breaker.AllTenants)
 	}
 	for _, pc := range ch.Route.Accounts {
-		ch.addProvider(cfg, pc, true)
+		ch.addProvider(cfg, pc, breaker.SomeTenants).isAccount = true
 	}
-	ch.addProvider(cfg, unnamed, true)
+
+	if ch.Route.LookUp != nil {
+		pc := ch.Route.LookedUp
+		pc.Name = store.TenantAccount
+		unnamed.Timeout = pc.Timeout
+
+		all := ch.addProvider(cfg, pc, breaker.EachTenant)
+		all.isAccount = true
+		all.capped = false // its Concurrency is for each tenant
+		ch.lookups = &lookups{
+			provider: all,
+			pending:  &provider{perCall: 1, breaker: breaker.New(breaker.Config{})},
+			byTenant: make(map[string]*lookup),
+		}
+	}
+
+	ch.addProvider(cfg, unnamed, breaker.SomeTenants)
 	ch.failover = ch.providers[:len(ch.Route.Failover)]
 
 	// One provider's batches must not inflate the claims for another.
 	if ch.perCall() > 1 {
 		for _, p := range ch.providers {
-			p.capped = true
+			p.capped = !ch.isLookedUp(p)
 		}
 	}
 }
 
-func (ch *channelState) addProvider(cfg Config, pc ProviderConfig, partial bool) {
-	ch.providers = append(ch.providers, &provider{
+func (ch *channelState) addProvider(cfg Config, pc ProviderConfig, serves breaker.Serves) *provider {
+	p := &provider{
 		ProviderConfig: pc,
 		sendRate:       rateLimiter{rate: pc.RatePerSecond, shared: pc.RateShared},
 		capped:         pc.RatePerSecond > 0 || pc.Concurrency < ch.share.maxRunning,
@@ -129,15 +155,21 @@ func (ch *channelState) addProvider(cfg Config, pc ProviderConfig, partial bool)
 			Cooldown:      cfg.Cooldown,
 			Concurrency:   min(pc.Concurrency, ch.share.maxRunning),
 			Random:        cfg.Random,
-			Partial:       partial,
+			Serves:        serves,
 			Disabled:      cfg.DisableBreaker,
 			IgnoreLatency: cfg.KeepPrefetched,
 		}),
-	})
+	}
+
+	ch.providers = append(ch.providers, p)
+	return p
 }
 
 // restricted reports whether some of ch's jobs may have to wait while others can start.
 func (ch *channelState) restricted() bool {
+	if ch.accounts.inUse || (ch.lookups != nil && ch.lookups.running > 0) {
+		return true
+	}
 	return slices.ContainsFunc(ch.providers, func(p *provider) bool { return p.capped || p.breaker.Restricted() })
 }
 
@@ -154,51 +186,71 @@ type providerTarget struct {
 // targetOf returns the provider that a waiting job would go to now, and its restrictions.
 func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	priority := int(j.Priority)
+
+	// A probe's provider was chosen earlier, and its tenant's account may have changed since.
+	probe := j.probe && (ch.lookups == nil || ch.isEligible(j.provider, j.partition(), now))
+
 	target := providerTarget{provider: j.provider}
-	if !j.probe {
+	if !probe {
 		target.provider = ch.route(j.traits, j.partition(), priority, now)
+	}
+	if ch.isPending(target.provider) {
+		target.Wait = true
+		return target
 	}
 
 	target.Restriction = target.provider.breaker.Restriction(j.traits, priority, now)
 	switch {
-	case j.probe:
+	case probe:
 		target.Restriction = breaker.Restriction{Slow: target.Slow}
 	case j.newest:
 		// The job shares a queue with probes. In an open circuit it must be released, or they would wait behind it.
 		target.Restricted = target.Open
 		target.Wait = target.Wait && !target.Ineffective
 	default:
-		target.Restricted = target.Restricted || target.provider.capped
+		target.Restricted = target.Restricted || target.provider.limited()
 	}
 
-	if !target.Wait && target.provider.capped {
+	if !target.Wait && target.provider.limited() {
 		target.Wait = !target.provider.sendRate.ready(now) || !ch.providerHasSlot(target, j, now)
 	}
 	return target
 }
 
+// limited reports whether a job of p may have to wait although its channel has a free slot.
+func (p *provider) limited() bool { return p.capped || p.isAccount }
+
 func (ch *channelState) providerHasSlot(target providerTarget, j *Job, now time.Time) bool {
-	if ch.freeProviderSlots(target.provider, normal, now) > 0 {
-		return true
-	}
-	return ch.freeProviderSlots(target.provider, int(j.Priority), now) > 0 && ch.qualifiesForHighSlot(j, target)
+	free := ch.freeProviderSlots(target.provider, j.Tenant, int(j.Priority), now)
+	return free.general > 0 || (free.high > 0 && ch.qualifiesForHighSlot(j, target))
 }
 
 // partitionTarget is like targetOf for the jobs of a partition that have the given traits.
 func (ch *channelState) partitionTarget(traits breaker.Traits, partition store.Partition, priority int, now time.Time) providerTarget {
 	p := ch.route(traits, partition, priority, now)
 	target := providerTarget{Restriction: p.breaker.Restriction(traits, priority, now), provider: p}
-	target.Restricted = target.Restricted || p.capped
+	target.Restricted = target.Restricted || p.limited() || ch.isPending(p)
 	return target
 }
 
-// freeProviderSlots returns how many more calls p may have. Like a channel, it keeps a slot for HIGH jobs.
-func (ch *channelState) freeProviderSlots(p *provider, priority int, now time.Time) int {
-	leavesHighSlot := priority < high && ch.highSlot && p.Concurrency >= minHighSlotConcurrency && ch.highInUse(now)
-	if leavesHighSlot {
-		return p.Concurrency - p.running - 1
+// freeProviderSlots returns how many more calls p may have for a tenant. Like a channel, it keeps a slot for HIGH jobs.
+func (ch *channelState) freeProviderSlots(p *provider, tenant string, priority int, now time.Time) freeSlots {
+	running := p.running
+	load := ch.loadOf(p, tenant)
+	if load != nil {
+		running = load.running
 	}
-	return p.Concurrency - p.running
+
+	free := freeSlots{general: p.Concurrency - running, high: p.Concurrency - running}
+	if ch.highSlot && p.Concurrency >= minHighSlotConcurrency && ch.highInUse(now) {
+		free.general--
+	}
+	if load == nil {
+		return free
+	}
+
+	forAccount := ch.pool.freeForAccount(ch, load, priority, now)
+	return freeSlots{general: max(min(free.general, forAccount.general), 0), high: min(free.high, forAccount.high)}
 }
 
 // budget returns how many jobs p can start within the horizon.
@@ -214,7 +266,7 @@ func (ch *channelState) budget(p *provider, priority int, now time.Time) *breake
 		}
 	}
 
-	free := ch.freeProviderSlots(p, priority, now)
+	free := ch.freeProviderSlots(p, "", priority, now).at(priority)
 	callsPerSlot := int(horizon / max(ch.callTime(now), time.Millisecond))
 	bySlots := max(free+callsPerSlot*(free+fast), 0)
 	byRate := p.sendRate.startsWithin(horizon, now)
@@ -243,16 +295,29 @@ func (ch *channelState) eligibleProviders(partition store.Partition, now time.Ti
 	}
 
 	_, r := store.SplitSubqueue(partition.Subqueue)
-	if r.Pinned && !ch.Route.IgnorePins {
-		return ch.providerNamed(r.Provider), 0
+	pinned := r.Pinned && !ch.Route.IgnorePins
+
+	name := r.Provider
+	if !pinned {
+		name = ch.tenantProvider(partition.Tenant, now)
 	}
 
-	if name := ch.tenantProvider(partition.Tenant, now); name != "" {
+	byLookup := name == "" || (pinned && name == store.TenantAccount)
+	if ch.lookups != nil && byLookup {
+		if providers := ch.providersByLookup(partition.Tenant, pinned, now); providers != nil {
+			return providers, 0
+		}
+	} else if name != "" {
 		return ch.providerNamed(name), 0
 	}
 
 	first = slices.IndexFunc(ch.failover, func(p *provider) bool { return p.Name == r.Provider })
 	return ch.failover, max(first, 0)
+}
+
+func (ch *channelState) isEligible(p *provider, partition store.Partition, now time.Time) bool {
+	providers, _ := ch.eligibleProviders(partition, now)
+	return slices.Contains(providers, p)
 }
 
 func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
@@ -267,6 +332,9 @@ func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
 	name, ok := ch.tenantProviders.names[tenant]
 	if !ok {
 		name = ch.Route.ForTenant(tenant)
+		if name == store.TenantAccount { // only a lookup selects it
+			name = "?"
+		}
 		ch.tenantProviders.names[tenant] = name
 	}
 	return name
@@ -316,16 +384,33 @@ func (ch *channelState) checkRouting(j *Job, now time.Time) {
 	justRedriven := j.RedriveCount > 0 && j.AttemptCount == 1
 	switch {
 	case routing.Provider == "" && j.InDoubt && !j.Recovered: // it was called while the channel had one provider
-		providers, _ := ch.eligibleProviders(j.partition(), now)
-		j.setRouting(store.Routing{Provider: providers[0].Name, Pinned: true})
-	case routing.Pinned && justRedriven && ch.providerNamed(routing.Provider)[0].Name == "":
-		j.setRouting(store.Routing{Provider: ch.failover[0].Name}) // a redrive frees it from a provider that was removed
+		j.setRouting(store.Routing{Provider: ch.formerProvider(j.Tenant, now).Name, Pinned: true})
+	case routing.Pinned && justRedriven && ch.mayDisappear(routing.Provider):
+		j.setRouting(store.Routing{Provider: ch.providers[0].Name}) // a redrive frees it from a provider that was removed
 	}
 
-	if j.probe { // its provider was chosen before the claim
-		providers, _ := ch.eligibleProviders(j.partition(), now)
-		j.probe = slices.Contains(providers, j.provider)
+	if ch.lookups != nil {
+		ch.confirmMissingAccount(j)
 	}
+	if j.probe { // its provider was chosen before the claim
+		j.probe = ch.isEligible(j.provider, j.partition(), now)
+	}
+}
+
+// formerProvider returns the provider that a tenant probably used before its channel had a route.
+func (ch *channelState) formerProvider(tenant string, now time.Time) *provider {
+	if name := ch.tenantProvider(tenant, now); name != "" {
+		return ch.providerNamed(name)[0]
+	}
+	if len(ch.failover) == 0 {
+		return ch.lookups.provider
+	}
+	return ch.failover[0]
+}
+
+// mayDisappear reports whether the named provider is unknown, or is one that a tenant can remove.
+func (ch *channelState) mayDisappear(name string) bool {
+	return name == store.TenantAccount || ch.providerNamed(name)[0].Name == ""
 }
 
 // restrictedScope returns the scope of the subqueue in which j blocks no other job. It includes a circuit that diverts
@@ -434,7 +519,8 @@ func (ch *channelState) markFailedOver(p *provider, holds []store.Hold, now time
 		h := &holds[i]
 		traits := breaker.Traits{Tenant: h.Tenant, Destination: h.Destination, Recipient: h.Recipient}
 		target := ch.partitionTarget(traits, store.Partition{Tenant: h.Tenant}, low, now)
-		h.FailedOver = h.Open && target.provider != p && !target.Open && slices.Contains(ch.failover, p)
+		takenOver := target.provider != p && target.provider.Name != "" && !target.Open
+		h.FailedOver = h.Open && takenOver && slices.Contains(ch.failover, p)
 	}
 }
 

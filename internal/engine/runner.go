@@ -67,7 +67,7 @@ func (e *Engine) attempt(j *Job) (result Result) {
 		}
 	}()
 
-	result = e.cfg.Deliver(ctx, j)
+	result = e.deliver(ctx, j)
 	returned = true
 	return result
 }

@@ -130,6 +130,7 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 		})}
 		w.databaseCtx, w.claimer.queue = context.Background(), &s.simQueue
 		w.launch, w.record = func(j *Job) { s.call(i, j) }, func(o outcome) { s.record(w, o) }
+		w.startLookup = func(ctx context.Context, ch *channelState, entry *lookup) { s.lookUp(ctx, w, ch, entry) }
 		s.fleet = append(s.fleet, w)
 		s.poll(w)
 	}
@@ -179,6 +180,19 @@ func (s *simFleet) round(w *simWorker, at time.Time) {
 			s.dispatch(w)
 			s.round(w, next)
 		}
+	})
+}
+
+// lookUp calls Route.LookUp, which takes as long as a round trip.
+func (s *simFleet) lookUp(ctx context.Context, w *simWorker, ch *channelState, entry *lookup) {
+	began := time.Now()
+	s.after(simRoundTrip, func() {
+		account, err := ch.Route.LookUp(ctx, entry.tenant)
+		ch.lookups.quick--
+		ch.lookups.finish(entry, account, err, began, time.Now())
+		w.startRunners()
+		w.jobs.wakeClaimer()
+		s.dispatch(w)
 	})
 }
 

@@ -27,6 +27,8 @@ import (
 //   - one for each channel;
 //   - one for a HIGH job whose tenant and destination have no HIGH call running;
 //   - up to an equal share for fast jobs, while slow ones compete with them.
+//
+// Tenants' own accounts leave further slots free; see accounts.go.
 
 const (
 	// minHighSlotConcurrency is the concurrency from which a slot for HIGH jobs is affordable.
@@ -48,31 +50,47 @@ type slotPool struct {
 // freeSlots counts the slots that a channel may take: any of its jobs, and a job that qualifies for the HIGH slot.
 type freeSlots struct{ general, high int }
 
+// at returns the most slots that jobs of a priority may take.
+func (f freeSlots) at(priority int) int {
+	if priority == high {
+		return f.high
+	}
+	return f.general
+}
+
 // freeFor returns the free slots that ch may take for a priority. Both the worker and the channel have a limit, and each
 // keeps its last slot for a HIGH job. A channel can always take its own minimum.
 func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSlots {
 	inWorker := s.concurrency - s.active
 	inChannel := ch.share.maxRunning - len(ch.slots)
-	guaranteed := min(inWorker, ch.share.minRunning-len(ch.slots))
-	highInUse := false // whether any channel has HIGH jobs
+	guaranteed := min(inWorker, inChannel, ch.keptSlots())
 
 	for _, other := range s.channels {
-		highInUse = highInUse || other.highInUse(now)
 		if other != ch {
-			inWorker -= max(0, other.share.minRunning-len(other.slots))
+			inWorker -= other.keptSlots()
 		}
 	}
 
 	forHigh := min(inWorker, inChannel)
-	if ch.highSlot && highInUse && s.concurrency >= minHighSlotConcurrency {
-		inWorker--
-	}
-	if ch.highSlot && ch.share.maxRunning >= minHighSlotConcurrency && ch.highInUse(now) {
-		inChannel--
+	keptInWorker, keptInChannel := s.highSlots(ch, now)
+	general := min(inWorker-keptInWorker, inChannel-keptInChannel, s.fairShare(ch, priority, now)-len(ch.slots))
+	return freeSlots{general: max(general, guaranteed, 0), high: max(forHigh, guaranteed, 0)}
+}
+
+// highSlots returns how many slots the worker and ch each keep for HIGH jobs: none or one.
+func (s *slotPool) highSlots(ch *channelState, now time.Time) (inWorker, inChannel int) {
+	if !ch.highSlot {
+		return 0, 0
 	}
 
-	general := min(inWorker, inChannel, s.fairShare(ch, priority, now)-len(ch.slots))
-	return freeSlots{general: max(general, guaranteed, 0), high: max(forHigh, guaranteed, 0)}
+	highInUse := func(other *channelState) bool { return other.highInUse(now) }
+	if s.concurrency >= minHighSlotConcurrency && slices.ContainsFunc(s.channels, highInUse) {
+		inWorker = 1
+	}
+	if ch.share.maxRunning >= minHighSlotConcurrency && highInUse(ch) {
+		inChannel = 1
+	}
+	return inWorker, inChannel
 }
 
 func (ch *channelState) highInUse(now time.Time) bool {
@@ -226,11 +244,18 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
 		target := ch.targetOf(j, now)
-		if target.Open || target.Wait || !memory.admits(j) {
+		if target.Open || target.Wait {
 			continue
 		}
 
-		needsHighSlot := free.general == 0 || (target.Slow && ch.slowCapacity(priority, free.general, now) <= 0)
+		// The slot that accounts leave free may exceed the memory, which their calls can fill too.
+		takesSharedSlot := !target.provider.isAccount && ch.sharedSlotIsFree()
+		if !memory.admits(j) && !takesSharedSlot {
+			continue
+		}
+
+		lacksSlowSlot := target.Slow && !takesSharedSlot && ch.slowCapacity(priority, free.general, now) <= 0
+		needsHighSlot := free.general == 0 || lacksSlowSlot
 		if needsHighSlot && !ch.qualifiesForHighSlot(j, target) {
 			continue
 		}
@@ -342,8 +367,10 @@ func (s *slotPool) take(j *Job, now time.Time) {
 	ch.slots = append(ch.slots, j)
 	j.load.running++
 
+	j.accountLoad = ch.loadOf(j.provider, j.Tenant)
+	j.countAccountCall(1, 0, now)
 	if j.slow {
-		ch.slowSlots++
+		j.markSlow(now)
 	}
 
 	s.active++
@@ -358,6 +385,13 @@ func (s *slotPool) take(j *Job, now time.Time) {
 	j.provider.breaker.Acquire(j.traits, now)
 }
 
+// markSlow counts the slot of j as slow.
+func (j *Job) markSlow(now time.Time) {
+	j.slow = true
+	j.channel.slowSlots++
+	j.countAccountCall(0, 1, now)
+}
+
 // release frees the slot that j took. If no call was made, the rates get their start back.
 func (s *slotPool) release(j *Job, called bool) {
 	ch := j.channel
@@ -370,8 +404,13 @@ func (s *slotPool) release(j *Job, called bool) {
 	j.provider.running--
 	j.load.running--
 
+	j.countAccountCall(-1, 0, j.slotAt)
 	if j.slow {
 		ch.slowSlots--
+		j.countAccountCall(0, -1, j.slotAt)
+	}
+	if j.account != nil {
+		ch.lookups.release(j.account)
 	}
 	if !called {
 		ch.sendRate.refund()
@@ -412,6 +451,7 @@ func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
 	ch := j.channel
 	q := j.queue
 	j.assignProvider(ch.targetOf(j, now).provider)
+	ch.takeAccount(j, now)
 	ch.take(j)
 	cj.memory.take(j)
 	cj.slots.take(j, now)

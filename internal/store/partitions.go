@@ -317,6 +317,12 @@ type Routing struct {
 // with a letter.
 const TenantAccount = "_tenant"
 
+// The error codes of jobs whose tenant has no such account, and of those whose tenant's lookup has failed.
+const (
+	CodeNoAccount    = "no_account"
+	CodeLookupFailed = "lookup_failed"
+)
+
 // A subqueue's scope contains no "@", and a provider's name does not start with "=".
 const (
 	routingSeparator = "@"

@@ -26,10 +26,20 @@ type Config struct {
 	Cooldown      Cooldown
 	Concurrency   int // the most calls that can run at once
 	Random        func() float64
-	Partial       bool // the provider serves only some tenants, so its outage is not the channel's
+	Serves        Serves
 	Disabled      bool // restrict nothing
 	IgnoreLatency bool // no call is slow
 }
+
+// Serves says whose jobs a provider sends.
+type Serves int
+
+// The values of Serves.
+const (
+	AllTenants  Serves = iota
+	SomeTenants        // so its outage is not the channel's
+	EachTenant         // through an account of its own, so one tenant's calls say nothing about another's
+)
 
 // Breaker holds one worker's knowledge of one provider. It is not safe for concurrent use.
 type Breaker struct {
@@ -121,7 +131,8 @@ func (b *Breaker) suspectScopes(call *Call, stated store.ScopeKind) []*scopeStat
 
 	var states []*scopeState
 	for scope := range call.Scopes {
-		if scope.Kind < from || scope.Kind > to {
+		spansTenants := scope.Kind == store.ScopeDestination || scope.Kind == store.ScopeProvider
+		if scope.Kind < from || scope.Kind > to || (spansTenants && b.cfg.Serves == EachTenant) {
 			continue
 		}
 

@@ -346,7 +346,7 @@ func (b *Breaker) open(scope *scopeState, call *Call, failure *Failure) {
 	mayBeProvider := failure.Scope == 0 || failure.Scope == store.ScopeProvider
 	nothingWorks := !b.successes.latest.After(circuit.failures.since)
 	providerDown := scope.Kind == store.ScopeProvider || (mayBeProvider && nothingWorks)
-	circuit.wide = providerDown && !b.cfg.Partial
+	circuit.wide = providerDown && b.cfg.Serves == AllTenants
 
 	circuit.sharing = sharing{aloneUntil: circuit.aloneUntil, probedAt: call.Ended, probeAt: call.Ended.Add(b.probeEvery())}
 	b.extendOpenCircuit(scope, call, failure)

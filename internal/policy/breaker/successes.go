@@ -136,7 +136,7 @@ func (b *Breaker) ResumeOn(traits Traits, failingSince time.Time, resumed, last 
 		scope, _ = traits.scope(store.ScopeTenant)
 	}
 
-	outage := !b.successes.latest.After(failingSince)
+	outage := !b.successes.latest.After(failingSince) && b.cfg.Serves != EachTenant
 	switch {
 	case resumed:
 		for s := range b.statesOf(traits) {

@@ -1,0 +1,200 @@
+package engine
+
+import (
+	"slices"
+	"time"
+)
+
+// An account is a provider that serves only some tenants: one of Route.Accounts, or a result of Route.LookUp. Its calls may
+// hang for minutes, and cancelling one risks a duplicate. Accounts therefore leave slots free. Take a worker with 10 slots and one
+// channel, which keeps a slot for HIGH jobs.
+//
+//  1. Tenant A's server does not answer. A gets 7 slots: it leaves one for the shared providers, and one for another account.
+//  2. A's calls become slow, so its login code waits. It would probably hang in the HIGH slot too.
+//  3. Tenant B's account starts one call. A second would take the slot of the shared providers.
+//  4. Tenant C's account starts a login code in the HIGH slot.
+//  5. The last slot goes only to a shared provider, for a job of any priority.
+//
+// TestAccountsExample checks these steps. A channel's accounts always get at least one slot.
+
+// accountLoad counts the calls of one account, or of all accounts of a channel.
+type accountLoad struct {
+	running int
+	slow    int
+	latency callLatency
+}
+
+// starts returns how many calls can start within the horizon, given the free slots. It assumes nothing about an account that
+// has not answered yet, whose jobs would otherwise fill the batch.
+func (l *accountLoad) starts(free int, now time.Time) int {
+	if l.latency.mean == 0 {
+		return free
+	}
+
+	fast := l.running - l.slow
+	took := max(l.latency.mean, time.Millisecond)
+	if fast > 0 {
+		took = max(took, now.Sub(l.latency.progressAt))
+	}
+	return free + int(horizon/took)*(free+fast)
+}
+
+// channelAccounts is the state that a channel's accounts share.
+type channelAccounts struct {
+	accountLoad
+	inUse  bool      // they have had jobs lately, so claims must choose their partitions
+	usedAt time.Time // when they last had one
+}
+
+func (a *channelAccounts) noteUse(now time.Time) {
+	a.inUse = true
+	a.usedAt = now
+}
+
+func (a *channelAccounts) tick(now time.Time) {
+	if a.running > 0 {
+		a.usedAt = now
+	}
+	a.inUse = a.inUse && now.Sub(a.usedAt) < peakFor
+}
+
+// loadOf returns the load of a tenant's account, or nil if p is not an account.
+func (ch *channelState) loadOf(p *provider, tenant string) *accountLoad {
+	switch {
+	case !p.isAccount:
+		return nil
+	case ch.isLookedUp(p):
+		return &ch.lookups.entry(tenant).load
+	}
+	return &p.load
+}
+
+// countAccountCall adds to the running and the slow calls of j's account, if it has one.
+func (j *Job) countAccountCall(running, slow int, now time.Time) {
+	if j.accountLoad == nil {
+		return
+	}
+
+	for _, load := range []*accountLoad{j.accountLoad, &j.channel.accounts.accountLoad} {
+		if running > 0 && load.running == load.slow {
+			load.latency.progressAt = now
+		}
+		load.running += running
+		load.slow += slow
+	}
+}
+
+// noteAccountLatency records the duration of a call that was not slow.
+func (j *Job) noteAccountLatency(now time.Time) {
+	if j.accountLoad != nil {
+		j.accountLoad.latency.add(now.Sub(j.startedAt), now)
+		j.channel.accounts.latency.add(now.Sub(j.startedAt), now)
+	}
+}
+
+// keptSlots returns how many free slots ch needs to reach its minimum. If it has shared providers, only their calls count.
+func (ch *channelState) keptSlots() int {
+	calls := len(ch.slots)
+	if len(ch.failover) > 0 {
+		calls -= ch.accounts.running
+	}
+	return max(ch.share.minRunning-calls, 0)
+}
+
+// sharedSlotIsFree reports whether ch has shared providers, and only its accounts have running calls.
+func (ch *channelState) sharedSlotIsFree() bool {
+	return len(ch.failover) > 0 && ch.accounts.running > 0 && ch.accounts.running == len(ch.slots)
+}
+
+// freeForAccount is like freeFor, for an account with the given load.
+func (s *slotPool) freeForAccount(ch *channelState, load *accountLoad, priority int, now time.Time) freeSlots {
+	free := s.freeFor(ch, priority, now)
+	if ch.sharedSlotIsFree() {
+		free.general--
+		free.high--
+	}
+
+	if load.running > 0 {
+		reserve := 1 + min(len(ch.failover), 1)
+		free.general = min(free.general, s.usableSlots(ch, now)-reserve-ch.accounts.running)
+	}
+	if load.slow > 0 {
+		free.high = free.general
+	}
+	return freeSlots{general: max(free.general, 0), high: max(free.high, 0)}
+}
+
+// usableSlots returns how many slots ch could hold, apart from the HIGH slot. That includes those of other channels' fast
+// calls, or an account would never see enough free slots beside a busy channel.
+func (s *slotPool) usableSlots(ch *channelState, now time.Time) int {
+	keptInWorker, keptInChannel := s.highSlots(ch, now)
+
+	inWorker := s.concurrency - keptInWorker
+	for _, other := range s.channels {
+		if other == ch {
+			continue
+		}
+
+		forAccounts := other.accounts.running + other.share.minRunning*min(len(other.failover), 1)
+		inWorker -= max(other.share.minRunning, forAccounts, other.slowSlots)
+	}
+	return min(inWorker, ch.share.maxRunning-keptInChannel)
+}
+
+// accountBudget counts the starts that an allowance has granted to accounts.
+type accountBudget struct {
+	callsLeft int // for all accounts together
+	jobs      map[*accountLoad]int
+}
+
+// accountStarts returns how many more jobs a tenant's account can start within the horizon.
+func (a *allowance) accountStarts(p *provider, tenant string) int {
+	ch := a.channel
+	if a.accounts.jobs == nil {
+		free := ch.pool.freeForAccount(ch, &accountLoad{}, a.priority, a.now)
+		a.accounts = accountBudget{
+			callsLeft: ch.accounts.starts(free.at(a.priority), a.now),
+			jobs:      make(map[*accountLoad]int),
+		}
+	}
+
+	load := ch.loadOf(p, tenant)
+	granted := a.accounts.jobs[load]
+	calls := a.accounts.callsLeft + ceilDiv(granted, p.perCall)
+	if calls > 0 {
+		free := ch.freeProviderSlots(p, tenant, a.priority, a.now)
+		calls = min(calls, load.starts(free.at(a.priority), a.now))
+	}
+	return max(calls*p.perCall-granted, 0)
+}
+
+// takeAccountStarts counts jobs that accountStarts has allowed.
+func (a *allowance) takeAccountStarts(p *provider, tenant string, jobs int) {
+	load := a.channel.loadOf(p, tenant)
+	before := a.accounts.jobs[load]
+	a.accounts.jobs[load] += jobs
+	a.accounts.callsLeft -= ceilDiv(before+jobs, p.perCall) - ceilDiv(before, p.perCall)
+}
+
+// withSharedTurnFirst puts the next tenant that uses a shared provider at the front of turns, if the slot for those providers is free.
+// It would otherwise stay free for a whole round of tenants with accounts.
+func (a *allowance) withSharedTurnFirst(turns []tenantTurn, newPartitionsOnly bool) []tenantTurn {
+	if !a.channel.sharedSlotIsFree() {
+		return turns
+	}
+
+	isShared := func(part *partition) bool {
+		return slices.Contains(a.channel.failover, a.channel.route(part.traits, part.Partition, a.priority, a.now))
+	}
+	for tenant := range a.channel.priorities[a.priority].partitions.tenants {
+		if !slices.ContainsFunc(tenant.partitions, isShared) {
+			continue
+		}
+
+		if turn, ok := a.turnOf(tenant, newPartitionsOnly); ok {
+			turns = slices.DeleteFunc(turns, func(t tenantTurn) bool { return t.partitions[0].tenant == tenant })
+			return slices.Insert(turns, 0, turn)
+		}
+	}
+	return turns
+}

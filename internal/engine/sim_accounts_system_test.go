@@ -1,0 +1,173 @@
+//go:build !race
+
+package engine
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// simSilence is how long a silent server keeps a call, like the default timeout of SMTP.
+const simSilence = 5 * time.Minute
+
+// accountRoutes returns a route of each kind, in which the given tenants have accounts.
+func accountRoutes(tenants []string) map[string]*Route {
+	fixed := &Route{
+		Failover: named("shared"),
+		Accounts: named(tenants...),
+		ForTenant: func(tenant string) string {
+			if slices.Contains(tenants, tenant) {
+				return tenant
+			}
+			return ""
+		},
+	}
+
+	lookedUp := &Route{
+		Failover: named("shared"),
+		LookedUp: ProviderConfig{Timeout: simTimeout, Concurrency: 3},
+		LookUp: func(_ context.Context, tenant string) (account *Account, err error) {
+			if slices.Contains(tenants, tenant) {
+				account = &Account{Timeout: simSilence, Close: func() {}}
+			}
+			return account, nil
+		},
+	}
+	return map[string]*Route{"fixed": fixed, "looked up": lookedUp}
+}
+
+func tenantNames(prefix string, n int) (names []string) {
+	for i := range n {
+		names = append(names, prefix+strconv.Itoa(i))
+	}
+	return names
+}
+
+// simulateAccounts runs a test on a fleet whose calls take 200 ms, unless the tenant's name says that its account is broken.
+func simulateAccounts(t *testing.T, cfg simConfig, test func(t *testing.T, s *simFleet)) {
+	t.Parallel()
+	if cfg.channels == nil {
+		cfg.channels = []string{"EMAIL"}
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		test(t, newSimFleet(t, 1, cfg, func(_ int, j *simJob) (Result, time.Duration) {
+			switch {
+			case strings.HasPrefix(j.Tenant, "silent"):
+				return simHang, simSilence
+			case strings.HasPrefix(j.Tenant, "refused"):
+				return simLogin, 20 * time.Millisecond
+			}
+			return simSent, 200 * time.Millisecond
+		}))
+	})
+}
+
+func ofTenant(tenant string, priority int16, jobs []*simJob) []*simJob {
+	for _, j := range jobs {
+		j.Tenant = tenant
+		j.Priority = priority
+	}
+	return jobs
+}
+
+func TestSystemSilentAccountsDelayNoSharedMail(t *testing.T) {
+	t.Parallel()
+	for _, silent := range []int{1, 3, 20} {
+		broken := slices.Concat(tenantNames("silent", silent), tenantNames("refused", 5))
+		healthy := tenantNames("healthy", 60)
+		routes := accountRoutes(slices.Concat(broken, healthy))
+
+		for _, kind := range slices.Sorted(maps.Keys(routes)) {
+			for _, channels := range [][]string{{"EMAIL"}, {"EMAIL", "SMS", "PUSH"}} {
+				cfg := simConfig{workers: 1, concurrency: 10, route: routes[kind], channels: channels}
+				t.Run(fmt.Sprint(silent, kind, channels), func(t *testing.T) {
+					simulateAccounts(t, cfg, func(t *testing.T, s *simFleet) {
+						// The first HIGH job comes after the accounts have taken their slots.
+						for i, tenant := range broken {
+							ofTenant(tenant, normal, s.mails(0, 30, 5))
+							ofTenant(tenant, high, s.mails(time.Duration(5+i%4)*time.Second, 6, 3))
+						}
+						for _, tenant := range healthy {
+							ofTenant(tenant, normal, s.mails(time.Second, 20, 5))
+						}
+
+						var shared []*simJob
+						for priority := int16(low); priority <= high; priority++ {
+							from := time.Duration(priority) * 2300 * time.Millisecond
+							shared = append(shared, ofTenant("plain", priority, s.trickle(from, 6*time.Minute, 7*time.Second, priority))...)
+						}
+						for range 3000 * (len(channels) - 1) {
+							s.schedule(10*time.Second, s.newJob("SMS", "", strconv.Itoa(len(s.all)), normal))
+						}
+
+						s.run(6*time.Minute + 5*time.Second)
+						require.Zero(t, late(shared, 2*time.Second))
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestSystemALoneAccountLeavesTwoSlots(t *testing.T) {
+	t.Parallel()
+	route := accountRoutes([]string{"healthy"})["fixed"]
+	for name, c := range map[string]struct {
+		channels []string
+		want     int // slots
+	}{
+		"alone":                 {channels: []string{"EMAIL"}, want: 8},
+		"beside a busy channel": {channels: []string{"EMAIL", "SMS"}, want: 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: route, channels: c.channels}, func(t *testing.T, s *simFleet) {
+				ofTenant("healthy", normal, s.mails(0, 2000, 50))
+				for range 2000 * (len(c.channels) - 1) {
+					s.schedule(0, s.newJob("SMS", "", strconv.Itoa(len(s.all)), normal))
+				}
+
+				s.run(30 * time.Second)
+				busy := s.slotTime(5*time.Second, 25*time.Second, func(j *simJob) bool { return j.Tenant == "healthy" })
+				require.InDelta(t, c.want, busy.Seconds()/20, 1)
+				require.Less(t, s.released, 200)
+			})
+		})
+	}
+}
+
+// With three slots for each broken account, and a few more, the healthy ones do not wait.
+func TestSystemBrokenAccountsDelayNoOtherAccount(t *testing.T) {
+	broken := slices.Concat(tenantNames("silent", 20), tenantNames("refused", 20))
+	healthy := tenantNames("healthy", 20)
+	cfg := simConfig{workers: 2, concurrency: 70, route: accountRoutes(slices.Concat(broken, healthy))["looked up"]}
+
+	simulateAccounts(t, cfg, func(t *testing.T, s *simFleet) {
+		for _, tenant := range broken {
+			ofTenant(tenant, normal, s.mails(0, 30, 1))
+			ofTenant(tenant, high, s.mails(3*time.Second, 3, 1))
+		}
+
+		var others []*simJob
+		for i, tenant := range healthy {
+			priority := int16(low + i%3)
+			others = append(others, ofTenant(tenant, priority, s.trickle(time.Duration(i)*time.Second, 7*time.Minute, 61*time.Second, priority))...)
+		}
+
+		s.run(7*time.Minute + 5*time.Second)
+		require.Zero(t, late(others, 2*time.Second))
+
+		logins := s.count(time.Minute, 7*time.Minute, func(j *simJob) bool { return j.Tenant == "refused0" })
+		require.Less(t, logins, 30, "repeated logins can lock an account")
+		require.Greater(t, logins, 10, "a corrected password must be tried")
+	})
+}
