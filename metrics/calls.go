@@ -62,6 +62,9 @@ func (t timedProvider) CheckPayload(payload json.RawMessage) error {
 	return declared.CheckPayload(t.Provider, payload)
 }
 
+// CloseIdleConnections forwards to the wrapped provider.
+func (t timedProvider) CloseIdleConnections() { declared.CloseIdleConnections(t.Provider) }
+
 type timedBatchProvider struct {
 	timedProvider
 	batches notifyq.BatchProvider

@@ -24,3 +24,28 @@ func TestCallsAreTimedByChannel(t *testing.T) {
 	require.Contains(t, text, `notifyq_provider_call_duration_seconds_count{channel="EMAIL"} 1`+"\n")
 	require.Contains(t, text, `notifyq_provider_call_duration_seconds_count{channel="SMS"} 0`+"\n")
 }
+
+// closing counts the calls of CloseIdleConnections.
+type closing struct {
+	notifyq.BatchProvider
+	calls int
+}
+
+func (c *closing) CloseIdleConnections() { c.calls++ }
+
+func TestCloseIdleConnectionsIsForwarded(t *testing.T) {
+	t.Parallel()
+	collector := newMetrics(t, Config{Client: &source{}})
+	type closer interface{ CloseIdleConnections() }
+
+	batches := &closing{}
+	single := struct {
+		notifyq.Provider
+		closer
+	}{closer: batches}
+
+	for _, p := range []notifyq.Provider{batches, single, notifyq.ProviderFunc(nil)} {
+		collector.InstrumentProvider("EMAIL", p).(closer).CloseIdleConnections()
+	}
+	require.Equal(t, 2, batches.calls)
+}

@@ -129,6 +129,9 @@ func (t *traced) CheckPayload(payload json.RawMessage) error {
 	return declared.CheckPayload(t.provider, payload)
 }
 
+// CloseIdleConnections forwards to the wrapped provider.
+func (t *traced) CloseIdleConnections() { declared.CloseIdleConnections(t.provider) }
+
 func (t *traced) startSpan(ctx context.Context, d notifyq.Delivery) (context.Context, trace.Span) {
 	options := []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindConsumer),

@@ -137,3 +137,27 @@ func TestBatchProviderIsPreserved(t *testing.T) {
 	require.Equal(t, codes.Unset, spans.Started()[0].Status().Code)
 	require.Equal(t, codes.Error, spans.Started()[1].Status().Code)
 }
+
+// closing counts the calls of CloseIdleConnections.
+type closing struct {
+	notifyq.BatchProvider
+	calls int
+}
+
+func (c *closing) CloseIdleConnections() { c.calls++ }
+
+func TestCloseIdleConnectionsIsForwarded(t *testing.T) {
+	t.Parallel()
+	type closer interface{ CloseIdleConnections() }
+
+	batches := &closing{}
+	single := struct {
+		notifyq.Provider
+		closer
+	}{closer: batches}
+
+	for _, p := range []notifyq.Provider{batches, single, notifyq.ProviderFunc(nil)} {
+		tracing.Provider(p, tracing.Config{}).(closer).CloseIdleConnections()
+	}
+	require.Equal(t, 2, batches.calls)
+}
