@@ -109,6 +109,10 @@ type Config struct {
 
 	// IdleTimeout is how long an unused connection stays open. The default is 5 s. A negative value disables reuse.
 	IdleTimeout time.Duration
+
+	// Guard restricts connections to public addresses. Set it to &Guard{} if Host is untrusted input. The default allows
+	// every address.
+	Guard *Guard
 }
 
 // String returns the server URL without credentials.
@@ -197,6 +201,9 @@ func (c Config) validate() error {
 	}
 
 	if err := c.validateTLS(); err != nil {
+		return err
+	}
+	if err := c.Guard.validate(); err != nil {
 		return err
 	}
 

@@ -59,6 +59,7 @@
 // Other failures depend on whether the final dot, which ends the message, has been written:
 //
 //	connection failure, TLS failure or timeout before MAIL   unavailable
+//	an address that Config.Guard refuses                     misconfigured, not sent
 //	cancellation or lost connection before the dot           not sent, retried
 //	cancellation or lost connection after the dot            ambiguous
 //	invalid recipient or payload                             permanent, not sent

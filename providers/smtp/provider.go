@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/mail"
 	"runtime"
 	"strings"
@@ -32,7 +31,7 @@ type Provider struct {
 	tls      *tls.Config                      // nil for none
 	auth     func(mechanism string) smtp.Auth // holds the password
 	conceal  func(string) string              // redacts the password
-	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+	dial     dialFunc
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -74,7 +73,7 @@ func New(cfg Config) (*Provider, error) {
 		tls:      cfg.tlsConfig(),
 		auth:     authOf(cfg),
 		conceal:  concealerOf(cfg),
-		dial:     (&net.Dialer{}).DialContext,
+		dial:     dialerOf(cfg),
 	}
 
 	// Only auth and conceal keep the password, and functions print as addresses.

@@ -214,6 +214,10 @@ func (s *session) classifyFailure(ctx context.Context, err error) error {
 
 // describeError adds the stage. An error that quotes a secret or an address is replaced by its redacted text.
 func (s *session) describeError(err error) error {
+	if s.provider.cfg.Guard != nil {
+		err = withoutAddresses(err)
+	}
+
 	err = fmt.Errorf("smtp: %s: %w", s.stage, err)
 	if text := s.redact(err.Error()); text != err.Error() {
 		return errors.New(text)

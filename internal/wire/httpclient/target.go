@@ -86,6 +86,9 @@ func validPort(u *url.URL) bool {
 	return !slices.Contains(badPorts, uint16(port))
 }
 
+// AllowsHost reports whether a host passes the checks of [Guard.Target], which need no DNS lookup.
+func (g Guard) AllowsHost(host string) bool { return g.brokenHostRule(host) == "" }
+
 func (g Guard) brokenHostRule(host string) string {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		switch {
