@@ -603,6 +603,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 		ErrorCode:   cleanText(CodeOf(err), maxCodeBytes),
 		Scope:       ScopeOf(err).kind(),
 		NotAccepted: IsNotSent(err) || IsRejected(err),
+		Postponed:   errors.Is(err, declared.ErrPostponed),
 	}
 
 	// Work out whether the provider may have accepted the message. Its own classification outranks what the context or a

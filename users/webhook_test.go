@@ -213,3 +213,44 @@ func TestATenantsWebhookThatFailsOrHangsHoldsBackNoOther(t *testing.T) {
 	require.Equal(t, 2, hanging)
 	require.Less(t, len(c.texts("throttled")), each, "Retry-After holds back its webhook")
 }
+
+// The hanging calls do not time out, so the other server's message is sent while they hold their slots.
+func TestAHangingChatServerHoldsBackNoOther(t *testing.T) {
+	t.Parallel()
+	c := newChatApp(t, users.Via{Channel: chat})
+	other := httptest.NewServer(c)
+	t.Cleanup(other.Close)
+
+	const hooks = 40
+	for i := range hooks {
+		tenant := fmt.Sprint("tenant", i)
+		c.connect(tenant, "team", "hangs/"+tenant)
+		c.tenant(tenant).notify(news("first", "team"))
+	}
+	c.url = other.URL
+	c.connect("other", "team", "works")
+
+	sendOther := sync.OnceFunc(func() { c.tenant("other").notify(news("second", "team")) })
+	release := sync.OnceFunc(func() { close(c.released) })
+	defer release()
+
+	var hanging, attempted int
+	c.runUntil(func() bool {
+		hanging = len(c.texts("hangs"))
+		if hanging < 4 {
+			return false
+		}
+
+		sendOther()
+		postponed := c.count("notification_queue where last_error like '%the server has not yet responded%'")
+		if len(c.texts("works")) == 0 || postponed < hooks-hanging {
+			return false
+		}
+
+		attempted = c.count("notification_attempts")
+		release()
+		return true
+	})
+	require.Equal(t, 4, hanging)
+	require.Zero(t, attempted, "a postponed job uses no attempt")
+}

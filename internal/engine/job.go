@@ -236,6 +236,7 @@ type Result struct {
 	Unanswered   bool                // the request may have been sent, and no response came
 	KeyMayChange bool                // a retry of an unanswered call may have another idempotency key
 	NotAccepted  bool                // the provider has certainly not accepted the job
+	Postponed    bool                // the provider chose not to make the call
 	OptOut       string              // the suppression reason, if the refusal may be an opt-out
 	Suppressions []store.Suppression // to store with the outcome
 

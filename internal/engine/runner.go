@@ -182,7 +182,7 @@ func (e *Engine) outcomeOf(j *Job, result Result, consequence breaker.Consequenc
 	// A failure that is the provider's fault uses no attempt.
 	misconfigured := result.Class == ClassMisconfigured && (!consequence.Blamed || failover)
 	outage := result.Class == ClassUnavailable && consequence.Outage
-	blameless := misconfigured || outage
+	blameless := misconfigured || outage || result.Postponed
 
 	// The exception is a call that may have been accepted. A refund stores no attempt, and would lose that fact.
 	if blameless && !result.NotAccepted {

@@ -1,13 +1,20 @@
 package chatwebhook
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 )
 
 const (
@@ -15,63 +22,304 @@ const (
 	maxCalls = 2
 	// maxWait is how long a call waits for its turn. The retry's delay is as long, which makes the worker hold back the webhook.
 	maxWait = 2 * time.Second
+
+	// serverCalls bounds the slots that the webhooks of one hanging server can occupy.
+	serverCalls = 4
+	// A server has stalled once that many calls have run for slowFactor times its recent response time, within these bounds.
+	slowFactor = 2
+	minStall   = time.Second
+	maxStall   = 5 * time.Second
+	// maxPostponement bounds how long a job still waits after its server has recovered.
+	maxPostponement = time.Minute
+	// rememberSlowFor is how long a slow or stalled server is remembered after its last call. Its postponed jobs return sooner.
+	rememberSlowFor = 5 * time.Minute
 )
 
-var errBusy = errors.New(name + ": the webhook has not yet responded to earlier messages")
+var (
+	errBusy       = errors.New(name + ": the webhook has not yet responded to earlier messages")
+	errServerBusy = declared.Mark(errors.New(name+": the server has not yet responded to earlier messages"), declared.ErrPostponed)
+)
 
-// callLimiter limits the concurrent requests to each webhook.
+// callLimiter limits the concurrent requests to each webhook, and to each self-hosted server.
+//
+// For example, ten calls go to different webhooks of one server. Four start, and six wait. If the server hangs, the six are
+// postponed after a second, and so is every further call. If it responds, each response starts the next call. A successful
+// response also starts all calls that have waited for a second, so that a busy server gets more than four.
 type callLimiter struct {
-	mu    sync.Mutex
-	byURL map[string]*webhookCalls
+	mu       sync.Mutex // also guards each serverState
+	byURL    map[string]*webhookCalls
+	byServer map[string]*serverState
 }
 
 type webhookCalls struct {
 	running  chan struct{}
-	refCount int // the calls that run or wait
+	server   *serverState // nil if the server is exempt
+	refCount int          // the calls that run or wait
+}
+
+type serverState struct {
+	address    string
+	running    []*serverCall // oldest first
+	waiting    []*serverCall // oldest first
+	stallAfter time.Duration
+	busySince  time.Time   // the first postponement since the server last accepted a message
+	webhooks   int         // the entries of byURL that refer to it
+	forget     *time.Timer // runs while a slow server is unused
+}
+
+type serverCall struct {
+	since   time.Time // when it began to wait, and later to run
+	started chan struct{}
+}
+
+func newCallLimiter() *callLimiter {
+	return &callLimiter{byURL: map[string]*webhookCalls{}, byServer: map[string]*serverState{}}
 }
 
 // acquire waits for a call's turn. The caller must call end, unless there is an error.
-func (c *callLimiter) acquire(ctx context.Context, url string) (end func(), err error) {
-	hook := c.join(url)
+func (c *callLimiter) acquire(ctx context.Context, hookURL string) (end func(accepted bool), err error) {
+	hook := c.join(hookURL)
 
-	select {
-	case hook.running <- struct{}{}:
-		return func() {
-			<-hook.running
-			c.leave(url, hook)
-		}, nil
+	// The webhook's turn comes first, so that the calls that wait for one webhook take none of the server's turns.
+	if err := c.awaitWebhook(ctx, hook); err != nil {
+		c.leave(hookURL, hook)
+		return nil, err
+	}
 
-	case <-time.After(maxWait + timing.TestMargin):
-		c.leave(url, hook)
-		return nil, notifyq.RetryAfter(notifyq.NotSent(errBusy), maxWait)
+	release := func() {
+		<-hook.running
+		c.leave(hookURL, hook)
+	}
+	if hook.server == nil {
+		return func(bool) { release() }, nil
+	}
 
-	case <-ctx.Done():
-		c.leave(url, hook)
-		return nil, notifyq.NotSent(errors.Join(errBusy, ctx.Err()))
+	call, err := c.awaitServer(ctx, hook.server)
+	if err != nil {
+		release()
+		return nil, err
+	}
+
+	return func(accepted bool) {
+		c.finish(hook.server, call, accepted)
+		release()
+	}, nil
+}
+
+func (c *callLimiter) awaitWebhook(ctx context.Context, hook *webhookCalls) error {
+	const checkEvery = minStall / 4
+
+	timeout := time.After(maxWait + timing.TestMargin)
+	for {
+		full, stalled := c.load(hook.server)
+		if stalled {
+			return c.postpone(hook.server)
+		}
+
+		select {
+		case hook.running <- struct{}{}:
+			return nil
+
+		case <-time.After(checkEvery):
+
+		case <-timeout:
+			if full { // the webhook's earlier calls may only have waited for the server
+				return c.postpone(hook.server)
+			}
+			return notifyq.RetryAfter(notifyq.NotSent(errBusy), maxWait)
+
+		case <-ctx.Done():
+			return notifyq.NotSent(errors.Join(errBusy, ctx.Err()))
+		}
 	}
 }
 
-// join returns a webhook's entry, which exists until its last user leaves.
-func (c *callLimiter) join(url string) *webhookCalls {
+// load reports whether all turns of s are taken, and whether it has stalled. s may be nil.
+func (c *callLimiter) load(s *serverState) (full, stalled bool) {
+	if s == nil {
+		return false, false
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	hook := c.byURL[url]
+	return len(s.running) >= serverCalls, s.untilStalled() <= 0
+}
+
+func (c *callLimiter) postpone(s *serverState) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return s.postpone()
+}
+
+func (c *callLimiter) awaitServer(ctx context.Context, s *serverState) (*serverCall, error) {
+	call := &serverCall{since: time.Now(), started: make(chan struct{})}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	s.waiting = append(s.waiting, call)
+	s.startWaiting(false)
+
+	for slices.Contains(s.waiting, call) {
+		wait := s.untilStalled()
+		if wait <= 0 || ctx.Err() != nil {
+			s.waiting = without(s.waiting, call)
+			return nil, s.postpone()
+		}
+
+		c.mu.Unlock()
+		select {
+		case <-call.started:
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+	}
+	return call, nil
+}
+
+// finish ends a call and passes on its turn.
+func (c *callLimiter) finish(s *serverState, call *serverCall, accepted bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	took := time.Since(call.since)
+	if accepted {
+		// Response times vary, so a fast one lowers the limit only by a tenth.
+		decayed := s.stallAfter - s.stallAfter/10
+		s.stallAfter = min(max(slowFactor*took, decayed, minStall), maxStall)
+		s.busySince = time.Time{}
+	} else if took >= s.stallAfter {
+		s.stallAfter = minStall
+	}
+
+	s.running = without(s.running, call)
+	s.startWaiting(accepted)
+}
+
+// startWaiting fills the free turns. If the server has just accepted a message, it also starts the calls that have waited long.
+func (s *serverState) startWaiting(accepted bool) {
+	for len(s.waiting) > 0 {
+		call := s.waiting[0]
+		overdue := accepted && time.Since(call.since) >= minStall && s.untilStalled() > 0
+		if len(s.running) >= serverCalls && !overdue {
+			return
+		}
+
+		s.waiting = slices.Delete(s.waiting, 0, 1)
+		s.running = append(s.running, call)
+		call.since = time.Now()
+		close(call.started)
+	}
+}
+
+// postpone returns the error for a call that gets no turn. Such a job uses no attempt, so its own backoff does not grow. The
+// delay grows with the outage instead.
+func (s *serverState) postpone() error {
+	if s.busySince.IsZero() {
+		s.busySince = time.Now()
+	}
+
+	delay := min(max(time.Since(s.busySince)/2, maxWait), maxPostponement)
+	return notifyq.RetryAfter(notifyq.NotSent(errServerBusy), delay)
+}
+
+// untilStalled returns the earliest time from now at which s can count as stalled.
+func (s *serverState) untilStalled() time.Duration {
+	if len(s.running) < serverCalls {
+		return s.stallAfter
+	}
+	return s.stallAfter - time.Since(s.running[serverCalls-1].since)
+}
+
+// join returns a webhook's entry, which exists until its last user leaves.
+func (c *callLimiter) join(hookURL string) *webhookCalls {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	hook := c.byURL[hookURL]
 	if hook == nil {
-		hook = &webhookCalls{running: make(chan struct{}, maxCalls)}
-		c.byURL[url] = hook
+		hook = &webhookCalls{running: make(chan struct{}, maxCalls), server: c.joinServer(hookURL)}
+		c.byURL[hookURL] = hook
 	}
 
 	hook.refCount++
 	return hook
 }
 
-func (c *callLimiter) leave(url string, hook *webhookCalls) {
+func (c *callLimiter) leave(hookURL string, hook *webhookCalls) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	hook.refCount--
-	if hook.refCount == 0 {
-		delete(c.byURL, url)
+	if hook.refCount > 0 {
+		return
 	}
+
+	delete(c.byURL, hookURL)
+	if hook.server != nil {
+		c.leaveServer(hook.server)
+	}
+}
+
+// joinServer returns the entry of a webhook's server, or nil if it is exempt. The caller holds c.mu.
+func (c *callLimiter) joinServer(hookURL string) *serverState {
+	address := selfHostedServer(hookURL)
+	if address == "" {
+		return nil
+	}
+
+	s := c.byServer[address]
+	if s == nil {
+		s = &serverState{address: address, stallAfter: minStall}
+		c.byServer[address] = s
+	}
+	if s.forget != nil {
+		s.forget.Stop()
+	}
+
+	s.webhooks++
+	return s
+}
+
+// leaveServer removes an unused entry, but keeps that of a slow or stalled server for a while. The caller holds c.mu.
+func (c *callLimiter) leaveServer(s *serverState) {
+	s.webhooks--
+	if s.webhooks > 0 {
+		return
+	}
+	if s.stallAfter == minStall && s.busySince.IsZero() {
+		delete(c.byServer, s.address)
+		return
+	}
+
+	s.forget = time.AfterFunc(rememberSlowFor, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+
+		if s.webhooks == 0 && c.byServer[s.address] == s {
+			delete(c.byServer, s.address)
+		}
+	})
+}
+
+// selfHostedServer returns a webhook's host and port. It returns "" for an invalid URL, and for the services that tenants share:
+// there, one tenant's hanging webhooks would postpone everybody's messages.
+func selfHostedServer(hookURL string) string {
+	u, err := url.Parse(hookURL)
+	if err != nil {
+		return ""
+	}
+	if u.Hostname() == "" || chathook.OfHost(u.Hostname()) != chathook.Other {
+		return ""
+	}
+
+	host := strings.ToLower(strings.TrimSuffix(u.Hostname(), "."))
+	return net.JoinHostPort(host, cmp.Or(u.Port(), "443"))
+}
+
+func without(calls []*serverCall, call *serverCall) []*serverCall {
+	return slices.DeleteFunc(calls, func(other *serverCall) bool { return other == call })
 }

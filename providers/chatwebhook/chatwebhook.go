@@ -28,6 +28,10 @@
 // Anybody can connect a webhook that hangs. A provider therefore makes at most two calls to each webhook at a time, and a further
 // job is retried if it cannot start within 2 s. For the same reason, it keeps the worker's default timeout of 10 s.
 //
+// Many webhooks can also hang on one server. Once four calls to a host and port have run for a second, its other jobs are
+// postponed without using an attempt. A server that responds slowly gets twice its recent response time instead, up to 5 s. The
+// hosts of Discord, Teams and Slack are exempt, because tenants share them.
+//
 // # Limitations
 //
 // The package is tested against documented responses and the services' SDKs, not against the live services.
@@ -65,7 +69,7 @@ type Config struct {
 // Provider posts messages. It is safe for concurrent use.
 type Provider struct {
 	api   *vendorapi.API
-	calls callLimiter
+	calls *callLimiter
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -84,7 +88,7 @@ func New(cfg Config) (*Provider, error) {
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 		return buildRequest(ctx, d, guard)
 	}
-	return &Provider{api: api, calls: callLimiter{byURL: map[string]*webhookCalls{}}}, nil
+	return &Provider{api: api, calls: newCallLimiter()}, nil
 }
 
 func buildRequest(ctx context.Context, d notifyq.Delivery, guard httpclient.Guard) (*http.Request, error) {
@@ -129,15 +133,21 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 
 func (p *Provider) post(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	// A cancelled context or an invalid payload does not wait for its turn. DeliverMessage reports those errors.
-	if ctx.Err() == nil && strictjson.Valid(d.Payload) {
-		url := chathook.URL(strictjson.Member(d.Payload, "subscription"))
-		end, err := p.calls.acquire(ctx, url)
-		if err != nil {
-			return notifyq.Receipt{}, err
-		}
-		defer end()
+	if ctx.Err() != nil || !strictjson.Valid(d.Payload) {
+		return p.api.DeliverMessage(ctx, d, members.ChatWebhook)
 	}
-	return p.api.DeliverMessage(ctx, d, members.ChatWebhook)
+
+	end, err := p.calls.acquire(ctx, chathook.URL(strictjson.Member(d.Payload, "subscription")))
+	if err != nil {
+		return notifyq.Receipt{}, err
+	}
+
+	accepted := false
+	defer func() { end(accepted) }()
+
+	receipt, err := p.api.DeliverMessage(ctx, d, members.ChatWebhook)
+	accepted = err == nil
+	return receipt, err
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

@@ -39,6 +39,9 @@ var (
 	ErrKeyMayChange = errors.New("a retry may have another idempotency key")
 )
 
+// ErrPostponed marks a NotSent error of a provider that chose not to make the call. The job uses no attempt.
+var ErrPostponed = errors.New("the provider postponed the call")
+
 // Mark returns an error with the text and chain of err, in which errors.Is also finds mark.
 func Mark(err, mark error) error { return &markedError{error: err, mark: mark} }
 
