@@ -384,7 +384,11 @@ func (ch *channelState) checkRouting(j *Job, now time.Time) {
 	justRedriven := j.RedriveCount > 0 && j.AttemptCount == 1
 	switch {
 	case routing.Provider == "" && j.InDoubt && !j.Recovered: // it was called while the channel had one provider
-		j.setRouting(store.Routing{Provider: ch.formerProvider(j.Tenant, now).Name, Pinned: true})
+		providers, _ := ch.eligibleProviders(j.partition(), now)
+		j.setRouting(store.Routing{Provider: providers[0].Name, Pinned: true})
+		if ch.isPending(providers[0]) && !j.stopped() {
+			j.verdict.Action = presend.Release // its next claim pins it
+		}
 	case routing.Pinned && justRedriven && ch.mayDisappear(routing.Provider):
 		j.setRouting(store.Routing{Provider: ch.providers[0].Name}) // a redrive frees it from a provider that was removed
 	}
@@ -395,17 +399,6 @@ func (ch *channelState) checkRouting(j *Job, now time.Time) {
 	if j.probe { // its provider was chosen before the claim
 		j.probe = ch.isEligible(j.provider, j.partition(), now)
 	}
-}
-
-// formerProvider returns the provider that a tenant probably used before its channel had a route.
-func (ch *channelState) formerProvider(tenant string, now time.Time) *provider {
-	if name := ch.tenantProvider(tenant, now); name != "" {
-		return ch.providerNamed(name)[0]
-	}
-	if len(ch.failover) == 0 {
-		return ch.lookups.provider
-	}
-	return ch.failover[0]
 }
 
 // mayDisappear reports whether the named provider is unknown, or is one that a tenant can remove.

@@ -2,12 +2,15 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -184,5 +187,233 @@ func TestInvalidRouteNamesItsField(t *testing.T) {
 	} {
 		_, err := notifyq.NewWorker(b.Pool, b.routed(route))
 		require.ErrorContains(t, err, want)
+	}
+}
+
+// lookingUp returns a route whose accounts come from find.
+func lookingUp(find func(tenant string) notifyq.Provider, shared ...notifyq.ProviderConfig) *notifyq.Route {
+	return &notifyq.Route{
+		Failover: shared,
+		LookUp:   func(_ context.Context, tenant string) (notifyq.Provider, error) { return find(tenant), nil },
+	}
+}
+
+func jobOfTenant(tenant string, priority notifyq.Priority) func(*notifyq.Notification) {
+	return func(n *notifyq.Notification) {
+		n.Tenant = tenant
+		n.Priority = priority
+	}
+}
+
+func TestSilentAccountDelaysNoOtherTenant(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"fixed", "looked up"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+
+			var hanging atomic.Int32
+			answer := make(chan struct{})
+			defer close(answer)
+			silent := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+				hanging.Add(1)
+				<-answer
+				return notifyq.Receipt{}, nil
+			})
+
+			accounts := map[string]notifyq.Provider{"silent": silent, "good": returning("", nil).Provider}
+			route := lookingUp(func(tenant string) notifyq.Provider { return accounts[tenant] }, returning("shared", nil))
+			slots := 3
+			if kind == "fixed" {
+				slots = 7
+				route.LookUp = nil
+				route.Accounts = []notifyq.ProviderConfig{{Name: "silent", Provider: silent}, returning("good", nil)}
+				route.ForTenant = func(tenant string) string { return strings.TrimPrefix(tenant, "plain") }
+			}
+
+			b.scheduleMany(30, jobOfTenant("silent", notifyq.PriorityNormal))
+			b.schedule(jobOfTenant("silent", notifyq.PriorityHigh))
+
+			cfg := b.config(nil)
+			cfg.Concurrency = 10
+			cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": {Route: route, Timeout: time.Hour}}
+			b.start(cfg)
+			require.Eventually(t, func() bool { return int(hanging.Load()) >= slots }, patience, poll)
+
+			for _, tenant := range []string{"", "plain", "good"} {
+				for _, priority := range []notifyq.Priority{notifyq.PriorityLow, notifyq.PriorityHigh} {
+					b.await(b.schedule(jobOfTenant(tenant, priority)), notifyq.StatusSent)
+				}
+			}
+			require.EqualValues(t, slots, hanging.Load())
+		})
+	}
+}
+
+func TestWrongPasswordsHoldOnlyTheirTenants(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	refused := returning("", notifyq.WithScope(notifyq.Misconfigured(errNo), notifyq.ScopeProvider)).Provider
+	route := lookingUp(func(tenant string) notifyq.Provider {
+		if tenant == "good" {
+			return returning("", nil).Provider
+		}
+		return refused
+	}, returning("shared", nil))
+	b.start(b.routed(route))
+
+	for _, tenant := range []string{"a", "b", "c", "d"} {
+		b.scheduleMany(5, jobOfTenant(tenant, notifyq.PriorityHigh))
+	}
+	for _, hold := range b.awaitCircuits(4) {
+		require.False(t, hold.AllTenants)
+	}
+
+	job := b.await(b.schedule(jobOfTenant("good", notifyq.PriorityHigh)), notifyq.StatusSent)
+	require.Equal(t, "_tenant", job.Provider)
+	require.Equal(t, 20, b.count("@notification_queue"), "a broken account never uses the shared provider")
+	require.Zero(t, b.count("@holds where kind in (3, 5) or wide"))
+}
+
+func TestJobsWaitWhileTheirLookupFails(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+
+	var repaired atomic.Bool
+	route := failover(returning("shared", nil))
+	route.Accounts = []notifyq.ProviderConfig{returning("fixed", nil)}
+	route.ForTenant = func(tenant string) string { return map[string]string{"named": "fixed"}[tenant] }
+	route.LookUp = func(context.Context, string) (notifyq.Provider, error) {
+		if repaired.Load() {
+			return returning("", nil).Provider, nil
+		}
+		return nil, errors.New("password canary")
+	}
+	b.start(b.routed(route))
+
+	id := b.schedule(jobOfTenant("acme", notifyq.PriorityNormal), atMostAttempts(1))
+	waiting := b.awaitJob(id, func(j notifyq.Job) bool { return j.LastError != "" })
+	require.Equal(t, "lookup_failed", waiting.ErrorCode)
+	require.Equal(t, "fixed", b.await(b.schedule(jobOfTenant("named", notifyq.PriorityNormal)), notifyq.StatusSent).Provider)
+	require.Equal(t, "shared", b.await(b.schedule(), notifyq.StatusSent).Provider)
+
+	repaired.Store(true)
+	require.Equal(t, "_tenant", b.await(id, notifyq.StatusSent).Provider)
+	require.Contains(t, b.logs.written(), "worker.lookup_failed")
+	require.NotContains(t, b.logs.written()+waiting.LastError, "canary")
+}
+
+func TestChannelWithoutASharedProviderUsesANewAccountAtOnce(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+
+	var connected atomic.Bool
+	b.start(b.routed(lookingUp(func(string) notifyq.Provider {
+		if connected.Load() {
+			return returning("", nil).Provider
+		}
+		return nil
+	})))
+
+	for _, tenant := range []string{"", "acme"} {
+		require.Equal(t, "no_account", b.await(b.schedule(jobOfTenant(tenant, notifyq.PriorityNormal)), notifyq.StatusFailed).ErrorCode)
+	}
+
+	connected.Store(true)
+	b.await(b.schedule(jobOfTenant("acme", notifyq.PriorityNormal)), notifyq.StatusSent)
+}
+
+func TestJobThatAnAccountMayHaveSentNeverUsesTheSharedProvider(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	shared := returning("shared", nil)
+
+	unclear := returning("", notifyq.RetryAfter(notifyq.AmbiguousResponse(errNo), time.Hour)).Provider
+	first := b.start(b.routed(lookingUp(func(string) notifyq.Provider { return unclear }, shared)))
+	id := b.schedule(jobOfTenant("acme", notifyq.PriorityNormal))
+	b.awaitJob(id, func(j notifyq.Job) bool { return j.LastError != "" })
+	require.NoError(t, first.stop())
+
+	b.exec(`update @notification_queue set next_attempt_at = now()`)
+	b.start(b.routed(lookingUp(func(string) notifyq.Provider { return nil }, shared)))
+	require.Equal(t, notifyq.ReasonAmbiguous, b.await(id, notifyq.StatusDeadLettered).Reason)
+
+	_, err := b.client.Redrive(t.Context(), id, notifyq.Operation{})
+	require.NoError(t, err)
+	require.Equal(t, "shared", b.await(id, notifyq.StatusSent).Provider)
+}
+
+func TestJobInDoubtFromBeforeTheRouteStaysWithItsTenantsProvider(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	first := b.start(b.config(returning("", notifyq.RetryAfter(notifyq.AmbiguousResponse(errNo), time.Hour)).Provider))
+
+	own := b.schedule(jobOfTenant("acme", notifyq.PriorityNormal))
+	plain := b.schedule(jobOfTenant("plain", notifyq.PriorityNormal))
+	for _, id := range []uuid.UUID{own, plain} {
+		b.awaitJob(id, func(j notifyq.Job) bool { return j.LastError != "" })
+	}
+	require.NoError(t, first.stop())
+
+	b.exec(`update @notification_queue set next_attempt_at = now()`)
+	accounts := map[string]notifyq.Provider{"acme": returning("", nil).Provider}
+	find := func(tenant string) notifyq.Provider { return accounts[tenant] }
+	b.start(b.routed(lookingUp(find, returning("a", notifyq.Rejected(errNo)), returning("b", nil))))
+
+	require.Equal(t, "_tenant", b.await(own, notifyq.StatusSent).Provider)
+	require.Equal(t, "a", b.await(plain, notifyq.StatusDeadLettered).Provider)
+}
+
+// declaringProvider reports the time that its calls have, and when it is closed.
+type declaringProvider struct {
+	timeLeft chan time.Duration
+	closed   chan struct{}
+}
+
+func (declaringProvider) DefaultTimeout() time.Duration { return 30 * time.Minute }
+
+func (p declaringProvider) CloseIdleConnections() {
+	select {
+	case p.closed <- struct{}{}:
+	default:
+	}
+}
+
+func (p declaringProvider) Deliver(ctx context.Context, _ notifyq.Delivery) (notifyq.Receipt, error) {
+	deadline, _ := ctx.Deadline()
+	p.timeLeft <- time.Until(deadline)
+	return notifyq.Receipt{}, nil
+}
+
+func TestLookedUpProviderKeepsItsTimeoutAndIsClosed(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	own := declaringProvider{timeLeft: make(chan time.Duration, 1), closed: make(chan struct{}, 1)}
+	worker := b.start(b.routed(lookingUp(func(string) notifyq.Provider { return own })))
+
+	b.await(b.schedule(jobOfTenant("acme", notifyq.PriorityNormal)), notifyq.StatusSent)
+	require.Greater(t, <-own.timeLeft, 20*time.Minute)
+
+	require.NoError(t, worker.stop())
+	require.Len(t, own.closed, 1)
+}
+
+func TestRouteWithALookupIsValidated(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	none := lookingUp(func(string) notifyq.Provider { return nil }).LookUp
+	shared := []notifyq.ProviderConfig{returning("shared", nil)}
+
+	for _, c := range []struct {
+		route notifyq.Route
+		field string
+	}{
+		{route: notifyq.Route{}, field: "Failover"},
+		{route: notifyq.Route{Failover: shared, LookUpConcurrency: 2}, field: "LookUpConcurrency"},
+		{route: notifyq.Route{LookUp: none, LookUpConcurrency: -1}, field: "LookUpConcurrency"},
+		{route: notifyq.Route{LookUp: none, Failover: []notifyq.ProviderConfig{returning("_tenant", nil)}}, field: "Failover[0].Name"},
+	} {
+		_, err := notifyq.NewWorker(b.Pool, b.routed(&c.route))
+		requireInvalid(t, err, "Providers[EMAIL].Route."+c.field)
 	}
 }
