@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // simSilence is how long a silent server keeps a call, like the default timeout of SMTP.
@@ -80,8 +82,18 @@ func ofTenant(tenant string, priority int16, jobs []*simJob) []*simJob {
 	return jobs
 }
 
+// texts schedules n jobs on the channel SMS.
+func (s *simFleet) texts(at time.Duration, n int) {
+	jobs := make([]*simJob, n)
+	for i := range jobs {
+		jobs[i] = s.newJob("SMS", "", strconv.Itoa(i), normal)
+	}
+	s.schedule(at, jobs...)
+}
+
 func TestSystemSilentAccountsDelayNoSharedMail(t *testing.T) {
 	t.Parallel()
+	end := level.Size(45*time.Second, simSilence+time.Minute)
 	for _, silent := range []int{1, 3, 20} {
 		broken := slices.Concat(tenantNames("silent", silent), tenantNames("refused", 5))
 		healthy := tenantNames("healthy", 60)
@@ -104,13 +116,11 @@ func TestSystemSilentAccountsDelayNoSharedMail(t *testing.T) {
 						var shared []*simJob
 						for priority := int16(low); priority <= high; priority++ {
 							from := time.Duration(priority) * 2300 * time.Millisecond
-							shared = append(shared, ofTenant("plain", priority, s.trickle(from, 6*time.Minute, 7*time.Second, priority))...)
+							shared = append(shared, ofTenant("plain", priority, s.trickle(from, end, 7*time.Second, priority))...)
 						}
-						for range 3000 * (len(channels) - 1) {
-							s.schedule(10*time.Second, s.newJob("SMS", "", strconv.Itoa(len(s.all)), normal))
-						}
+						s.texts(10*time.Second, 3000*(len(channels)-1))
 
-						s.run(6*time.Minute + 5*time.Second)
+						s.run(end + 5*time.Second)
 						require.Zero(t, late(shared, 2*time.Second))
 					})
 				})
@@ -132,9 +142,7 @@ func TestSystemALoneAccountLeavesTwoSlots(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: route, channels: c.channels}, func(t *testing.T, s *simFleet) {
 				ofTenant("healthy", normal, s.mails(0, 2000, 50))
-				for range 2000 * (len(c.channels) - 1) {
-					s.schedule(0, s.newJob("SMS", "", strconv.Itoa(len(s.all)), normal))
-				}
+				s.texts(0, 2000*(len(c.channels)-1))
 
 				s.run(30 * time.Second)
 				busy := s.slotTime(5*time.Second, 25*time.Second, func(j *simJob) bool { return j.Tenant == "healthy" })
