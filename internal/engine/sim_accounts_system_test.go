@@ -179,3 +179,16 @@ func TestSystemBrokenAccountsDelayNoOtherAccount(t *testing.T) {
 		require.Greater(t, logins, 10, "a corrected password must be tried")
 	})
 }
+
+func TestSystemSharedMailDoesNotWaitForARoundOfAccounts(t *testing.T) {
+	healthy := tenantNames("healthy", 200)
+	simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(healthy)["looked up"]}, func(t *testing.T, s *simFleet) {
+		for _, tenant := range healthy {
+			ofTenant(tenant, normal, s.mails(0, 10, 5))
+		}
+		shared := s.trickle(time.Second, 30*time.Second, 700*time.Millisecond, normal)
+
+		s.run(35 * time.Second)
+		require.Zero(t, late(shared, 2*time.Second))
+	})
+}
