@@ -109,7 +109,7 @@ func newService(ctx context.Context, pool *pgxpool.Pool) (*service, error) {
 
 func (s *service) newWorker(shared notifyq.Provider) (*notifyq.Worker, error) {
 	route := &notifyq.Route{
-		Failover: []notifyq.ProviderConfig{{Name: "shared", Provider: shared, RatePerSecond: 14}},
+		Failover: []notifyq.ProviderConfig{{Name: "shared", Provider: shared, RatePerSecond: 14, RateShared: true}},
 		LookUp:   s.lookUp,
 	}
 
