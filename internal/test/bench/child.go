@@ -23,6 +23,8 @@ type task struct {
 	PayloadBytes int           `json:",omitempty"` // 0: a short payload
 	Tenants      int           `json:",omitempty"` // if set, jobs are spread evenly over this many tenants
 	TenantLimits bool          `json:",omitempty"` // the tenants have limits that are never reached
+	Accounts     int           `json:",omitempty"` // the size of Route.Accounts; each tenant has one
+	IdleAccounts bool          `json:",omitempty"` // the tenants use the shared provider instead
 	Apart        bool          `json:",omitempty"` // the worker does not share the client, as in another process
 	Wake         bool          `json:",omitempty"` // call Wake after each commit
 	Idle         time.Duration `json:",omitempty"` // the pause before the first job
@@ -75,6 +77,7 @@ const childArg = "child"
 func children() map[string]func(context.Context, task) (figures, error) {
 	return map[string]func(context.Context, task) (figures, error){
 		"notifyq drain":       drainNotifyq,
+		lookUpDrain:           drainNotifyq,
 		"notifyq past":        makePast,
 		"notifyq schedule":    scheduleNotifyq,
 		"notifyq latency":     latencyNotifyq,

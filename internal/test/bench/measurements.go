@@ -72,8 +72,8 @@ func names(all []measurement) []string {
 
 // measurements returns all measurements in the order in which they run.
 func measurements(o options) []measurement {
-	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), schedules(o), lives(o), smtpCampaigns(o),
-		[]measurement{realisticDrain(o), lists(o), inboxes(o)})
+	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), accountDrains(o), schedules(o), lives(o),
+		smtpCampaigns(o), []measurement{realisticDrain(o), lists(o), inboxes(o)})
 }
 
 // drainer returns a constructor for contenders that drain the given number of jobs.

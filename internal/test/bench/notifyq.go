@@ -130,6 +130,9 @@ func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.Worker
 		Logger:       slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 
+	if route := accountRoute(t, p); route != nil {
+		cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Route: route}
+	}
 	if t.Concurrency > 0 {
 		cfg.Concurrency = t.Concurrency
 	}
