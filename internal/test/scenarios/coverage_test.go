@@ -18,7 +18,7 @@ type coverage struct {
 	reached map[string][]uint64 // seeds by situation
 }
 
-// situations are the cases with users that the fixed seeds must reach. Those without a test are reported by a step or an invariant.
+// situations are the cases that the fixed seeds must reach. Those without a test are reported by a step or an invariant.
 var situations = map[string]func(*job) bool{
 	"a job moves": func(j *job) bool { return j.called(func(c *call) bool { return c.person() != j.person() }) },
 	"a refused recipient starts a fallback": func(j *job) bool {
@@ -64,6 +64,9 @@ var situations = map[string]func(*job) bool{
 	"a chosen digest has several items": func(j *job) bool { return j.has("chosen") && j.DigestSize > 1 && len(j.calls) > 0 },
 	"a template has no user":            func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
+	"a job follows a changed account":             (*job).usedTwoAccounts,
+	"a job uses an account and a shared provider": (*job).usedAccountAndSharedProvider,
+
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
 	"a scheduled item appears": nil, "a digest omits a retracted item": nil, "a retracted notice is repeated": nil,
 	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,
@@ -80,7 +83,7 @@ func (c *coverage) missedSituations() []string {
 // details are the arguments that are not features of their own.
 var details = []string{
 	"key", "to", "channel", "provider", "window", "answer", "answers", "fallback-answers", "kind", "job", "quiet-on", "limit-on", "reason", "workers",
-	"users", "fallback-to",
+	"users", "fallback-to", "version",
 }
 
 // features returns the request's own arguments, the answers and reports that it got, and the steps that selected it while

@@ -13,6 +13,7 @@
 //	outbox_test.go         the application's ordered events, and their relay
 //	runner_test.go         plays a script: workers, simulated time and the final drain
 //	providers_test.go      the fake providers
+//	accounts_test.go       tenants' own mail accounts
 //	ledger_test.go         what happened, and which settings were in force
 //	directory_test.go      the ledger's model of users
 //	results_test.go        reads the jobs, events and usage

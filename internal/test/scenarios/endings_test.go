@@ -63,7 +63,7 @@ func (*ledger) refused(j *job) bool {
 func (l *ledger) ambiguous(j *job) bool {
 	inDoubt := j.called((*call).unknown) || l.lostClaim(j)
 	unanswered := filter(j.calls, func(c *call) bool { return c.answered("timeout") })
-	return inDoubt && (j.has("park") || l.refused(j) || len(unanswered) >= 5 || l.exhausted(j))
+	return inDoubt && (j.has("park") || l.refused(j) || len(unanswered) >= 5 || l.exhausted(j) || l.lostAccount(j))
 }
 
 // A job is exhausted only after MaxAttempts, or after GiveUpAfter excluding holds.
@@ -96,7 +96,7 @@ func (l *ledger) retryDue(c *call) time.Time {
 
 // mayFailOver reports whether the call after c may go to a provider that has not asked the job to wait.
 func (l *ledger) mayFailOver(c *call) bool {
-	return c.Channel == notifyq.ChannelEmail && !c.job.called((*call).unknown) && !l.lostClaim(c.job) &&
+	return c.Channel == notifyq.ChannelEmail && c.provider != ownAccount && !c.job.called((*call).unknown) && !l.lostClaim(c.job) &&
 		!c.job.called(func(other *call) bool { return other.provider != c.provider && other.answered("throttled") })
 }
 
@@ -195,7 +195,8 @@ func (l *ledger) endedEarly(p, j *job) bool {
 func (l *ledger) mayBeLimited(j *job) bool {
 	movedTwice := len(l.changes(j.requests[0], j.channel())) > 2 // a second move soon after the first waits
 	return l.setup.has("breaker") || j.has("prepare") || l.lostClaim(j) || movedTwice || l.zoneChanged(j) || l.ever(func(s settings) bool {
-		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.quota(j.Tenant, j.Channel).exists() || s.budget(j.Channel).exists()
+		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.quota(j.Tenant, j.Channel).exists() || s.budget(j.Channel).exists() ||
+			s.failsLookup(j.Tenant)
 	})
 }
 

@@ -163,6 +163,7 @@ func generate(seed uint64) script {
 	g.addTiming()
 	g.addContent()
 	g.addOutbox()
+	g.addAccounts()
 	return g.script
 }
 

@@ -30,6 +30,7 @@ var invariants = []struct {
 	{"devices", fallbacksWaitForEveryDevice},
 	{"park", parkedRequestsStop},
 	{"pin", unknownCallsPinTheProvider},
+	{"account", mailUsesItsTenantsAccount},
 	{"withdrawal", noCallAfterWithdrawal},
 	{"hold", noCallWhileForbidden},
 	{"allowed", onlyAllowedRecipientsAreCalled},
@@ -197,13 +198,15 @@ func parkedRequestsStop(l *ledger, fail failFunc) {
 	}
 }
 
-// After an unknown call, a job uses no other provider without AllowDuplicates or a report of a drop.
+// After an unknown call, a job uses no other provider without AllowDuplicates or a report of a drop. A redrive frees it
+// from a tenant's account, which may be gone.
 func unknownCallsPinTheProvider(l *ledger, fail failFunc) {
 	for _, j := range l.jobs {
 		for i, earlier := range j.calls {
 			for _, c := range j.calls[i+1:] {
 				dropped := j.reported(func(r *report) bool { return !r.proves() && r.begin.seq < c.start.seq })
-				if earlier.unknown() && c.provider != earlier.provider && !dropped && !l.setup.has("allow-duplicates") {
+				freed := earlier.provider == ownAccount && l.redriven(earlier, c)
+				if earlier.unknown() && c.provider != earlier.provider && !dropped && !freed && !l.setup.has("allow-duplicates") {
 					fail("%v follows %v", c, earlier)
 				}
 			}

@@ -119,6 +119,7 @@ func (r *request) firstPerson(channel string) string {
 type call struct {
 	notifyq.Delivery
 	provider   string
+	account    step // see fakeProvider
 	messages   []message
 	answer     answer
 	start, end moment

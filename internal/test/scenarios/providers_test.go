@@ -124,25 +124,33 @@ func keysIn(text string) string {
 }
 
 func (f *fleet) providers() map[notifyq.Channel]notifyq.ProviderConfig {
-	provider := func(name string) notifyq.Provider { return fakeProvider{f, name} }
+	provider := func(name string) notifyq.Provider { return fakeProvider{fleet: f, name: name} }
 	sms := notifyq.ProviderConfig{Timeout: callTimeout, Provider: provider("sms")}
 	if f.setup.has("send-rate") {
 		sms.RatePerSecond, sms.RateShared = sendRate, true
 	}
+
+	mail := &notifyq.Route{
+		Failover:        []notifyq.ProviderConfig{{Name: "mail1", Provider: provider("mail1")}, {Name: "mail2", Provider: provider("mail2")}},
+		AllowDuplicates: f.setup.has("allow-duplicates"),
+	}
+	if f.setup.has("accounts") {
+		mail.LookUp = f.lookUp
+		mail.LookUpConcurrency = 100 // a block waits until every claimed job has its call
+	}
+
 	return map[notifyq.Channel]notifyq.ProviderConfig{
-		notifyq.ChannelEmail: {Timeout: callTimeout, Route: &notifyq.Route{
-			Failover:        []notifyq.ProviderConfig{{Name: "mail1", Provider: provider("mail1")}, {Name: "mail2", Provider: provider("mail2")}},
-			AllowDuplicates: f.setup.has("allow-duplicates"),
-		}},
-		notifyq.ChannelSMS:  sms,
-		notifyq.ChannelPush: {Timeout: callTimeout, Provider: provider("push")},
+		notifyq.ChannelEmail: {Timeout: callTimeout, Route: mail},
+		notifyq.ChannelSMS:   sms,
+		notifyq.ChannelPush:  {Timeout: callTimeout, Provider: provider("push")},
 	}
 }
 
 // fakeProvider answers as the script says.
 type fakeProvider struct {
 	*fleet
-	name string
+	name    string
+	account step // the one that connected it, if it is a tenant's own
 }
 
 func (p fakeProvider) MaxBatch() int { return 3 }
@@ -175,7 +183,9 @@ func (p fakeProvider) beginCalls(batch []notifyq.Delivery) (calls []*call) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, d := range batch {
-		calls = append(calls, p.beginCall(p.name, d))
+		c := p.beginCall(p.name, d)
+		c.account = p.account
+		calls = append(calls, c)
 	}
 	if i := slices.IndexFunc(calls, func(c *call) bool { return c.answer.name == "panic" }); i >= 0 {
 		for _, c := range calls {

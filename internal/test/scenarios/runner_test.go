@@ -411,7 +411,7 @@ func (r *runner) drain(ctx context.Context) error {
 		return err
 	}
 	for _, s := range r.current() {
-		if inverses[s.verb] == "" || s.verb == "suppress" || s.verb == "policy" && !s.has("quiet") && !s.has("max") { // these hold nothing
+		if inverses[s.verb] == "" || s.verb == "suppress" || s.verb == "connect" || s.verb == "policy" && !s.has("quiet") && !s.has("max") { // these hold nothing
 			continue
 		}
 		if err := verbs[inverses[s.verb]](r, ctx, inverse(s)); err != nil {

@@ -67,6 +67,8 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"limit": (*runner).setRateLimit, "remove-limit": (*runner).setRateLimit,
 	"allow": (*runner).setRateLimit, "allow-all": (*runner).setRateLimit, // both restart the workers
 	"provider": (*runner).set, "repair": (*runner).set,
+	"connect": (*runner).set, "disconnect": (*runner).set,
+	"fail-lookup": (*runner).set, "repair-lookup": (*runner).set,
 }
 
 // inverses maps each verb that stays in force to the verb that ends it.
@@ -76,6 +78,7 @@ var inverses = map[string]string{
 	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
 	"pause-group-all": "resume-group-all", "defaults": "remove-defaults",
 	"allow": "allow-all", "budget": "remove-budget", "quiet-hours": "no-quiet-hours",
+	"connect": "disconnect", "fail-lookup": "repair-lookup",
 }
 
 func inverse(s step) step {
@@ -370,7 +373,12 @@ func (r *runner) lastAccepted(ctx context.Context, s step) (last *call, err erro
 // record sends a report, and notes the entries that it must add or remove. Each provider has one list for each category.
 func (r *runner) record(ctx context.Context, s step, c *call) error {
 	kind, list := notifyq.ReportKind(s.text("kind")), "list-"+c.Category
-	_, err := r.app.RecordReports(ctx, []notifyq.Report{{
+	client := r.app
+	if c.provider == ownAccount {
+		client = r.app.ForTenant(c.Tenant)
+	}
+
+	_, err := client.RecordReports(ctx, []notifyq.Report{{
 		Provider: c.provider, Kind: kind, JobID: c.Key, Address: c.Recipient, Channel: c.Channel, MayBeOptOut: s.has("may-be-opt-out"), List: list,
 	}})
 	target := fmt.Sprintf("tenant=%s to=%s channel=%s", c.Tenant, c.person(), c.Channel)
