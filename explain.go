@@ -188,7 +188,7 @@ type Hold struct {
 	// each type.
 	CircuitOpen bool
 
-	// Cause is "failing", "unanswered", "misconfigured", "unavailable" or "throttled".
+	// Cause is "failing", "unanswered", "misconfigured", "unavailable", "throttled" or "lookup_failed".
 	Cause string
 
 	// JobID identifies a job in the scope whose error led to the hold. For ScopeRecipient, it also identifies the
@@ -206,8 +206,8 @@ type Hold struct {
 	FailedOver bool
 }
 
-// Holds returns up to 1,000 current holds, widest scope first. A lowered rate is listed until about 20 seconds after
-// the last throttled call. Scopes that are only slow are not listed.
+// Holds returns up to 1,000 current holds, widest scope first. Those of providers from Route.LookUp come last. A lowered rate
+// is listed until about 20 seconds after the last throttled call. Scopes that are only slow are not listed.
 //
 // A tenant-scoped client gets [ErrInvalid], and can use [Client.Explain] instead.
 func (c *Client) Holds(ctx context.Context) ([]Hold, error) {

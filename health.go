@@ -248,6 +248,9 @@ const (
 // A tenant's report omits the outbox, endpoints that were disabled manually, and all details of other tenants,
 // operators and workers. The operator's report lists tenants' endpoints only for [ProblemSecretUnreadable].
 //
+// The failures of a provider from Route.LookUp are only in its tenant's report. So are the jobs that wait or expire while it has
+// a hold, or a call that has taken over two seconds. A failing lookup is a [ProblemJobsHeld] in the operator's report too.
+//
 // On a channel with several providers, a tenant sees a provider's outage only if one of its last five called jobs used
 // that provider. If none of its latest 10,000 jobs was called on the channel, it sees every outage there, without the
 // provider's name. If Route.ForTenant names a provider of the Failover list, that tenant sees the outage as a hold of
@@ -509,7 +512,8 @@ type ChannelState struct {
 	Workers int
 
 	// Due is the number of due jobs, capped at 10,001. It omits fallbacks that still depend on their primaries. Lag is how
-	// long the oldest of those jobs has been due, ignoring jobs that wait for their tenant's limits or a budget.
+	// long the oldest of those jobs has been due, ignoring jobs that wait for their tenant's limits, its own
+	// account or a budget.
 	Due int
 	Lag time.Duration
 

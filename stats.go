@@ -27,8 +27,8 @@ type Stats struct {
 	Estimated bool
 
 	// QueueLag is how long the oldest due job has waited to be claimed, ignoring paused channels and jobs that wait for
-	// their tenant's limits. Use it to decide when to add workers. On a read replica it includes the replication lag;
-	// see WithReadAge.
+	// their tenant's limits. A slow or failing provider from Route.LookUp counts only for its tenant. Use QueueLag to decide
+	// when to add workers. On a read replica it includes the replication lag; see WithReadAge.
 	QueueLag time.Duration
 
 	// DeadRows is PostgreSQL's estimate of the dead tuples in the queue table. SnapshotAge is the age, in transactions,
@@ -106,7 +106,7 @@ func (c *Client) deadRows(ctx context.Context) (rows, age int64) {
 	return rows, age
 }
 
-// lagWithoutLimits lowers the queue's lag by ignoring the jobs that wait for their tenant's limits.
+// lagWithoutLimits lowers the queue's lag by ignoring the jobs that wait for their tenant's limits or own account.
 func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag time.Duration) (time.Duration, error) {
 	if lag == 0 {
 		return 0, nil
@@ -116,7 +116,12 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 	if err != nil {
 		return lag, err
 	}
-	if !rules.Has(store.RuleTenantLimits) {
+
+	accounts, err := c.store.AccountWaits(ctx, pool, c.tenant)
+	if err != nil {
+		return lag, err
+	}
+	if !rules.Has(store.RuleTenantLimits) && len(accounts) == 0 {
 		return lag, nil
 	}
 

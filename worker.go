@@ -644,6 +644,10 @@ type WorkerStats struct {
 	// fallback's turn. It also counts repeated failures of a user's chat webhooks, while fewer than five users had any in 15 minutes.
 	IsolatedFailures int64
 
+	// AccountFailures counts the failed calls to providers from Route.LookUp, and the jobs that expired while they waited for one.
+	// Retried, Failed, DeadLettered and Released leave these out, but Deliveries does not.
+	AccountFailures int64
+
 	Waiting    int // claimed, but not started
 	Running    int
 	Unrecorded int // the outcome is not yet written
@@ -715,6 +719,7 @@ func (w *Worker) Stats() WorkerStats {
 	stats.PolledAt = counts.PolledAt
 	stats.Suppressed = counts.Suppressed
 	stats.IsolatedFailures = counts.Isolated
+	stats.AccountFailures = counts.AccountFailures
 
 	stats.Doubted = make(map[Channel]bool, len(counts.CircuitOpen))
 	for channel, open := range counts.CircuitOpen {

@@ -430,3 +430,49 @@ tests:
             exp_annotations:
               summary: The complaint rate of EMAIL is 0.07%
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqcomplaintrate
+
+  - name: failing lookups page, and raise no second alert
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_channel_holds{namespace="a",channel="EMAIL",scope="tenant",cause="lookup_failed"}', values: 2x30}
+    alert_rule_test:
+      - {alertname: NotifyqLookupsFailing, eval_time: 4m, exp_alerts: []}
+      - {alertname: NotifyqScopeHeld, eval_time: 12m, exp_alerts: []}
+      - alertname: NotifyqLookupsFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: a, channel: EMAIL}
+            exp_annotations:
+              summary: EMAIL jobs are held back because their tenants' accounts cannot be looked up
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqlookupsfailing
+
+  - name: failing accounts raise no alert in a, and hide none in b
+    interval: 1m
+    input_series:
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",job="n",instance="a",outcome="account_failed"}', values: 0+100x20}
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",job="n",instance="a",outcome="sent"}', values: 0+1x20}
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",job="n",instance="a",outcome="dead_lettered"}', values: 0x20}
+      - {series: 'notifyq_worker_draining{namespace="a",job="n",instance="a"}', values: 0x20}
+      - {series: 'notifyq_jobs{namespace="a",status="dead_lettered"}', values: 0+50x20}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",job="n",instance="b",outcome="account_failed"}', values: 0+100x20}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",job="n",instance="b",outcome="released"}', values: 0+1x20}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",job="n",instance="b",outcome="dead_lettered"}', values: 0 1x19}
+      - {series: 'notifyq_worker_draining{namespace="b",job="n",instance="b"}', values: 0x20}
+      - {series: 'notifyq_jobs{namespace="b",status="dead_lettered"}', values: 0 1x19}
+    alert_rule_test:
+      - {alertname: NotifyqGivingUp, eval_time: 20m, exp_alerts: []}
+      - {alertname: NotifyqRetrying, eval_time: 20m, exp_alerts: []}
+      - alertname: NotifyqHandingBack
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: b}
+            exp_annotations:
+              summary: Workers are releasing jobs without delivering them
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
+      - alertname: NotifyqDeadLetters
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b}
+            exp_annotations:
+              summary: The dead-letter queue grew by 1 in 30 minutes
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdeadletters

@@ -170,13 +170,20 @@ groups:
       - alert: NotifyqScopeHeld
         # Throttling and failing recipients are routine. NotifyqProviderAway covers a channel on which nothing succeeds.
         expr: |
-          max by (namespace, channel, scope) (notifyq_channel_holds{scope!="recipient",cause!="throttled"}) > 0
+          max by (namespace, channel, scope) (notifyq_channel_holds{scope!="recipient",cause!="throttled",cause!="lookup_failed"}) > 0
           unless on (namespace, channel) notifyq_worker_provider_doubted == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.channel }} jobs are held back because the circuit of a {{ $labels.scope }} is open"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqscopeheld
+      - alert: NotifyqLookupsFailing
+        expr: max by (namespace, channel) (notifyq_channel_holds{cause="lookup_failed"}) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.channel }} jobs are held back because their tenants' accounts cannot be looked up"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqlookupsfailing
       - alert: NotifyqRetrying
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome="retried"}[5m]))
@@ -223,7 +230,12 @@ groups:
           summary: "The complaint rate of {{ $labels.channel }} is {{ $value | humanizePercentage }}"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqcomplaintrate
       - alert: NotifyqDeadLetters
-        expr: max by (namespace) (delta(notifyq_jobs{status="dead_lettered"}[30m])) > 0
+        # The gauge includes the jobs of tenants' own accounts. While those fail, workers must have counted another dead letter.
+        expr: |
+          max by (namespace) (delta(notifyq_jobs{status="dead_lettered"}[30m])) > 0
+          unless on (namespace) (
+            increase(notifyq_worker_outcomes_total{outcome="account_failed"}[35m]) > 0
+            unless on (namespace) increase(notifyq_worker_outcomes_total{outcome="dead_lettered"}[35m]) > 0)
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/notifyq/notifyq/internal/server/sampler"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // channelCollector exports the channel states from the last sample.
@@ -41,7 +42,7 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
 		workers: newDesc("channel_workers", "Running workers that serve the channel.", "channel"),
 		holds: newDesc("channel_holds",
-			"Open circuits and lowered rates, counted up to 1,000 in total. Absent if there are none.",
+			"Open circuits and lowered rates outside tenants' own accounts, counted up to 1,000 in total. Absent if there are none.",
 			"channel", "scope", "cause"),
 
 		bounceRatio: newDesc("channel_bounce_ratio",
@@ -109,6 +110,10 @@ func (c *channelCollector) Collect(ch chan<- prometheus.Metric) {
 	holds := map[holdLabels]float64{}
 	for i := range last.Holds {
 		h := &last.Holds[i]
+		if h.Provider == store.TenantAccount {
+			continue // it would raise one alert for the operator, and suppress another
+		}
+
 		labels := holdLabels{channel: string(h.Channel), scope: string(h.Scope), cause: h.Cause}
 		holds[labels]++
 	}

@@ -68,7 +68,7 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 		sampler: s,
 		jobs:    newDesc("jobs", "Jobs in the database, by status.", "status"),
 		lag: newDesc("queue_lag_seconds",
-			"How long the oldest due job has waited to be claimed, excluding paused channels and jobs that wait for tenant limits or budgets."),
+			"How long the oldest due job has waited to be claimed, excluding paused channels and jobs that wait for tenant limits, accounts or budgets."),
 		estimated: newDesc("stats_estimated",
 			"1 if any count in the last sample is an estimate or a lower bound, which happens above a million rows."),
 		deadRows: newDesc("queue_dead_rows", "PostgreSQL's estimate of the dead rows in the queue table that await vacuum."),

@@ -118,6 +118,7 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 	t.Deferred += s.Deferred
 	t.Suppressed += s.Suppressed
 	t.IsolatedFailures += s.IsolatedFailures
+	t.AccountFailures += s.AccountFailures
 	t.LeaseLost += s.LeaseLost
 	t.Recovered += s.Recovered
 	addRelayCounters(&t.Relay, &s.Relay)

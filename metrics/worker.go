@@ -35,7 +35,7 @@ func newWorkerCollector(running *memberSet) *workerCollector {
 		claimed: newDesc("worker_claimed_total", "Jobs claimed by this process."),
 		outcomes: newDesc("worker_outcomes_total",
 			"Outcomes of the jobs claimed by this process: sent, retried, failed, dead_lettered, released, suppressed, "+
-				"deferred (by a rate limit) or lease_lost (the result was discarded).", "outcome"),
+				"account_failed (any failure of a tenant's own account), deferred (by a rate limit) or lease_lost (the result was discarded).", "outcome"),
 		recovered: newDesc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
 		isolated: newDesc("worker_isolated_failures_total",
 			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one chat webhook's repeated failures."),
@@ -104,6 +104,7 @@ func (c *workerCollector) collectWorker(ch chan<- prometheus.Metric, s *notifyq.
 	ch <- counter(c.outcomes, float64(s.Deferred), "deferred")
 	ch <- counter(c.outcomes, float64(s.LeaseLost), "lease_lost")
 	ch <- counter(c.outcomes, float64(s.Suppressed), "suppressed")
+	ch <- counter(c.outcomes, float64(s.AccountFailures), "account_failed")
 
 	ch <- counter(c.recovered, float64(s.Recovered))
 	ch <- counter(c.isolated, float64(s.IsolatedFailures))

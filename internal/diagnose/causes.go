@@ -143,7 +143,7 @@ var causeTable = map[CauseCode]causeRow{
 func (s *jobState) cause(code CauseCode) Cause {
 	cause := causeTable[code].describe(s)
 	cause.Code = code
-	return cause
+	return s.withAccount(cause)
 }
 
 // causesForTenant applies each row's visibility. A tenant never sees By and Reason, which come from operators and workers.
@@ -154,7 +154,7 @@ func causesForTenant(causes []Cause) []Cause {
 		case operatorOnly:
 			continue
 		case withoutAdvice:
-			cause.Advice = contactOperator
+			cause.Advice = cause.ofTenant()
 			cause.JobID = uuid.Nil
 		case operatorsEvent:
 			cause.Advice = askForEvent

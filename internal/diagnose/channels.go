@@ -14,12 +14,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Channel is a channel's state. Its Lag ignores jobs that wait for their tenant's limits.
+// Channel is a channel's state. Its Lag ignores jobs that wait for their tenant's limits. The operator's also ignores those that
+// wait for their tenant's own account.
 type Channel struct {
 	store.ChannelRow
 	Workers    int
 	ReadyLag   time.Duration // also ignores held jobs
 	BudgetUsed int64
+
+	waitsForAccount bool // only in a tenant's report: some due jobs wait for its own account
 }
 
 // Channels returns the state of each channel. A tenant gets its own backlog on the channels that have its pending jobs.
@@ -76,11 +79,20 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) ([]
 
 	var holds []store.HoldRow
 	if slices.ContainsFunc(partitions, func(backlog store.Backlog) bool { return backlog.Lag > 0 && backlog.Subqueue != "" }) {
-		holds, err = r.Store.Holds(ctx, r.Pool)
+		holds, err = r.Store.HoldsFor(ctx, r.Pool, r.Tenant)
 		if err != nil {
 			return nil, nil, err
 		}
 	}
+
+	var accounts store.AccountWaits
+	if slices.ContainsFunc(partitions, func(backlog store.Backlog) bool { return backlog.Lag > 0 }) {
+		accounts, err = r.Store.AccountWaits(ctx, r.Pool, r.Tenant)
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	delayedByAccount := func(backlog store.Backlog) bool { return backlog.Lag > 0 && waitsForAccount(backlog, accounts) }
 
 	held := fewHeldRecipients(holds, *r.Tenant)
 	own := byChannel(partitions)
@@ -94,7 +106,11 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) ([]
 		}
 
 		if len(own[name]) > 0 {
-			channels = append(channels, Channel{ChannelRow: c, ReadyLag: ReadyLag(own[name], held[name], c.Lag)})
+			channels = append(channels, Channel{
+				ChannelRow:      c,
+				ReadyLag:        ReadyLag(own[name], held[name], c.Lag),
+				waitsForAccount: slices.ContainsFunc(own[name], delayedByAccount),
+			})
 		}
 	}
 	return channels, waits, nil
@@ -117,13 +133,13 @@ func fewHeldRecipients(holds []store.HoldRow, name string) map[string]map[store.
 }
 
 // excludeHeld lowers the ReadyLag of channels on which only some jobs are held back. Jobs that wait for their tenant's
-// limits do not count toward Lag either.
+// limits or own account do not count toward Lag either.
 func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits bool) ([]tenant.Wait, error) {
 	if !slices.ContainsFunc(channels, func(c Channel) bool { return c.Due > 0 }) {
 		return nil, nil
 	}
 
-	holds, err := r.Store.Holds(ctx, r.Pool)
+	holds, err := r.Store.HoldsFor(ctx, r.Pool, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -133,12 +149,17 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 		return nil, err
 	}
 
-	// Read the partitions of only those channels on which a hold or a limit may delay due jobs.
+	accounts, err := r.Store.AccountWaits(ctx, r.Pool, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	// Read the partitions of only those channels on which a hold, an account or a limit may delay due jobs.
 	var names []string
 	held := heldScopes(holds)
 	for i := range channels {
 		c := &channels[i]
-		mayBeHeld := len(held[c.Name]) > 0 || rules.Has(store.RuleTenantLimits)
+		mayBeHeld := len(held[c.Name]) > 0 || len(accounts[c.Name]) > 0 || rules.Has(store.RuleTenantLimits)
 		if c.Due > 0 && mayBeHeld {
 			names = append(names, c.Name)
 		}
@@ -185,7 +206,7 @@ func heldScopes(holds []store.HoldRow) map[string]map[store.Scope]bool {
 }
 
 // Backlogs returns the partitions that the reader may see. A partition that waits for its tenant's limits has no lag, and is
-// returned as a wait too.
+// returned as a wait too. For the operator, one that waits for its tenant's own account has no lag either.
 func (r Reader) Backlogs(ctx context.Context, channels []string) ([]store.Backlog, []tenant.Wait, error) {
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
 	if err != nil {
@@ -197,6 +218,9 @@ func (r Reader) Backlogs(ctx context.Context, channels []string) ([]store.Backlo
 		return nil, nil, err
 	}
 
+	if err := r.clearAccountLag(ctx, partitions); err != nil {
+		return nil, nil, err
+	}
 	return partitions, waits, nil
 }
 
@@ -205,6 +229,10 @@ func (r Reader) Backlogs(ctx context.Context, channels []string) ([]store.Backlo
 func (r Reader) LongestBacklogs(ctx context.Context, channels []string, held map[string]map[store.Scope]bool) ([]store.Backlog, error) {
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
 	if err != nil {
+		return nil, err
+	}
+
+	if err := r.clearAccountLag(ctx, partitions); err != nil {
 		return nil, err
 	}
 

@@ -72,7 +72,21 @@ const (
 )
 
 // Advice suggests an action, and the command that performs it. Both may be empty.
-type Advice struct{ Do, Command string }
+type Advice struct {
+	Do      string
+	Command string
+
+	// forTenants shows it to a tenant even if the code's visibility is withoutAdvice.
+	forTenants bool
+}
+
+// ofTenant returns what a tenant is told instead of advice that only an operator can follow.
+func (a Advice) ofTenant() Advice {
+	if a.forTenants {
+		return a
+	}
+	return contactOperator
+}
 
 // Advice that several causes and problems share.
 var (

@@ -36,6 +36,8 @@ type jobState struct {
 	budget   tenant.Delay // set only for a pending job
 	hungJobs int          // the channel's jobs that wait for a call; set only for a due job
 
+	slowAccount bool // the tenant's own account has a slow call, and no hold says more; set only for a due job
+
 	// Set only for a tenant's pending job.
 	limits   store.TenantLimits
 	delay    tenant.Delay
@@ -101,7 +103,7 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 	}
 
 	if slices.ContainsFunc(state.Holds, onSharedProvider) {
-		state.providers, err = r.Store.TenantProviders(ctx, r.Pool, job.Tenant, job.Channel)
+		state.providers, err = r.providersOf(ctx, job.Tenant, job.Channel)
 		if err != nil {
 			return err
 		}
@@ -112,6 +114,16 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 		if err != nil {
 			return err
 		}
+	}
+
+	if state.isDue() && job.Tenant != "" {
+		waits, err := r.Store.AccountWaits(ctx, r.Pool, &job.Tenant)
+		if err != nil {
+			return err
+		}
+
+		held := slices.ContainsFunc(state.Holds, func(hold store.HoldRow) bool { return hold.Provider == store.TenantAccount })
+		state.slowAccount = !held && waits[job.Channel][store.Scope{Kind: store.ScopeTenant, Tenant: job.Tenant}]
 	}
 
 	return r.loadLimits(ctx, state)
@@ -132,12 +144,13 @@ func (r Reader) hungJobs(ctx context.Context, channel string) (int, error) {
 		return 0, err
 	}
 
+	hung := 0
 	for _, c := range stalled {
 		if c.Channel == channel && c.Leased {
-			return c.Jobs, nil
+			hung += c.Jobs
 		}
 	}
-	return 0, nil
+	return hung, nil
 }
 
 // inheritedLimits combines a tenant's own limits, if it has any, with the defaults.

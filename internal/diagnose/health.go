@@ -272,6 +272,12 @@ func (s *snapshot) channelProblem(channel *Channel) (Problem, bool) {
 		return Problem{}, false
 	}
 
+	delayed := problem.Code == ProblemChannelLagging || problem.Code == ProblemJobsHeld
+	if delayed && channel.waitsForAccount {
+		problem.Text = name + " jobs are waiting for the tenant's own account, which is slow or failing."
+		problem.Advice = checkOwnAccount
+	}
+
 	problem.Text += dueText(channel.Due)
 	return problem, true
 }
@@ -313,9 +319,19 @@ const checkHungCalls = "The provider or a hook is probably not responding. Check
 func (s *snapshot) stalledProblems() []Problem {
 	var problems []Problem
 	for _, stalled := range s.stalled {
-		do := "Check that a worker is running, and that no open transaction locks the jobs."
-		if stalled.Leased {
-			do = checkHungCalls
+		if stalled.OwnAccount && s.tenant == nil {
+			continue
+		}
+
+		jobs := countNoun(stalled.Jobs, stalled.Channel+" job")
+		text := "Workers claimed " + jobs + " but have recorded no result."
+		advice := Advice{Do: "Check that a worker is running, and that no open transaction locks the jobs."}
+		switch {
+		case stalled.OwnAccount:
+			text = "The tenant's own account has not responded to " + jobs + "."
+			advice = checkOwnAccount
+		case stalled.Leased:
+			advice.Do = checkHungCalls
 		}
 
 		problems = append(problems, Problem{
@@ -325,8 +341,8 @@ func (s *snapshot) stalledProblems() []Problem {
 			Count:   stalled.Jobs,
 			Since:   stalled.Since,
 			JobID:   stalled.Job,
-			Text:    "Workers claimed " + countNoun(stalled.Jobs, stalled.Channel+" job") + " but have recorded no result.",
-			Advice:  Advice{Do: do},
+			Text:    text,
+			Advice:  advice,
 		})
 	}
 
@@ -462,6 +478,9 @@ func (s *snapshot) resultProblems() []Problem {
 		if result.Replaced > 0 {
 			problem.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", result.Replaced)
 		}
+		if s.tenant != nil && result.OwnAccount {
+			problem.Text += " " + usesOwnAccount
+		}
 		if critical {
 			problem.Level = LevelCritical
 		}
@@ -482,14 +501,21 @@ func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
 			continue
 		}
 
+		refuser := "The provider"
+		advice := Advice{Do: "Check the provider's settings and account."}
+		if s.tenant != nil && result.OwnAccount {
+			refuser = "The tenant's own account"
+			advice = checkOwnAccount
+		}
+
 		problems = append(problems, Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
 			Channel: result.Channel,
 			Count:   result.Refused,
 			JobID:   result.RetryingJob,
-			Text:    "The provider has refused " + countNoun(result.Refused, result.Channel+" job") + ", and no recent job was sent.",
-			Advice:  Advice{Do: "Check the provider's settings and account."},
+			Text:    refuser + " has refused " + countNoun(result.Refused, result.Channel+" job") + ", and no recent job was sent.",
+			Advice:  advice,
 		})
 	}
 
@@ -600,6 +626,10 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 
 	state := strings.ToLower(strings.ReplaceAll(kind.Status, "_", "-"))
 	problem.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, countNoun(problem.Count, state+" job"), kind.Channel, kind.Error)
+	if slices.ContainsFunc(rows, func(failure *store.FailureRow) bool { return failure.OwnAccount }) {
+		problem.Text += " " + usesOwnAccount
+	}
+
 	problem.Advice = failureAdvice(&problem, rows)
 	return problem
 }

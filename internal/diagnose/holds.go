@@ -80,7 +80,7 @@ func unusedBy(providers []string, hold store.HoldRow) bool {
 
 // visibleHolds returns the current holds. A tenant does not get those of providers that it does not use.
 func (r Reader) visibleHolds(ctx context.Context) ([]store.HoldRow, error) {
-	holds, err := r.Store.Holds(ctx, r.Pool)
+	holds, err := r.Store.HoldsFor(ctx, r.Pool, r.Tenant)
 	if err != nil {
 		return holds, err
 	}
@@ -93,7 +93,7 @@ func (r Reader) visibleHolds(ctx context.Context) ([]store.HoldRow, error) {
 		_, known := providers[hold.Channel]
 		mayDelay := onSharedProvider(hold) && hold.Open && !hold.FailedOver
 		if mayDelay && !known {
-			providers[hold.Channel], err = r.Store.TenantProviders(ctx, r.Pool, *r.Tenant, hold.Channel)
+			providers[hold.Channel], err = r.providersOf(ctx, *r.Tenant, hold.Channel)
 			if err != nil {
 				return nil, err
 			}
@@ -167,14 +167,20 @@ func holdCode(hold *store.HoldRow) CauseCode {
 }
 
 func describeThrottled(state *jobState) Cause {
-	cause := state.describeHold(state.widestHold(CauseThrottled))
+	row := state.widestHold(CauseThrottled)
+	cause := state.describeHold(row)
 	cause.Do = "The rate recovers automatically. If this persists, ask the provider for a higher limit."
+	cause.forTenants = row.Provider == store.TenantAccount
 	return cause
 }
 
 func describeCircuitOpen(state *jobState) Cause {
-	cause := state.describeCircuit(state.widestHold(CauseCircuitOpen))
+	row := state.widestHold(CauseCircuitOpen)
+	cause := state.describeCircuit(row)
 	cause.Do = state.circuitAdvice(cause.JobID, "")
+	if advice, ok := accountAdvice(row.Provider, row.Cause); ok {
+		cause.Advice = advice
+	}
 	return cause
 }
 
@@ -279,6 +285,9 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []Problem 
 		if firsts[i].FailedOver {
 			problems[i].Code = ProblemFailedOver
 			problems[i].Do = "Check the provider's credentials and status page. It is used again when a probe succeeds."
+		}
+		if advice, ok := accountAdvice(firsts[i].Provider, firsts[i].Cause); ok {
+			problems[i].Advice = advice
 		}
 		if others := problems[i].Count - 1; others > 0 {
 			problems[i].Text += " The same applies to " + countNoun(others, "other "+firsts[i].Scope) + "."

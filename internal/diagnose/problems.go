@@ -153,7 +153,7 @@ func problemsForTenant(problems []Problem) []Problem {
 		case operatorOnly:
 			continue
 		case withoutAdvice, operatorsEvent:
-			problem.Advice = contactOperator
+			problem.Advice = problem.ofTenant()
 		case withAdvice, withRelatedJob:
 		}
 		visible = append(visible, problem)

@@ -381,7 +381,7 @@ func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {
 // checkFailures keeps the failures of the requests that ended within recentWindow.
 func (r Reader) checkFailures(ctx context.Context, snap *snapshot) error {
 	statuses := []int16{store.StatusFailed, store.StatusDeadLettered}
-	failures, err := r.Store.LatestFailures(ctx, r.Pool, r.Tenant, statuses, maxFailures)
+	failures, err := r.Store.FailuresFor(ctx, r.Pool, r.Tenant, statuses, maxFailures)
 	if err != nil {
 		return err
 	}

@@ -194,7 +194,7 @@ func (l *waitLoader) fillDelays(ctx context.Context, state *jobState) error {
 	var err error
 	key := partitionKey{tenant: job.Tenant, channel: job.Channel}
 	if _, known := l.providers[key]; !known && slices.ContainsFunc(state.Holds, onSharedProvider) {
-		l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel)
+		l.providers[key], err = l.providersOf(ctx, job.Tenant, job.Channel)
 		if err != nil {
 			return err
 		}

@@ -72,7 +72,8 @@ func (e *Engine) WakeRedrives() {
 func (e *Engine) applyMaintenance(c maintenance.Changes) {
 	e.counts.recovered.Add(int64(c.Requeued + c.DeadLettered))
 	e.counts.deadLettered.Add(int64(c.DeadLettered))
-	e.counts.failed.Add(int64(c.Expired))
+	e.counts.failed.Add(int64(c.Expired - c.OnAccounts))
+	e.counts.accountFailures.Add(int64(c.OnAccounts))
 	e.counts.isolated.Add(int64(c.Isolated))
 
 	if c.Requeued+c.Redriven+c.Resumed > 0 {

@@ -25,6 +25,8 @@ type counters struct {
 	suppressed   atomic.Int64
 	isolated     atomic.Int64
 	failing      failingUsers
+
+	accountFailures atomic.Int64
 }
 
 // failureWindow matches the window of the NotifyqGivingUp alert.
@@ -76,6 +78,8 @@ type Counts struct {
 	Deliveries   map[string]Deliveries
 	Suppressed   int64
 	Isolated     int64
+
+	AccountFailures int64
 }
 
 // Counts reads the counters.
@@ -93,6 +97,8 @@ func (e *Engine) Counts() Counts {
 		Recovered:    c.recovered.Load(),
 		Suppressed:   c.suppressed.Load(),
 		Isolated:     c.isolated.Load(),
+
+		AccountFailures: c.accountFailures.Load(),
 	}
 
 	if at := c.polledAt.Load(); at != nil {
@@ -113,8 +119,24 @@ func (e *Engine) Counts() Counts {
 	return counts
 }
 
+// failedOnAccount reports whether the claim ended with a failure of its tenant's own account.
+func (o *outcome) failedOnAccount() bool {
+	if o.job.Provider() != store.TenantAccount || o.result.ErrorCode == store.CodeNoAccount {
+		return false
+	}
+
+	refused := o.kind == released && o.result.Refunded
+	return refused || o.kind == retried || o.kind == finished || o.kind == expiredUnsent
+}
+
 // countOutcome records a claim's outcome.
 func (c *counters) countOutcome(o *outcome) {
+	// Alerts watch the other counters, and the operator cannot repair a tenant's account.
+	if o.failedOnAccount() {
+		c.accountFailures.Add(1)
+		return
+	}
+
 	switch o.kind {
 	case sent:
 		c.sent.Add(1)

@@ -62,6 +62,8 @@ type Changes struct {
 	Resumed      int
 
 	Isolated int // part of Expired; see store.Expired
+
+	OnAccounts int // likewise
 }
 
 // Tasks returns the queue's tasks.
@@ -165,7 +167,7 @@ func (q Queue) expireJobs(ctx context.Context) (byPolicy bool) {
 	q.runBatches(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 		expired, inUse, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
 		byPolicy = inUse
-		q.Changed(Changes{Expired: len(expired.IDs), Isolated: expired.Isolated})
+		q.Changed(Changes{Expired: len(expired.IDs), Isolated: expired.Isolated, OnAccounts: expired.OnAccounts})
 
 		for _, id := range expired.IDs {
 			q.Logger.Warn("job.fail", "jobId", id, "reason", "expired")

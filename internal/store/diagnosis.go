@@ -319,15 +319,18 @@ type Stalled struct {
 	Since   time.Time
 	Job     uuid.UUID
 	Leased  bool // a worker still holds the lease of one, so it is probably waiting for a call
+
+	OwnAccount bool // the jobs wait for tenants' own accounts; a channel's other jobs have a separate entry
 }
 
 var stalledSQL = register(`
-select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.leased_until > statement_timestamp())
-  from (select q.id, q.tenant, q.channel, q.locked_at, q.leased_until from @notification_queue q where q.status = {processing} offset 0) q
+select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.leased_until > statement_timestamp()), q.own_account
+  from (select q.id, q.tenant, q.channel, q.locked_at, q.leased_until, ` + callsAccountSQL + ` as own_account
+          from @notification_queue q where q.status = {processing} offset 0) q
  where ($1::text is null or q.tenant = $1)
    and (q.leased_until < statement_timestamp() - $2::bigint * interval '1 microsecond'
         or q.locked_at < statement_timestamp() - $3::bigint * interval '1 microsecond')
- group by q.channel`)
+ group by q.channel, q.own_account`)
 
 // Stalled finds jobs whose lease expired, or that were claimed, longer ago than the given durations.
 func (s *Store) Stalled(
@@ -337,7 +340,7 @@ func (s *Store) Stalled(
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
 			var c Stalled
-			if err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased); err != nil {
+			if err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased, &c.OwnAccount); err != nil {
 				return err
 			}
 
@@ -396,6 +399,7 @@ type Results struct {
 	WrongCategory Warned
 	Refused       int       // the retrying jobs that have an account error
 	RetryingJob   uuid.UUID // the latest one, or Nil
+	OwnAccount    bool      // some of the jobs used their tenant's own account
 }
 
 // resultsSample is how many of the latest jobs Results examines.
@@ -416,9 +420,10 @@ const retryingSQL = `q.last_error is not null and (q.redrive_count = 0 or q.atte
 const lostByUserSQL = `n.user_id is not null and starts_with(n.recipient, '` + WebhookDevicePrefix + `') and o.last_error is not null
            and o.status in ({failed}, {dead_lettered}) and not ` + supersededSQL
 
-// A recipient that is not allowed says nothing about the channel, and neither does an expiry in quiet hours.
+// A recipient that is not allowed says nothing about the channel, and neither does an expiry in quiet hours. For the operator,
+// neither does a tenant's own account, except in the warnings of its sent jobs.
 var resultsTemplate = `
-select n.channel, count(*) filter (where o.status = {sent}),
+select n.channel, count(*) filter (where o.status = {sent} and ($1::text is not null or not o.own_account)),
        count(*) filter (where ` + retryingSQL + `),
        count(*) filter (where o.status in ({failed}, {dead_lettered})),
        count(*) filter (where o.status in ({failed}, {dead_lettered}) and ` + supersededSQL + `),
@@ -427,18 +432,25 @@ select n.channel, count(*) filter (where o.status = {sent}),
        ` + warnedSQL(WarningIgnored) + `,
        ` + warnedSQL(WarningCategory) + `,
        count(*) filter (where q.refused_at is not null and ` + retryingSQL + `),
-       coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid
+       coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid,
+       coalesce(bool_or(o.own_account or ` + onOwnAccountSQL("q") + `), false)
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
-  left join @notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at
+  left join @notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not ` + onOwnAccountSQL("q") + `)
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, ` + onOwnAccountSQL("o") + ` as own_account
                        from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)
    and o.reason is distinct from '` + ReasonNotAllowed + `' and not ` + expiredInQuietHoursSQL + `
+   and ($1::text is not null or o.status = {sent} or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel`
 
+// operatorSampleSQL skips up to 20 samples' worth of jobs that a failing account holds up, so that they hide no other failures.
+var operatorSampleSQL = `(select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state
+          from ` + tenantScan(nil, "").latest("x") + ` limit 20 * $2::bigint) x
+ where x.tenant = '' or (x.channel, x.tenant) not in (` + waitingTenantsSQL + `)`
+
 var (
-	resultsSQL         = register(resultsTemplate, "{latest}", tenantScan(nil, "").latest("x"))
+	resultsSQL         = register(resultsTemplate, "{latest}", operatorSampleSQL)
 	resultsOfTenantSQL = register(resultsTemplate, "{latest}", tenantScan(new("any"), "$1").latest("x"))
 )
 
@@ -465,6 +477,7 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 				&results.WrongCategory.Warning,
 				&results.Refused,
 				(*[16]byte)(&results.RetryingJob),
+				&results.OwnAccount,
 			)
 			if err != nil {
 				return err

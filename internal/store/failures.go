@@ -35,26 +35,47 @@ type FailureRow struct {
 	Paired  bool
 
 	NotAllowed bool // it has ReasonNotAllowed
+	OwnAccount bool // see Job.OnOwnAccount
 }
 
-const latestFailuresTemplate = `
+var latestFailuresTemplate = `
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
        o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and ` + canRequeueSQL + `,
        ` + irrelevantFailureSQL + ` or ` + supersededSQL + `, num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from @notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed'
+       o.reason is not distinct from 'not_allowed', ` + onOwnAccountSQL("o") + `
   from (select x.* from {latest} limit $3) o
   join @notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)`
 
 var (
 	latestFailuresSQL         = register(latestFailuresTemplate, "{latest}", outcomeScan(nil, "", "$2").latest("x"))
 	latestFailuresOfTenantSQL = register(latestFailuresTemplate, "{latest}", outcomeScan(new("any"), "$1", "$2").latest("x"))
+
+	// It skips up to nine failures of tenants' own accounts for each row that it may return.
+	operatorFailuresSQL = register(latestFailuresTemplate, "{latest}",
+		`(select x.* from `+outcomeScan(nil, "", "$2").latest("x")+` limit 10 * $3::bigint) x where not `+onOwnAccountSQL("x"))
 )
 
 // LatestFailures returns up to limit jobs with the highest IDs in the given statuses. A nil tenant means all tenants.
 // It returns fewer if statement_timeout is too short.
 func (s *Store) LatestFailures(
 	ctx context.Context, pool *pgxpool.Pool, tenant *string, statuses []int16, limit int,
+) ([]FailureRow, error) {
+	return s.readFailures(ctx, pool, failuresStatement(tenant), tenant, statuses, limit)
+}
+
+// FailuresFor is like LatestFailures, but omits the failures of tenants' own accounts if tenant is nil.
+func (s *Store) FailuresFor(
+	ctx context.Context, pool *pgxpool.Pool, tenant *string, statuses []int16, limit int,
+) ([]FailureRow, error) {
+	if tenant == nil {
+		return s.readFailures(ctx, pool, operatorFailuresSQL, nil, statuses, limit)
+	}
+	return s.LatestFailures(ctx, pool, tenant, statuses, limit)
+}
+
+func (s *Store) readFailures(
+	ctx context.Context, pool *pgxpool.Pool, st statement, tenant *string, statuses []int16, limit int,
 ) ([]FailureRow, error) {
 	var all []FailureRow
 	add := func(row pgx.CollectableRow) error {
@@ -71,8 +92,7 @@ func (s *Store) LatestFailures(
 		all = all[:0]
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			for _, status := range statuses {
-				sql, args := s.latestFailuresQuery(tenant, status, limit)
-				queueForEachRow(b, sql, args, add)
+				queueForEachRow(b, s.sql(st), []any{tenant, status, limit, ErrorLength}, add)
 			}
 		})
 		if mayRetrySmaller(ctx, err, limit) {
@@ -103,6 +123,7 @@ func scanFailure(row pgx.CollectableRow) (FailureRow, error) {
 		&failure.Paired,
 		timeScanner{&failure.FallbackEndedAt},
 		&failure.NotAllowed,
+		&failure.OwnAccount,
 	)
 	if err != nil {
 		return FailureRow{}, err
@@ -112,10 +133,9 @@ func scanFailure(row pgx.CollectableRow) (FailureRow, error) {
 	return failure, nil
 }
 
-func (s *Store) latestFailuresQuery(tenant *string, status int16, limit int) (sql string, args []any) {
-	st := latestFailuresSQL
+func failuresStatement(tenant *string) statement {
 	if tenant != nil {
-		st = latestFailuresOfTenantSQL
+		return latestFailuresOfTenantSQL
 	}
-	return s.sql(st), []any{tenant, status, limit, ErrorLength}
+	return latestFailuresSQL
 }

@@ -239,7 +239,13 @@ type HoldRow struct {
 // maxHolds bounds the list of holds.
 const maxHolds = 1000
 
-const holdRowSQL = `h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.cause, h.wide, h.job_id,
+// holdCauseSQL tells a failing lookup from other configuration errors by the error code of the hold's job. 4 is ScopeTenant.
+const holdCauseSQL = `case when h.provider = '' and h.kind = 4 and '` + CodeLookupFailed + `' = coalesce(
+                (select q.error_code from @notification_queue q where q.id = h.job_id),
+                (select o.error_code from @notification_outcomes o where o.id = h.job_id))
+            then '` + CodeLookupFailed + `' else h.cause end`
+
+const holdRowSQL = `h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, ` + holdCauseSQL + `, h.wide, h.job_id,
        h.since, h.probe_at, greatest(h.probe_at, h.retry_at), h.provider, h.failed_over`
 
 var (
@@ -248,7 +254,8 @@ var (
 select ` + holdRowSQL + `
   from @holds h
  where h.channel >= '' and ` + holdIsLiveSQL + `
- order by h.kind desc, h.open desc, h.since, h.channel, h.tenant, h.destination
+   and ($2::text is null or h.provider <> '` + TenantAccount + `' or h.tenant = $2)
+ order by h.provider = '` + TenantAccount + `' and $2::text is null, h.kind desc, h.open desc, h.since, h.channel, h.tenant, h.destination
  limit $1`)
 	holdsOnSQL = register(`
 select h.*
@@ -260,9 +267,18 @@ select h.*
         and h.recipient = s.recipient and ` + holdIsLiveSQL + ` offset 0) h`)
 )
 
-// Holds returns up to 1,000 live holds, widest first.
+// Holds returns up to 1,000 live holds, widest first. Those of tenants' own accounts come last, so that they displace no others.
 func (s *Store) Holds(ctx context.Context, pool *pgxpool.Pool) ([]HoldRow, error) {
-	return readHolds(ctx, pool, s.sql(holdsSQL), maxHolds)
+	return readHolds(ctx, pool, s.sql(holdsSQL), maxHolds, nil)
+}
+
+// HoldsFor is like Holds, but omits the own accounts of all tenants except the given one, which may be nil.
+func (s *Store) HoldsFor(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]HoldRow, error) {
+	owner := "" // jobs without a tenant have no account
+	if tenant != nil {
+		owner = *tenant
+	}
+	return readHolds(ctx, pool, s.sql(holdsSQL), maxHolds, owner)
 }
 
 // HoldsOn returns a channel's live holds on the given scopes, in no particular order.

@@ -281,9 +281,12 @@ func (r *Recovered) addRow(row pgx.CollectableRow) error {
 //
 // A job that was withdrawn, and a fallback that was not needed, are cancelled instead. A fallback waits for the end of its
 // primary's call, which decides that.
+//
+// A job that waited for its tenant's own account gets that provider's name even without a call, because reports need it later.
 var expireSQL = register(`
-with over as materialized (
-    select q.id, coalesce(q.cancel_reason, case when q.on_ambiguous & {has_options} > 0 and exists (
+with found as materialized (
+    select q.id, q.channel, q.tenant, q.provider, q.error_code, q.next_attempt_at, q.next_attempt_at < q.expires_at as was_due,
+           coalesce(q.cancel_reason, case when q.on_ambiguous & {has_options} > 0 and exists (
                select from @notifications n
                  join @notifications p on p.id = any(array[n.fallback_for])
                  join @notification_outcomes o on o.id = any(array[n.fallback_for])
@@ -302,15 +305,22 @@ with over as materialized (
      order by q.expires_at
      limit $1
        for update of q skip locked
+), over as materialized (
+    select f.id, f.cancelled, f.quiet_code, f.never_due, f.error_code,
+           coalesce(f.provider, case when f.was_due and f.cancelled is null and (f.channel, f.tenant) in (`+blockedByAccountSQL+`)
+                                     then '`+TenantAccount+`' end) as provider
+      from found f
 ), {end}, delivery as ({deliveries})
 select array(select id from gone where status = {failed}),
-       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due)),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not `+onOwnAccountSQL("over")+`),
+       (select count(*) from over where cancelled is null and `+onOwnAccountSQL("over")+`),
        `+anyExpireAfterSQL, "{deliveries}", fanOutGoneSQL("status", "reason"), "{end}", ending{
 	rows: `using over where q.id = any(array[over.id])`,
 	set: outcomeValues{
 		"status":     `case when over.cancelled is null then {failed} else {cancelled} end`,
 		"reason":     `coalesce(over.cancelled, 'expired')`,
 		"error_code": `coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code)`,
+		"provider":   `over.provider`,
 	},
 	freeSlot:          slotIsUnused,
 	eventIf:           `$2`,
@@ -323,6 +333,9 @@ type Expired struct {
 
 	// Isolated counts those that expired in quiet hours, and the fallbacks that expired before their turn.
 	Isolated int
+
+	// OnAccounts counts those that waited for their tenant's own account. None of them is Isolated.
+	OnAccounts int
 }
 
 // Expire ends up to limit waiting jobs that have expired, and returns those that have failed. byPolicy reports
@@ -331,7 +344,7 @@ func (s *Store) Expire(
 	ctx context.Context, pool *pgxpool.Pool, limit int, events bool,
 ) (failed Expired, byPolicy bool, err error) {
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(expireSQL), limit, events).QueryRow(scanInto(&failed.IDs, &failed.Isolated, &byPolicy))
+		b.Queue(s.sql(expireSQL), limit, events).QueryRow(scanInto(&failed.IDs, &failed.Isolated, &failed.OnAccounts, &byPolicy))
 	})
 	return failed, byPolicy, err
 }

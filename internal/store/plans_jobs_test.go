@@ -143,7 +143,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"add sensitive":     {sql: p.store.sql(addSensitiveSQL), args: []any{uuids(p.ids()), []string{"1"}}, reads: []string{"notification_queue_pkey"}},
 		"expire": {
 			sql: p.store.sql(expireSQL), args: []any{planBatch, true},
-			reads:  []string{policyExpiry, "notification_queue_expiry", "notification_queue_pkey", "notifications_pkey", "rate_limit_reservations_pkey", "tenant_endpoints_name", "notification_outcomes_pkey", optionsByName},
+			reads:  []string{policyExpiry, "notification_queue_expiry", "notification_queue_pkey", "notifications_pkey", "rate_limit_reservations_pkey", "tenant_endpoints_name", "notification_outcomes_pkey", optionsByName, "holds_pkey", "notification_queue_processing", "notification_outcomes_tenant_status"},
 			bounds: bounds("notification_queue_expiry", "expires_at <= statement_timestamp()"),
 		},
 		"prune marks": {sql: p.store.sql(pruneCursorsSQL), args: []any{planBatch}, reads: []string{"claim_marks_last"}, walks: true},

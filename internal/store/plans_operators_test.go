@@ -125,7 +125,7 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 	}
 	choice := Choice{Bulk: Bulk{Status: StatusDeadLettered, Tenant: tenant, RecipientKeys: []RecipientKey{{Key: "hot"}}}, Channel: "EMAIL", ErrorFilter: ErrorFilter{Kind: "x"}}
 	found, foundArgs := p.store.matchingQuery(&choice, time.Time{}, anID, planBatch)
-	failures, failureArgs := p.store.latestFailuresQuery(tenant, StatusFailed, planBatch)
+	failures, failureArgs := p.store.sql(failuresStatement(tenant)), []any{tenant, StatusFailed, planBatch, ErrorLength}
 	id := pgUUID(uuid.Nil)
 	of := " of " + tenantName(tenant)
 	return map[string]planned{
@@ -252,7 +252,7 @@ func (p *planTables) explainPlans() map[string]planned {
 		},
 		"a tenant's situation": {sql: p.store.sql(situationForTenantSQL), args: []any{id, AheadCap + 1}, reads: reads, most: most, walks: true},
 		"last attempt":         {sql: p.store.sql(lastUnknownSQL), args: []any{id}, reads: []string{"notification_attempts_pkey", "notifications_pkey"}},
-		"holds":                {sql: p.store.sql(holdsSQL), args: []any{maxHolds}, reads: []string{"holds_pkey"}, sorts: 1},
+		"holds":                {sql: p.store.sql(holdsSQL), args: []any{maxHolds, nil}, reads: []string{"holds_pkey", queueByID, outcomeByID}, sorts: 1},
 		"situations": {
 			sql: p.store.sql(situationsSQL), args: []any{uuids(p.ids())},
 			reads: []string{jobByID, "channel_states_pkey", "rate_limit_reservations_pkey"},
@@ -300,6 +300,14 @@ func (p *planTables) healthPlans() map[string]planned {
 		"results": {
 			sql: p.store.resultsText(&tenant), args: []any{tenant, planBatch, hour},
 			reads: []string{"notifications_tenant", "notification_queue_pkey", "notification_outcomes_pkey"},
+		},
+		"account waits": {
+			sql: p.store.sql(readAccountWaitsSQL), args: []any{nil, planBatch},
+			reads: []string{"holds_pkey", "notification_queue_processing"}, walks: true,
+		},
+		"failures for the operator": {
+			sql: p.store.sql(operatorFailuresSQL), args: []any{nil, StatusFailed, planBatch, ErrorLength},
+			reads: []string{policyByKey, policyExpiry, "notification_outcomes_status", jobByID, outcomeByID},
 		},
 		"recent categories": {
 			sql: p.store.sql(recentCategoriesOfTenantSQL), args: []any{tenant, planBatch}, reads: []string{"notifications_tenant"},

@@ -3254,8 +3254,9 @@ select n.tenant, n.category, coalesce(case when n.category is not null and ((sel
 delete from "notifyq".holds h where h.channel = $1 and not (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds');
 
 -- name: store.expireSQL
-with over as materialized (
-    select q.id, coalesce(q.cancel_reason, case when q.on_ambiguous & 2 > 0 and exists (
+with found as materialized (
+    select q.id, q.channel, q.tenant, q.provider, q.error_code, q.next_attempt_at, q.next_attempt_at < q.expires_at as was_due,
+           coalesce(q.cancel_reason, case when q.on_ambiguous & 2 > 0 and exists (
                select from "notifyq".notifications n
                  join "notifyq".notifications p on p.id = any(array[n.fallback_for])
                  join "notifyq".notification_outcomes o on o.id = any(array[n.fallback_for])
@@ -3275,10 +3276,32 @@ with over as materialized (
      order by q.expires_at
      limit $1
        for update of q skip locked
+), over as materialized (
+    select f.id, f.cancelled, f.quiet_code, f.never_due, f.error_code,
+           coalesce(f.provider, case when f.was_due and f.cancelled is null and (f.channel, f.tenant) in (
+    select g.channel, g.tenant
+      from (select f.channel, f.tenant, min(f.next_attempt_at) as due, bool_or((f.provider is not distinct from '_tenant' and coalesce(f.error_code, '') not in ('no_account', 'lookup_failed'))) as called
+              from found f where f.tenant <> '' group by f.channel, f.tenant) g
+     where g.called or (g.channel, g.tenant) in (select w.channel, w.tenant from (
+    select h.channel, h.kind, h.tenant, h.destination, h.recipient
+      from "notifyq".holds h
+     where h.channel >= '' and h.provider = '_tenant' and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')
+    union all
+    select q.channel, 4::smallint, q.tenant, '', 0
+      from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
+              from "notifyq".notification_queue q where q.status = 1 offset 0) q
+     where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true and q.started_at < statement_timestamp() - interval '2 seconds') w) or exists (
+               select from (values (3::smallint), (4::smallint)) as s(status)
+                cross join lateral (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[g.tenant]) and (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit 10) o
+                 join "notifyq".notifications n on n.id = any(array[o.id])
+                where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) and o.reason in ('expired', 'ambiguous') and o.finished_at > g.due
+                  and n.channel = g.channel offset 0))
+                                     then '_tenant' end) as provider
+      from found f
 ), gone as (
     delete from "notifyq".notification_queue q
      using over where q.id = any(array[over.id])
-    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, q.provider as provider
+    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, over.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
     select id, tenant, status, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
@@ -3317,12 +3340,14 @@ with over as materialized (
     on conflict do nothing
 )
 select array(select id from gone where status = 3),
-       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due)),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
+       (select count(*) from over where cancelled is null and (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
        ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expireSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), over as materialized (
-    select q.id, coalesce(q.cancel_reason, case when q.on_ambiguous & 2 > 0 and exists (
+with shared_clock as materialized (select statement_timestamp() as now), found as materialized (
+    select q.id, q.channel, q.tenant, q.provider, q.error_code, q.next_attempt_at, q.next_attempt_at < q.expires_at as was_due,
+           coalesce(q.cancel_reason, case when q.on_ambiguous & 2 > 0 and exists (
                select from "notifyq".notifications n
                  join "notifyq".notifications p on p.id = any(array[n.fallback_for])
                  join "notifyq".notification_outcomes o on o.id = any(array[n.fallback_for])
@@ -3342,10 +3367,32 @@ with shared_clock as materialized (select statement_timestamp() as now), over as
      order by q.expires_at
      limit $1
        for update of q skip locked
+), over as materialized (
+    select f.id, f.cancelled, f.quiet_code, f.never_due, f.error_code,
+           coalesce(f.provider, case when f.was_due and f.cancelled is null and (f.channel, f.tenant) in (
+    select g.channel, g.tenant
+      from (select f.channel, f.tenant, min(f.next_attempt_at) as due, bool_or((f.provider is not distinct from '_tenant' and coalesce(f.error_code, '') not in ('no_account', 'lookup_failed'))) as called
+              from found f where f.tenant <> '' group by f.channel, f.tenant) g
+     where g.called or (g.channel, g.tenant) in (select w.channel, w.tenant from (
+    select h.channel, h.kind, h.tenant, h.destination, h.recipient
+      from "notifyq".holds h
+     where h.channel >= '' and h.provider = '_tenant' and (h.expires_at > (select now from shared_clock) and h.since < (select now from shared_clock) + interval '5 seconds')
+    union all
+    select q.channel, 4::smallint, q.tenant, '', 0
+      from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
+              from "notifyq".notification_queue q where q.status = 1 offset 0) q
+     where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > (select now from shared_clock)) is true and q.started_at < (select now from shared_clock) - interval '2 seconds') w) or exists (
+               select from (values (3::smallint), (4::smallint)) as s(status)
+                cross join lateral (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[g.tenant]) and (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit 10) o
+                 join "notifyq".notifications n on n.id = any(array[o.id])
+                where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) and o.reason in ('expired', 'ambiguous') and o.finished_at > g.due
+                  and n.channel = g.channel offset 0))
+                                     then '_tenant' end) as provider
+      from found f
 ), gone as (
     delete from "notifyq".notification_queue q
      using over where q.id = any(array[over.id])
-    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, q.provider as provider
+    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, over.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider) as materialized (
     select * from (select id, tenant, status, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
       from gone
@@ -3396,7 +3443,8 @@ with shared_clock as materialized (select statement_timestamp() as now), over as
     on conflict do nothing
 )
 select array(select id from gone where status = 3),
-       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due)),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
+       (select count(*) from over where cancelled is null and (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
        ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expiriesSQL
@@ -4032,17 +4080,24 @@ select h.*
   from unnest($2::smallint[], $3::text[], $4::text[], $5::bigint[]) as s(kind, tenant, destination, recipient)
  cross join (values (true), (false)) as o(open)
  cross join lateral (
-     select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.cause, h.wide, h.job_id,
+     select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, case when h.provider = '' and h.kind = 4 and 'lookup_failed' = coalesce(
+                (select q.error_code from "notifyq".notification_queue q where q.id = h.job_id),
+                (select o.error_code from "notifyq".notification_outcomes o where o.id = h.job_id))
+            then 'lookup_failed' else h.cause end, h.wide, h.job_id,
        h.since, h.probe_at, greatest(h.probe_at, h.retry_at), h.provider, h.failed_over from "notifyq".holds h
       where h.channel = $1 and h.open = o.open and h.kind = s.kind and h.tenant = s.tenant and h.destination = s.destination
         and h.recipient = s.recipient and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds') offset 0) h;
 
 -- name: store.holdsSQL
-select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, h.cause, h.wide, h.job_id,
+select h.channel, h.open, h.kind, h.tenant, h.destination, h.recipient, case when h.provider = '' and h.kind = 4 and 'lookup_failed' = coalesce(
+                (select q.error_code from "notifyq".notification_queue q where q.id = h.job_id),
+                (select o.error_code from "notifyq".notification_outcomes o where o.id = h.job_id))
+            then 'lookup_failed' else h.cause end, h.wide, h.job_id,
        h.since, h.probe_at, greatest(h.probe_at, h.retry_at), h.provider, h.failed_over
   from "notifyq".holds h
  where h.channel >= '' and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')
- order by h.kind desc, h.open desc, h.since, h.channel, h.tenant, h.destination
+   and ($2::text is null or h.provider <> '_tenant' or h.tenant = $2)
+ order by h.provider = '_tenant' and $2::text is null, h.kind desc, h.open desc, h.since, h.channel, h.tenant, h.destination
  limit $1;
 
 -- name: store.hookWaitsSQL
@@ -5084,7 +5139,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed'
+       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed'))
   from (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[$1]) and (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit $3) o
   join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
@@ -5101,7 +5156,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed'
+       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed'))
   from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit $3) o
   join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
@@ -5568,6 +5623,23 @@ on conflict (job_id) do update
 -- name: store.operationSQL
 insert into "notifyq".operations (id, what, tenant, channel, actor, reason, affected) overriding system value
 values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5, $6);
+
+-- name: store.operatorFailuresSQL
+select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
+       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000,
+       (n.withdrawn is not null
+       or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
+       case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
+       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed'))
+  from (select x.* from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit 10 * $3::bigint) x where not (x.provider is not distinct from '_tenant' and coalesce(x.error_code, '') not in ('no_account', 'lookup_failed')) limit $3) o
+  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
 -- name: store.optOutsByAddressSQL
 select * from (
@@ -6685,6 +6757,17 @@ select r.* from unnest($1::text[]) as t(tenant)
  cross join lateral (
      select r.tenant, r.rate, r.tokens, r.filled_at, r.retry_at, r.urgent_until from "notifyq".tenant_rates r
       where r.tenant between t.tenant and t.tenant order by r.tenant desc limit 1) r;
+
+-- name: store.readAccountWaitsSQL
+select w.* from (
+    select h.channel, h.kind, h.tenant, h.destination, h.recipient
+      from "notifyq".holds h
+     where h.channel >= '' and h.provider = '_tenant' and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')
+    union all
+    select q.channel, 4::smallint, q.tenant, '', 0
+      from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
+              from "notifyq".notification_queue q where q.status = 1 offset 0) q
+     where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true and q.started_at < statement_timestamp() - interval '2 seconds') w where $1::text is null or w.tenant = $1 limit $2;
 
 -- name: store.readBackSQL
 with found as materialized (
@@ -8134,7 +8217,7 @@ select num_nonnulls(set_config('enable_seqscan', k[1], true), set_config('enable
   from string_to_array(current_setting('notifyq.kept'), '|') k;
 
 -- name: store.resultsOfTenantSQL
-select n.channel, count(*) filter (where o.status = 2),
+select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null or not o.own_account)),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
        count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
@@ -8146,19 +8229,21 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
-       coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
+       coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
+       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed'))), false)
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
-  left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at
+  left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed')))
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) as own_account
                        from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
    and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
+   and ($1::text is not null or o.status = 2 or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel;
 
 -- name: store.resultsSQL
-select n.channel, count(*) filter (where o.status = 2),
+select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null or not o.own_account)),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
        count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
@@ -8170,14 +8255,26 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
-       coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
-  from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
-  left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at
+       coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
+       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed'))), false)
+  from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state
+          from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit 20 * $2::bigint) x
+ where x.tenant = '' or (x.channel, x.tenant) not in (select w.channel, w.tenant from (
+    select h.channel, h.kind, h.tenant, h.destination, h.recipient
+      from "notifyq".holds h
+     where h.channel >= '' and h.provider = '_tenant' and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')
+    union all
+    select q.channel, 4::smallint, q.tenant, '', 0
+      from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
+              from "notifyq".notification_queue q where q.status = 1 offset 0) q
+     where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true and q.started_at < statement_timestamp() - interval '2 seconds') w) limit $2) n
+  left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed')))
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) as own_account
                        from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
    and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
+   and ($1::text is not null or o.status = 2 or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel;
 
@@ -8949,12 +9046,13 @@ select b.item
       limit 1) moved;
 
 -- name: store.stalledSQL
-select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.leased_until > statement_timestamp())
-  from (select q.id, q.tenant, q.channel, q.locked_at, q.leased_until from "notifyq".notification_queue q where q.status = 1 offset 0) q
+select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.leased_until > statement_timestamp()), q.own_account
+  from (select q.id, q.tenant, q.channel, q.locked_at, q.leased_until, (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true as own_account
+          from "notifyq".notification_queue q where q.status = 1 offset 0) q
  where ($1::text is null or q.tenant = $1)
    and (q.leased_until < statement_timestamp() - $2::bigint * interval '1 microsecond'
         or q.locked_at < statement_timestamp() - $3::bigint * interval '1 microsecond')
- group by q.channel;
+ group by q.channel, q.own_account;
 
 -- name: store.startBudgetsSQL
 with missed as materialized (

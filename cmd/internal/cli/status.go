@@ -424,7 +424,7 @@ func (s *session) printHolds(holds []api.Hold) {
 			state = "circuit open"
 		}
 		if h.Provider != "" {
-			state += " on " + string(h.Provider)
+			state += " on " + holdtext.ProviderName(string(h.Provider))
 		}
 		if h.FailedOver {
 			state += ", failed over"

@@ -1,6 +1,8 @@
 // Package holdtext describes holds in the same words for the library, the CLI and the console.
 package holdtext
 
+import "github.com/notifyq/notifyq/internal/store"
+
 // Hold is a scope whose circuit is open or whose rate is lowered. The fields match those of notifyq.Hold.
 type Hold struct {
 	Channel     string
@@ -35,13 +37,25 @@ func (h Hold) Jobs() string {
 	return jobs
 }
 
+// ProviderName returns a provider's name as people should read it.
+func ProviderName(provider string) string {
+	if provider == store.TenantAccount {
+		return "the tenant's own account"
+	}
+	return provider
+}
+
 // Summary describes the hold in a sentence without a final period. It omits an empty or unknown cause.
 func (h Hold) Summary() string {
 	text := "The rate is lowered for " + h.Jobs()
 	if h.CircuitOpen {
 		text = "The circuit is open for " + h.Jobs()
 	}
-	if h.Provider != "" {
+	switch h.Provider {
+	case "":
+	case store.TenantAccount:
+		text += " on its own account"
+	default:
 		text += " on provider " + h.Provider
 	}
 
@@ -58,4 +72,6 @@ var because = map[string]string{
 	"misconfigured": " because of an account or configuration error",
 	"unavailable":   " because the service is unavailable",
 	"throttled":     " because the provider is throttling them",
+
+	store.CodeLookupFailed: " because its account cannot be looked up",
 }

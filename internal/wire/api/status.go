@@ -89,7 +89,7 @@ type Hold struct {
 	Tenant      string   `json:"tenant" doc:"The affected tenant. Empty for jobs without a tenant, or if allTenants is true"`
 	Destination Text     `json:"destination" doc:"The mail domain or URL host, if the scope is destination"`
 	CircuitOpen bool     `json:"circuitOpen" doc:"True for an open circuit, false for a lowered rate"`
-	Cause       string   `json:"cause" example:"failing" doc:"failing, unanswered, misconfigured, unavailable or throttled. Future versions may add causes"`
+	Cause       string   `json:"cause" example:"failing" doc:"failing, unanswered, misconfigured, unavailable, throttled or lookup_failed. Future versions may add causes"`
 	JobID       string   `json:"jobId" format:"uuid" doc:"A job in the scope whose error led to the hold"`
 	Since       Time     `json:"since"`
 	ProbeAt     Time     `json:"probeAt" nullable:"true" doc:"The earliest time of the next probe; null for a lowered rate"`

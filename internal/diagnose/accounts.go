@@ -1,0 +1,110 @@
+package diagnose
+
+import (
+	"context"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A tenant's own account is the provider that Route.LookUp returns. Its failures are in that tenant's report, and not in the
+// operator's. A failing lookup is in both.
+
+var (
+	checkOwnAccount = Advice{
+		Do:         "Check the account's address and credentials, and that its server is responding.",
+		forTenants: true,
+	}
+	checkLookUp = Advice{
+		Do:         "The operator must fix Route.LookUp. Workers log its failures as worker.lookup_failed.",
+		forTenants: true,
+	}
+)
+
+const usesOwnAccount = "The tenant sends through its own account."
+
+// accountAdvice returns the advice for a hold on a tenant's own account, or on its lookup.
+func accountAdvice(provider, cause string) (Advice, bool) {
+	switch {
+	case cause == store.CodeLookupFailed:
+		return checkLookUp, true
+	case provider != store.TenantAccount:
+		return Advice{}, false
+	}
+	return checkOwnAccount, true
+}
+
+func waitsForAccount(backlog store.Backlog, waits store.AccountWaits) bool {
+	for scope := range breaker.TraitsOfPartition(backlog.Partition).Scopes {
+		if waits[backlog.Channel][scope] {
+			return true
+		}
+	}
+	return false
+}
+
+// clearAccountLag zeroes the lag of the partitions that wait for their tenant's own account, except in that tenant's report.
+func (r Reader) clearAccountLag(ctx context.Context, partitions []store.Backlog) error {
+	mayWait := func(backlog store.Backlog) bool { return backlog.Lag > 0 && backlog.Tenant != "" }
+	if r.Tenant != nil || !slices.ContainsFunc(partitions, mayWait) {
+		return nil
+	}
+
+	waits, err := r.Store.AccountWaits(ctx, r.Pool, nil)
+	if err != nil {
+		return err
+	}
+
+	for i := range partitions {
+		if waitsForAccount(partitions[i], waits) {
+			partitions[i].Lag = 0
+		}
+	}
+	return nil
+}
+
+// providersOf returns the providers that a tenant uses on a channel. One that has connected its own account uses no other.
+func (r Reader) providersOf(ctx context.Context, tenant, channel string) ([]string, error) {
+	providers, err := r.Store.TenantProviders(ctx, r.Pool, tenant, channel)
+	if err != nil {
+		return nil, err
+	}
+	if len(providers) > 0 && providers[0] == store.TenantAccount {
+		return providers[:1], nil
+	}
+	if len(providers) > 0 {
+		return providers, nil
+	}
+
+	// The backlog of a failing account can hide the jobs that were called.
+	waits, err := r.Store.AccountWaits(ctx, r.Pool, &tenant)
+	if err != nil {
+		return nil, err
+	}
+	if len(waits[channel]) > 0 {
+		return []string{store.TenantAccount}, nil
+	}
+	return nil, nil
+}
+
+// withAccount adds to a cause what the tenant's own account, or its lookup, has to do with it.
+func (s *jobState) withAccount(cause Cause) Cause {
+	code := cause.Code
+	afterCall := code == CauseRetry || code == CauseFailed || code == CauseDeadLettered
+
+	switch {
+	case afterCall && s.Job.ErrorCode == store.CodeLookupFailed:
+		cause.Advice = checkLookUp
+		return cause.withFirstSentence("The tenant's account could not be looked up.")
+	case afterCall && s.Job.OnOwnAccount():
+		return cause.withFirstSentence(usesOwnAccount)
+	case code == CauseDelivering && s.Job.Provider == store.TenantAccount && s.Now.Sub(s.LockedAt) > hungAfter:
+		cause.Advice = checkOwnAccount
+		return cause.withFirstSentence("The tenant's own account is not responding.")
+	case (code == CauseNext || code == CauseBehind) && s.slowAccount:
+		cause.Advice = checkOwnAccount
+		return cause.withFirstSentence("The tenant's own account is slow or not responding.")
+	}
+	return cause
+}
