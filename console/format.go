@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/policy/holdtext"
 )
 
 // templateFuncs are the functions available to templates.
@@ -30,6 +31,7 @@ var templateFuncs = template.FuncMap{
 	"states":           func() []notifyq.Status { return allStatuses },
 	"recipient":        maskedRecipient,
 	"masked":           maskedText,
+	"provider":         holdtext.ProviderName,
 	"key":              mask.Key,
 	"cause":            causeOf,
 	"maskedReason":     maskedReason,

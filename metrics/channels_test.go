@@ -56,6 +56,7 @@ func TestHoldsAreCountedWithoutNames(t *testing.T) {
 	from := &source{holds: []notifyq.Hold{
 		{Channel: "EMAIL", Scope: notifyq.ScopeDestination, Tenant: "acme", Destination: "a.example", Cause: "failing"},
 		{Channel: "EMAIL", Scope: notifyq.ScopeDestination, Destination: "b.example", Cause: "failing"},
+		{Channel: "EMAIL", Scope: notifyq.ScopeDestination, Tenant: "bolt", Provider: "_tenant", Cause: "failing"}, // not counted
 	}}
 	m := newMetrics(t, Config{Client: from})
 	m.sampler.Take(t.Context())

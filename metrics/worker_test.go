@@ -17,6 +17,7 @@ func TestWorkerMetricsAreExported(t *testing.T) {
 		return notifyq.WorkerStats{
 			Claimed: 1, Sent: 2, Retried: 3, Failed: 4, DeadLettered: 5, Released: 6, Deferred: 7, LeaseLost: 8, Recovered: 9, Suppressed: 31,
 			IsolatedFailures: 2,
+			AccountFailures:  32,
 			Waiting:          10, Running: 11, Unrecorded: 12, Draining: true, Doubted: map[notifyq.Channel]bool{"EMAIL": true, "SMS": false},
 			Deliveries: map[notifyq.Channel]notifyq.DeliveryCounts{"EMAIL": {Sent: 20, Retried: 21, Failed: 22, DeadLettered: 23, LateSeconds: 2.5}},
 			Relay:      notifyq.RelayStats{Claimed: 13, Published: 14, Failed: 15, Parked: 16, Released: 17, LeaseLost: 18, Sending: 19},
@@ -31,6 +32,7 @@ func TestWorkerMetricsAreExported(t *testing.T) {
 		`notifyq_worker_outcomes_total{outcome="dead_lettered"} 5`, `notifyq_worker_outcomes_total{outcome="released"} 6`,
 		`notifyq_worker_outcomes_total{outcome="deferred"} 7`, `notifyq_worker_outcomes_total{outcome="lease_lost"} 8`,
 		`notifyq_worker_outcomes_total{outcome="suppressed"} 31`, "notifyq_worker_isolated_failures_total 2",
+		`notifyq_worker_outcomes_total{outcome="account_failed"} 32`,
 		"notifyq_worker_recovered_total 9", `notifyq_worker_jobs{state="waiting"} 10`, `notifyq_worker_jobs{state="running"} 11`,
 		`notifyq_worker_jobs{state="unrecorded"} 12`, "notifyq_worker_draining 1", "notifyq_relay_claimed_total 13",
 		`notifyq_relay_outcomes_total{outcome="published"} 14`, `notifyq_relay_outcomes_total{outcome="failed"} 15`,

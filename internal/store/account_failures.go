@@ -10,12 +10,6 @@ import (
 // A failure of a tenant's own account concerns that tenant, so the operator's reports leave it out. Only the workers know which
 // tenants have an account. Reports therefore recognize one by the provider's name in jobs and holds.
 
-// The error codes of jobs that Route.LookUp could give no provider. Both concern the operator.
-const (
-	CodeNoAccount    = "no_account"
-	CodeLookupFailed = "lookup_failed" // also the cause of the tenant's hold
-)
-
 // OnOwnAccount reports whether the job's latest call or wait concerned its tenant's own account.
 func (j *Job) OnOwnAccount() bool {
 	return j.Provider == TenantAccount && j.ErrorCode != CodeNoAccount && j.ErrorCode != CodeLookupFailed

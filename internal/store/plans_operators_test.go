@@ -259,7 +259,7 @@ func (p *planTables) explainPlans() map[string]planned {
 		},
 		"holds on a job": {
 			sql: p.store.sql(holdsOnSQL), args: []any{"EMAIL", []int16{4}, []string{"many"}, []string{""}, []int64{0}},
-			reads: []string{"holds_pkey"}, bounds: map[string]string{"holds_pkey": "recipient = "},
+			reads: []string{"holds_pkey", queueByID, outcomeByID}, bounds: map[string]string{"holds_pkey": "recipient = "},
 		},
 		"erase holds":         {sql: p.store.sql(eraseHoldsSQL), args: []any{int64(1), "many"}, reads: []string{"holds_pkey"}},
 		"erase holds of jobs": {sql: p.store.sql(eraseHoldsOfJobsSQL), args: []any{int16(ScopeRecipient), uuids(p.ids())}, reads: []string{"holds_pkey"}},

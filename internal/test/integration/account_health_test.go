@@ -1,0 +1,347 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// acmeRoute gives the tenant acme its own account. All others use the shared provider.
+func acmeRoute(account notifyq.Provider) *notifyq.Route {
+	route := failover(returning("shared", nil))
+	route.LookUp = func(_ context.Context, tenant string) (notifyq.Provider, error) {
+		if tenant != "acme" {
+			return nil, nil
+		}
+		return account, nil
+	}
+	return route
+}
+
+// startRouted also returns the worker, for its counters.
+func (b *bundle) startRouted(route *notifyq.Route) *notifyq.Worker {
+	b.t.Helper()
+	cfg := b.routed(route)
+	cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Route: route, Timeout: patience}
+
+	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	require.NoError(b.t, err)
+	b.startRun(worker.Run)
+	return worker
+}
+
+// scheduleSpread schedules jobs for recipients in different domains, so that a failure concerns the whole tenant.
+func (b *bundle) scheduleSpread(tenant string, n int, edit ...func(*notifyq.Notification)) []uuid.UUID {
+	b.t.Helper()
+	spread := func(job *notifyq.Notification) { job.Recipient = "u@" + job.IdempotencyKey + ".test" }
+	return b.scheduleMany(n, append(edit, ownedBy(tenant), spread)...)
+}
+
+// awaitProblem waits for a problem with the given code, and returns it.
+func (b *bundle) awaitProblem(c *notifyq.Client, code notifyq.ProblemCode) notifyq.Problem {
+	b.t.Helper()
+	var problem notifyq.Problem
+	require.Eventually(b.t, func() bool {
+		h, err := c.Health(b.t.Context(), notifyq.HealthParams{Timeout: patience})
+		require.NoError(b.t, err)
+		require.NotContains(b.t, fmt.Sprint(h.Problems), "_tenant")
+
+		i := slices.IndexFunc(h.Problems, func(p notifyq.Problem) bool { return p.Code == code })
+		if i >= 0 {
+			problem = h.Problems[i]
+		}
+		return i >= 0
+	}, patience, poll, code)
+	return problem
+}
+
+// awaitCause waits until a job's first cause has one of the codes, and returns that cause.
+func (b *bundle) awaitCause(c *notifyq.Client, id uuid.UUID, codes ...notifyq.CauseCode) notifyq.Cause {
+	b.t.Helper()
+	var cause notifyq.Cause
+	require.Eventually(b.t, func() bool {
+		why, err := c.Explain(b.t.Context(), id)
+		require.NoError(b.t, err)
+
+		cause = why.Causes[0]
+		return slices.Contains(codes, cause.Code)
+	}, patience, poll, codes)
+	return cause
+}
+
+// requireOperatorUndisturbed checks the operator's report, and the values that the alerts watch.
+func (b *bundle) requireOperatorUndisturbed(worker *notifyq.Worker) {
+	b.t.Helper()
+	for _, channel := range b.health(b.client).Channels {
+		require.Zero(b.t, channel.Lag)
+		require.Zero(b.t, channel.DoubtedAt)
+	}
+	b.health(b.client.ForTenant("bolt"))
+
+	stats, err := b.client.Stats(b.t.Context())
+	require.NoError(b.t, err)
+	require.Zero(b.t, stats.QueueLag)
+
+	counts := worker.Stats()
+	require.Zero(b.t, counts.Released+counts.Retried+counts.Failed+counts.DeadLettered+counts.IsolatedFailures, "%+v", counts)
+	require.False(b.t, counts.Doubted[notifyq.ChannelEmail])
+}
+
+// ageBacklog makes the waiting jobs an hour late.
+func (b *bundle) ageBacklog() {
+	b.exec(`update @notification_queue set next_attempt_at = now() - interval '1 hour' where status = 0 and last_error is null`)
+}
+
+// expireBacklog waits until the jobs that have not been called have expired.
+func (b *bundle) expireBacklog() {
+	b.t.Helper()
+	b.exec(`update @notification_queue set expires_at = now() where status = 0 and provider is null`)
+	require.Eventually(b.t, func() bool { return b.count(`@notification_queue where expires_at is not null`) == 0 }, patience, poll)
+}
+
+func TestAccountWithAnOpenCircuitConcernsOnlyItsTenant(t *testing.T) {
+	t.Parallel()
+	for name, refusal := range map[string]error{
+		"login":      notifyq.Misconfigured(errors.New("535 wrong password")),
+		"connection": errors.New("connection refused"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			acme := b.client.ForTenant("acme")
+			worker := b.startRouted(acmeRoute(failing(refusal)))
+
+			b.scheduleSpread("acme", 30, atMostAttempts(100))
+			require.Eventually(t, func() bool {
+				return slices.ContainsFunc(b.openCircuits(), func(h notifyq.Hold) bool { return h.Scope == notifyq.ScopeTenant })
+			}, patience, poll, "the operator can still see the hold")
+
+			problem := b.awaitProblem(acme, notifyq.ProblemJobsHeld)
+			require.Contains(t, problem.Text, "on its own account")
+			require.Contains(t, problem.Do, "account's address and credentials")
+
+			waiting := b.scheduleSpread("acme", 30)
+			cause := b.awaitCause(acme, waiting[10], notifyq.CauseCircuitOpen)
+			require.Contains(t, cause.Text, "on its own account")
+			require.Equal(t, problem.Do, cause.Do)
+
+			b.ageBacklog()
+			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemChannelLagging).Text, "own account")
+			b.requireOperatorUndisturbed(worker)
+
+			b.expireBacklog()
+			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemJobsFailed).Text, "own account")
+			b.requireOperatorUndisturbed(worker)
+			require.Positive(t, worker.Stats().AccountFailures)
+		})
+	}
+}
+
+func TestSilentAccountConcernsOnlyItsTenant(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	acme := b.client.ForTenant("acme")
+	account, results := held()
+	defer close(results)
+	worker := b.startRouted(acmeRoute(account))
+
+	called := b.scheduleSpread("acme", 3)
+	<-account.started
+	<-account.started
+	<-account.started
+	b.exec(`update @notification_queue set locked_at = now() - interval '1 hour', started_at = now() - interval '1 hour'`)
+	waiting := b.scheduleSpread("acme", 20)
+	b.ageBacklog()
+
+	for _, code := range []notifyq.ProblemCode{notifyq.ProblemJobsStalled, notifyq.ProblemChannelLagging} {
+		problem := b.awaitProblem(acme, code)
+		require.Contains(t, problem.Text, "own account")
+		require.Contains(t, problem.Do, "its server is responding")
+	}
+	for _, id := range []uuid.UUID{called[0], waiting[10]} {
+		cause := b.awaitCause(acme, id, notifyq.CauseDelivering, notifyq.CauseBehind)
+		require.Contains(t, cause.Text, "own account")
+		require.Contains(t, cause.Do, "its server is responding")
+	}
+	b.requireOperatorUndisturbed(worker)
+
+	b.expireBacklog()
+	require.Contains(t, b.awaitCause(acme, waiting[10], notifyq.CauseFailed).Text, "own account")
+	b.requireOperatorUndisturbed(worker)
+}
+
+func TestJobsThatAnAccountEndsConcernOnlyItsTenant(t *testing.T) {
+	t.Parallel()
+	for status, err := range map[notifyq.Status]error{
+		notifyq.StatusFailed:       notifyq.Permanent(errors.New("550 relaying denied")),
+		notifyq.StatusDeadLettered: errors.New("451 try later"),
+	} {
+		t.Run(string(status), func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			acme := b.client.ForTenant("acme")
+			worker := b.startRouted(acmeRoute(failing(err)))
+
+			ids := b.scheduleSpread("acme", 3, atMostAttempts(1))
+			require.Eventually(t, func() bool { return worker.Stats().AccountFailures == 3 }, patience, poll)
+			b.awaitCount(status, 3)
+
+			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemJobsFailed).Text, "own account")
+			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemChannelFailing).Text, "own account")
+			require.Contains(t, b.awaitCause(acme, ids[0], notifyq.CauseFailed, notifyq.CauseDeadLettered).Text, "own account")
+			b.requireOperatorUndisturbed(worker)
+
+			failures, err := b.client.Failures(t.Context(), notifyq.FailuresParams{})
+			require.NoError(t, err)
+			require.Equal(t, 3, failures.LookedAt, "the operator can still see them")
+		})
+	}
+}
+
+// callAccount makes jobs look as if a worker had been calling their tenant's account for the given time.
+func (b *bundle) callAccount(since time.Duration, ids ...uuid.UUID) {
+	b.t.Helper()
+	b.hold(ids...)
+	b.exec(`update @notification_queue set provider = '_tenant', started_at = now() - $2::interval where id = any($1)`, ids, since)
+}
+
+func TestSilentAccountHidesNoOtherDelay(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	b.callAccount(time.Minute, b.scheduleSpread("acme", 3)[0])
+	b.ageBacklog()
+	b.health(b.client)
+
+	// The account of bolt responds, so its jobs are waiting for slots.
+	b.callAccount(-time.Hour, b.scheduleSpread("bolt", 3)[0])
+	b.ageBacklog()
+	b.health(b.client, "critical channel_lagging")
+	require.NotContains(t, b.health(b.client.ForTenant("bolt"), "critical channel_lagging").Problems[0].Text, "own account")
+
+	b.exec(`update @notification_queue set expires_at = now() where status = 0`)
+	expired, _, err := b.store.Expire(t.Context(), b.Pool, 100, false)
+	require.NoError(t, err)
+	require.Len(t, expired.IDs, 4)
+	require.Equal(t, 2, expired.OnAccounts)
+	require.Equal(t, 2, b.health(b.client, "warning jobs_failed").Problems[0].Count)
+
+	// A crashed worker is not the account's fault.
+	b.exec(`update @notification_queue set leased_until = now() - interval '1 hour' where tenant = 'acme'`)
+	b.health(b.client, "warning jobs_stalled", "warning jobs_failed")
+}
+
+func TestJobsExpireAfterTheCallsThatHeldThemUp(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	ids := b.scheduleSpread("acme", 3)
+	b.end(notifyq.StatusFailed, "expired", ids[0])
+	b.exec(`update @notification_outcomes set provider = '_tenant'`)
+
+	b.exec(`update @notification_queue set expires_at = now()`)
+	expired, _, err := b.store.Expire(t.Context(), b.Pool, 100, false)
+	require.NoError(t, err)
+	require.Equal(t, 2, expired.OnAccounts)
+	b.health(b.client)
+
+	b.scheduleSpread("acme", 1)
+	b.exec(`update @notification_queue set expires_at = now()`)
+	expired, _, err = b.store.Expire(t.Context(), b.Pool, 100, false)
+	require.NoError(t, err)
+	require.Len(t, expired.IDs, 1)
+	require.Zero(t, expired.OnAccounts, "this job became due after the account's last failure")
+}
+
+func TestSharedOutageShowsBesideManyFailingAccounts(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	b.callAccount(-time.Hour, b.scheduleSpread("acme", 1)...)
+	waiting := b.scheduleSpread("acme", 1)
+
+	const insertHolds = `insert into @holds (channel, open, kind, tenant, destination, recipient, provider, cause, wide, job_id,
+		since, probe_at, retry_at, expires_at) select 'EMAIL', true, $1, $2 || nullif(i, 0), $3, 0, $4, 'failing', false, gen_random_uuid(),
+		now(), now(), now(), now() + interval '1 hour' from generate_series(1, $5::int) i`
+	b.exec(insertHolds, 4, "t", "", "_tenant", 1001)
+	b.exec(insertHolds, 2, "bolt", "a.test", "shared", 1)
+
+	require.Equal(t, "bolt1", b.health(b.client, "warning jobs_held").Problems[0].Tenant)
+	require.Equal(t, "shared", b.openCircuits()[0].Provider)
+	b.health(b.client.ForTenant("t999"), "warning jobs_held")
+
+	b.exec(`update @holds set kind = 5, tenant = '', destination = '' where provider = 'shared'`)
+	b.health(b.client, "warning jobs_held")
+	b.health(b.client.ForTenant("acme"))
+	b.awaitCause(b.client.ForTenant("acme"), waiting[0], notifyq.CauseNext)
+}
+
+func TestFailingLookupConcernsTheOperator(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	acme := b.client.ForTenant("acme")
+	route := failover(returning("shared", nil))
+	route.LookUp = func(context.Context, string) (notifyq.Provider, error) { return nil, errors.New("no such table") }
+	b.startRouted(route)
+
+	ids := b.scheduleSpread("acme", 5)
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(b.openCircuits(), func(h notifyq.Hold) bool { return h.Cause == "lookup_failed" })
+	}, patience, poll, "an alert watches this cause")
+
+	const advice = `Route\.LookUp.*worker\.lookup_failed`
+	for _, c := range []*notifyq.Client{b.client, acme} {
+		problem := b.awaitProblem(c, notifyq.ProblemJobsHeld)
+		require.Contains(t, problem.Text, "cannot be looked up")
+		require.Regexp(t, advice, problem.Do)
+		require.Regexp(t, advice, b.awaitCause(c, ids[4], notifyq.CauseCircuitOpen).Do)
+	}
+	b.health(b.client.ForTenant("bolt"))
+}
+
+func TestWorkerWithoutLookUpConcernsTheOperator(t *testing.T) {
+	t.Parallel()
+	for name, other := range map[string]notifyq.ProviderConfig{
+		"route":    {Route: failover(returning("shared", nil))},
+		"provider": returning("", nil),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			b.startRouted(acmeRoute(accepting()))
+
+			cfg := b.config(nil)
+			cfg.Providers[notifyq.ChannelEmail] = other
+			b.start(cfg)
+
+			require.Eventually(t, func() bool {
+				h, err := b.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
+				require.NoError(t, err)
+				return slices.ContainsFunc(h.Problems, func(p notifyq.Problem) bool {
+					return p.Code == notifyq.ProblemSettingsDiffer && strings.Contains(p.Text, "LookUp")
+				})
+			}, 10*time.Second, poll)
+		})
+	}
+}
+
+func TestMissingAccountConcernsTheOperator(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	route := acmeRoute(accepting())
+	route.Failover = nil
+	worker := b.startRouted(route)
+
+	b.scheduleSpread("bolt", 1)
+	require.Eventually(t, func() bool { return worker.Stats().Failed == 1 }, patience, poll)
+	require.Contains(t, b.health(b.client, "warning jobs_failed").Problems[0].Error, "has no account")
+}
