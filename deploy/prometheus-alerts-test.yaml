@@ -462,6 +462,7 @@ tests:
     alert_rule_test:
       - {alertname: NotifyqGivingUp, eval_time: 20m, exp_alerts: []}
       - {alertname: NotifyqRetrying, eval_time: 20m, exp_alerts: []}
+      - {alertname: NotifyqDeadLetters, eval_time: 4m, exp_alerts: []}
       - alertname: NotifyqHandingBack
         eval_time: 20m
         exp_alerts:

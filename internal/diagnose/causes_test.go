@@ -277,7 +277,7 @@ func TestEveryCauseForOperatorsAndTenants(t *testing.T) {
 				require.Contains(t, slices.Collect(maps.Keys(operatorCauses)), code, "the code has no test case")
 				c = operatorCauses[code]
 			}
-			text, advice := placeholders.Replace(c.text), Advice{c.do, placeholders.Replace(c.command)}
+			text, advice := placeholders.Replace(c.text), Advice{Do: c.do, Command: placeholders.Replace(c.command)}
 			got := c.explain(t, code, false)
 			require.Equal(t, text, got.Text)
 			require.Equal(t, advice, got.Advice)

@@ -76,6 +76,9 @@ func exposition(t *testing.T) (text string) {
 	db.HoldTenant(t, "", uuid.New())
 	_, err = db.Pool.Exec(t.Context(), "update "+db.Schema+".holds set kind = 5 where kind = 4")
 	require.NoError(t, err)
+	db.HoldTenant(t, "bolt", uuid.New())
+	_, err = db.Pool.Exec(t.Context(), "update "+db.Schema+".holds set cause = 'lookup_failed' where tenant = 'bolt'")
+	require.NoError(t, err)
 
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)

@@ -96,15 +96,15 @@ func (b *bundle) requireOperatorUndisturbed(worker *notifyq.Worker) {
 	require.False(b.t, counts.Doubted[notifyq.ChannelEmail])
 }
 
-// ageBacklog makes the waiting jobs an hour late.
+// ageBacklog makes the jobs that have not been called an hour late.
 func (b *bundle) ageBacklog() {
-	b.exec(`update @notification_queue set next_attempt_at = now() - interval '1 hour' where status = 0 and last_error is null`)
+	b.exec(`update @notification_queue set next_attempt_at = now() - interval '1 hour' where provider is null`)
 }
 
 // expireBacklog waits until the jobs that have not been called have expired.
 func (b *bundle) expireBacklog() {
 	b.t.Helper()
-	b.exec(`update @notification_queue set expires_at = now() where status = 0 and provider is null`)
+	b.exec(`update @notification_queue set expires_at = now() where provider is null`)
 	require.Eventually(b.t, func() bool { return b.count(`@notification_queue where expires_at is not null`) == 0 }, patience, poll)
 }
 
@@ -167,8 +167,8 @@ func TestSilentAccountConcernsOnlyItsTenant(t *testing.T) {
 		require.Contains(t, problem.Text, "own account")
 		require.Contains(t, problem.Do, "its server is responding")
 	}
-	for _, id := range []uuid.UUID{called[0], waiting[10]} {
-		cause := b.awaitCause(acme, id, notifyq.CauseDelivering, notifyq.CauseBehind)
+	for id, code := range map[uuid.UUID]notifyq.CauseCode{called[0]: notifyq.CauseDelivering, waiting[10]: notifyq.CauseBehind} {
+		cause := b.awaitCause(acme, id, code)
 		require.Contains(t, cause.Text, "own account")
 		require.Contains(t, cause.Do, "its server is responding")
 	}
@@ -270,13 +270,14 @@ func TestSharedOutageShowsBesideManyFailingAccounts(t *testing.T) {
 	waiting := b.scheduleSpread("acme", 1)
 
 	const insertHolds = `insert into @holds (channel, open, kind, tenant, destination, recipient, provider, cause, wide, job_id,
-		since, probe_at, retry_at, expires_at) select 'EMAIL', true, $1, $2 || nullif(i, 0), $3, 0, $4, 'failing', false, gen_random_uuid(),
+		since, probe_at, retry_at, expires_at) select 'EMAIL', true, $1, $2::text || i, $3, 0, $4, 'failing', false, gen_random_uuid(),
 		now(), now(), now(), now() + interval '1 hour' from generate_series(1, $5::int) i`
 	b.exec(insertHolds, 4, "t", "", "_tenant", 1001)
 	b.exec(insertHolds, 2, "bolt", "a.test", "shared", 1)
 
 	require.Equal(t, "bolt1", b.health(b.client, "warning jobs_held").Problems[0].Tenant)
 	require.Equal(t, "shared", b.openCircuits()[0].Provider)
+	b.scheduleSpread("t999", 1)
 	b.health(b.client.ForTenant("t999"), "warning jobs_held")
 
 	b.exec(`update @holds set kind = 5, tenant = '', destination = '' where provider = 'shared'`)
@@ -329,7 +330,7 @@ func TestWorkerWithoutLookUpConcernsTheOperator(t *testing.T) {
 				return slices.ContainsFunc(h.Problems, func(p notifyq.Problem) bool {
 					return p.Code == notifyq.ProblemSettingsDiffer && strings.Contains(p.Text, "LookUp")
 				})
-			}, 10*time.Second, poll)
+			}, patience, poll)
 		})
 	}
 }
