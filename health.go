@@ -249,7 +249,7 @@ const (
 // operators and workers. The operator's report lists tenants' endpoints only for [ProblemSecretUnreadable].
 //
 // The failures of a provider from Route.LookUp are only in its tenant's report. So are the jobs that wait or expire while it has
-// a hold, or a call that has taken over two seconds. Such an expired job has that Provider even if it was never called. A
+// a hold, or a call that has taken over two seconds. Such an expired job has the ErrorCode "own_account_failing". A
 // failing lookup is a [ProblemJobsHeld] in the operator's report too.
 //
 // On a channel with several providers, a tenant sees a provider's outage only if one of its last five called jobs used

@@ -31,7 +31,8 @@ import (
 // notice's jobs for each locale.
 //
 // A wrapper that embeds this interface hides these methods. Embed the concrete type instead, such as *smtp.Provider, or
-// forward each method with a type assertion. The wrappers in the packages tracing and metrics forward all three.
+// forward each method with a type assertion. The wrappers in the packages tracing and metrics forward all three, and
+// CloseIdleConnections; see Route.LookUp.
 type Provider interface {
 	Deliver(ctx context.Context, d Delivery) (Receipt, error)
 }

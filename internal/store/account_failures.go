@@ -10,15 +10,21 @@ import (
 // A failure of a tenant's own account concerns that tenant, so the operator's reports leave it out. Only the workers know which
 // tenants have an account. Reports therefore recognize one by the provider's name in jobs and holds.
 
+// codeBehindAccount is the error code of a job that expired without a call, while its tenant's own account was failing.
+const codeBehindAccount = "own_account_failing"
+
 // OnOwnAccount reports whether the job's latest call or wait concerned its tenant's own account.
 func (j *Job) OnOwnAccount() bool {
-	return j.Provider == TenantAccount && j.ErrorCode != CodeNoAccount && j.ErrorCode != CodeLookupFailed
+	called := j.Provider == TenantAccount && j.ErrorCode != CodeNoAccount && j.ErrorCode != CodeLookupFailed
+	return called || j.ErrorCode == codeBehindAccount
 }
 
 // onOwnAccountSQL is OnOwnAccount for a row of the queue or of the outcomes.
 func onOwnAccountSQL(row string) string {
-	return `(` + row + `.provider is not distinct from '` + TenantAccount + `' and coalesce(` + row + `.error_code, '') not in ('` +
-		CodeNoAccount + `', '` + CodeLookupFailed + `'))`
+	code := `coalesce(` + row + `.error_code, '')`
+	called := row + `.provider is not distinct from '` + TenantAccount + `' and ` +
+		code + ` not in ('` + CodeNoAccount + `', '` + CodeLookupFailed + `')`
+	return `(` + called + ` or ` + code + ` = '` + codeBehindAccount + `')`
 }
 
 const (

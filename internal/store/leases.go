@@ -282,7 +282,7 @@ func (r *Recovered) addRow(row pgx.CollectableRow) error {
 // A job that was withdrawn, and a fallback that was not needed, are cancelled instead. A fallback waits for the end of its
 // primary's call, which decides that.
 //
-// A job that waited for its tenant's own account gets that provider's name even without a call, because reports need it later.
+// A job that waited for its tenant's own account gets an error code, because reports need that fact later.
 var expireSQL = register(`
 with found as materialized (
     select q.id, q.channel, q.tenant, q.provider, q.error_code, q.next_attempt_at, q.next_attempt_at < q.expires_at as was_due,
@@ -306,9 +306,10 @@ with found as materialized (
      limit $1
        for update of q skip locked
 ), over as materialized (
-    select f.id, f.cancelled, f.quiet_code, f.never_due, f.error_code,
-           coalesce(f.provider, case when f.was_due and f.cancelled is null and (f.channel, f.tenant) in (`+blockedByAccountSQL+`)
-                                     then '`+TenantAccount+`' end) as provider
+    select f.id, f.cancelled, f.quiet_code, f.never_due, f.provider,
+           coalesce(f.error_code, case when f.provider is null and f.was_due and f.cancelled is null
+                                        and (f.channel, f.tenant) in (`+blockedByAccountSQL+`)
+                                       then '`+codeBehindAccount+`' end) as error_code
       from found f
 ), {end}, delivery as ({deliveries})
 select array(select id from gone where status = {failed}),
@@ -319,8 +320,7 @@ select array(select id from gone where status = {failed}),
 	set: outcomeValues{
 		"status":     `case when over.cancelled is null then {failed} else {cancelled} end`,
 		"reason":     `coalesce(over.cancelled, 'expired')`,
-		"error_code": `coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code)`,
-		"provider":   `over.provider`,
+		"error_code": `coalesce(case when over.cancelled is null then over.quiet_code end, over.error_code)`,
 	},
 	freeSlot:          slotIsUnused,
 	eventIf:           `$2`,

@@ -3277,10 +3277,11 @@ with found as materialized (
      limit $1
        for update of q skip locked
 ), over as materialized (
-    select f.id, f.cancelled, f.quiet_code, f.never_due, f.error_code,
-           coalesce(f.provider, case when f.was_due and f.cancelled is null and (f.channel, f.tenant) in (
+    select f.id, f.cancelled, f.quiet_code, f.never_due, f.provider,
+           coalesce(f.error_code, case when f.provider is null and f.was_due and f.cancelled is null
+                                        and (f.channel, f.tenant) in (
     select g.channel, g.tenant
-      from (select f.channel, f.tenant, min(f.next_attempt_at) as due, bool_or((f.provider is not distinct from '_tenant' and coalesce(f.error_code, '') not in ('no_account', 'lookup_failed'))) as called
+      from (select f.channel, f.tenant, min(f.next_attempt_at) as due, bool_or((f.provider is not distinct from '_tenant' and coalesce(f.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(f.error_code, '') = 'own_account_failing')) as called
               from found f where f.tenant <> '' group by f.channel, f.tenant) g
      where g.called or (g.channel, g.tenant) in (select w.channel, w.tenant from (
     select h.channel, h.kind, h.tenant, h.destination, h.recipient
@@ -3294,14 +3295,14 @@ with found as materialized (
                select from (values (3::smallint), (4::smallint)) as s(status)
                 cross join lateral (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[g.tenant]) and (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit 10) o
                  join "notifyq".notifications n on n.id = any(array[o.id])
-                where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) and o.reason in ('expired', 'ambiguous') and o.finished_at > g.due
+                where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') and o.reason in ('expired', 'ambiguous') and o.finished_at > g.due
                   and n.channel = g.channel offset 0))
-                                     then '_tenant' end) as provider
+                                       then 'own_account_failing' end) as error_code
       from found f
 ), gone as (
     delete from "notifyq".notification_queue q
      using over where q.id = any(array[over.id])
-    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, over.provider as provider
+    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, over.error_code) as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
     select id, tenant, status, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
@@ -3340,8 +3341,8 @@ with found as materialized (
     on conflict do nothing
 )
 select array(select id from gone where status = 3),
-       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
-       (select count(*) from over where cancelled is null and (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(over.error_code, '') = 'own_account_failing')),
+       (select count(*) from over where cancelled is null and (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(over.error_code, '') = 'own_account_failing')),
        ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expireSQL on Citus
@@ -3368,10 +3369,11 @@ with shared_clock as materialized (select statement_timestamp() as now), found a
      limit $1
        for update of q skip locked
 ), over as materialized (
-    select f.id, f.cancelled, f.quiet_code, f.never_due, f.error_code,
-           coalesce(f.provider, case when f.was_due and f.cancelled is null and (f.channel, f.tenant) in (
+    select f.id, f.cancelled, f.quiet_code, f.never_due, f.provider,
+           coalesce(f.error_code, case when f.provider is null and f.was_due and f.cancelled is null
+                                        and (f.channel, f.tenant) in (
     select g.channel, g.tenant
-      from (select f.channel, f.tenant, min(f.next_attempt_at) as due, bool_or((f.provider is not distinct from '_tenant' and coalesce(f.error_code, '') not in ('no_account', 'lookup_failed'))) as called
+      from (select f.channel, f.tenant, min(f.next_attempt_at) as due, bool_or((f.provider is not distinct from '_tenant' and coalesce(f.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(f.error_code, '') = 'own_account_failing')) as called
               from found f where f.tenant <> '' group by f.channel, f.tenant) g
      where g.called or (g.channel, g.tenant) in (select w.channel, w.tenant from (
     select h.channel, h.kind, h.tenant, h.destination, h.recipient
@@ -3385,14 +3387,14 @@ with shared_clock as materialized (select statement_timestamp() as now), found a
                select from (values (3::smallint), (4::smallint)) as s(status)
                 cross join lateral (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[g.tenant]) and (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit 10) o
                  join "notifyq".notifications n on n.id = any(array[o.id])
-                where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) and o.reason in ('expired', 'ambiguous') and o.finished_at > g.due
+                where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') and o.reason in ('expired', 'ambiguous') and o.finished_at > g.due
                   and n.channel = g.channel offset 0))
-                                     then '_tenant' end) as provider
+                                       then 'own_account_failing' end) as error_code
       from found f
 ), gone as (
     delete from "notifyq".notification_queue q
      using over where q.id = any(array[over.id])
-    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, over.provider as provider
+    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, over.error_code) as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider) as materialized (
     select * from (select id, tenant, status, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
       from gone
@@ -3443,8 +3445,8 @@ with shared_clock as materialized (select statement_timestamp() as now), found a
     on conflict do nothing
 )
 select array(select id from gone where status = 3),
-       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
-       (select count(*) from over where cancelled is null and (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed'))),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due) and not (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(over.error_code, '') = 'own_account_failing')),
+       (select count(*) from over where cancelled is null and (over.provider is not distinct from '_tenant' and coalesce(over.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(over.error_code, '') = 'own_account_failing')),
        ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expiriesSQL
@@ -5139,7 +5141,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed'))
+       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing')
   from (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[$1]) and (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit $3) o
   join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
@@ -5156,7 +5158,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed'))
+       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing')
   from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit $3) o
   join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
@@ -5637,8 +5639,8 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed'))
-  from (select x.* from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit 10 * $3::bigint) x where not (x.provider is not distinct from '_tenant' and coalesce(x.error_code, '') not in ('no_account', 'lookup_failed')) limit $3) o
+       o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing')
+  from (select x.* from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit 10 * $3::bigint) x where not (x.provider is not distinct from '_tenant' and coalesce(x.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(x.error_code, '') = 'own_account_failing') limit $3) o
   join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
 -- name: store.optOutsByAddressSQL
@@ -8230,10 +8232,10 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
-       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed'))), false)
+       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false)
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
-  left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed')))
-  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) as own_account
+  left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing'))
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') as own_account
                        from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
@@ -8256,7 +8258,7 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
-       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed'))), false)
+       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false)
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state
           from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit 20 * $2::bigint) x
  where x.tenant = '' or (x.channel, x.tenant) not in (select w.channel, w.tenant from (
@@ -8268,8 +8270,8 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
       from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
               from "notifyq".notification_queue q where q.status = 1 offset 0) q
      where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true and q.started_at < statement_timestamp() - interval '2 seconds') w) limit $2) n
-  left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed')))
-  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed')) as own_account
+  left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing'))
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') as own_account
                        from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
