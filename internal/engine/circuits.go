@@ -46,6 +46,9 @@ func (cj *claimedJobs) observeCall(j *Job, result *Result, now time.Time) breake
 		// The failure says nothing about other jobs.
 	default:
 		failure := breaker.Failure{Cause: result.cause(), Scope: result.Scope, Wait: result.RetryAfter, Cost: ch.costOf(j, now)}
+		if result.Postponed { // the provider holds back one server, and still makes the tenant's other calls
+			failure.Scope = store.ScopeRecipient
+		}
 		if j.RefusedFor != 0 {
 			failure.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
 		}

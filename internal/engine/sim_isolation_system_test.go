@@ -444,3 +444,45 @@ func TestSystemCodesPassACampaignInEverySetup(t *testing.T) {
 func simulateAs(t *testing.T, name string, cfg simConfig, respond func(*simFleet, *simJob) Result, test func(*testing.T, *simFleet)) {
 	t.Run(name, func(t *testing.T) { simulateWith(t, cfg, respond, test) })
 }
+
+// Like chatwebhook, the provider makes four calls to a hanging server and postpones the rest.
+func TestSystemPostponedCallsHoldBackNoOtherWebhook(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var s *simFleet
+		var hangUntil []time.Duration
+		s = newSimFleet(t, 1, simConfig{workers: 1, concurrency: 10, channels: []string{"CHAT"}}, func(_ int, j *simJob) (Result, time.Duration) {
+			if !j.broken {
+				return simSent, 50 * time.Millisecond
+			}
+
+			hangUntil = slices.DeleteFunc(hangUntil, func(end time.Duration) bool { return end <= s.now() })
+			if len(hangUntil) < 4 {
+				hangUntil = append(hangUntil, s.now()+simTimeout)
+				return simHang, simTimeout
+			}
+
+			untilStalled := hangUntil[3] - simTimeout + time.Second - s.now()
+			postponed := simDeferred
+			postponed.Postponed = true
+			postponed.RetryAfter = max(s.now()/2, 2*time.Second)
+			return postponed, max(untilStalled, time.Millisecond)
+		})
+
+		for i := range 200 {
+			j := s.newJob("CHAT", "acme", fmt.Sprint("hook", i/5), normal)
+			j.broken = true
+			s.schedule(0, j)
+		}
+
+		var healthy []*simJob
+		for at := 3 * time.Second; at < 90*time.Second; at += 3700 * time.Millisecond {
+			j := s.newJob("CHAT", "acme", "elsewhere", normal)
+			s.schedule(at, j)
+			healthy = append(healthy, j)
+		}
+
+		s.run(100 * time.Second)
+		require.Zero(t, late(healthy, 2*time.Second))
+	})
+}
