@@ -106,22 +106,52 @@ func (ch *channelState) sharedSlotIsFree() bool {
 	return len(ch.failover) > 0 && ch.accounts.running > 0 && ch.accounts.running == len(ch.slots)
 }
 
-// freeForAccount is like freeFor, for an account with the given load.
-func (s *slotPool) freeForAccount(ch *channelState, load *accountLoad, priority int, now time.Time) freeSlots {
-	free := s.freeFor(ch, priority, now)
-	if ch.sharedSlotIsFree() {
-		free.general--
-		free.high--
+// freeForAccounts is like freeFor, without the slot of the shared providers.
+func (ch *channelState) freeForAccounts(priority int, now time.Time) freeSlots {
+	free := ch.pool.freeFor(ch, priority, now)
+	if !ch.sharedSlotIsFree() {
+		return free
 	}
+	return freeSlots{general: max(free.general-1, 0), high: max(free.high-1, 0)}
+}
 
+// accountSlots returns how many of the slots that are free for accounts may go to one with the given load.
+func (ch *channelState) accountSlots(load *accountLoad, free freeSlots, now time.Time) freeSlots {
 	if load.running > 0 {
 		reserve := 1 + min(len(ch.failover), 1)
-		free.general = min(free.general, s.usableSlots(ch, now)-reserve-ch.accounts.running)
+		free.general = max(min(free.general, ch.pool.usableSlots(ch, now)-reserve-ch.accounts.running), 0)
 	}
 	if load.slow > 0 {
 		free.high = free.general
 	}
-	return freeSlots{general: max(free.general, 0), high: max(free.high, 0)}
+	return free
+}
+
+// startsForAccounts returns how many calls all of ch's accounts can start within the horizon. Beside a backlog no slot is ever
+// free, so it also counts one that a shared provider or another channel is about to free.
+func (ch *channelState) startsForAccounts(priority int, now time.Time) int {
+	free := ch.freeForAccounts(priority, now).at(priority)
+	if free > 0 {
+		return ch.accounts.starts(free, now)
+	}
+
+	shared := len(ch.slots) - ch.accounts.running
+	hasFastCall := shared > ch.slowSlots-ch.accounts.slow
+	keepsItsSlot := shared == 1 && ch.accounts.running > 0
+	if hasFastCall && !keepsItsSlot && ch.slotTurnover(0, now) > 0 {
+		return ch.accounts.starts(1, now)
+	}
+	return ch.accounts.starts(ch.pool.obtainableFromOthers(ch, priority, now), now)
+}
+
+// startsForAccount returns how many calls a tenant's account can start within the horizon, if a slot comes free for accounts.
+func (ch *channelState) startsForAccount(p *provider, tenant string, priority int, now time.Time) int {
+	free := ch.freeForAccounts(priority, now)
+	free = freeSlots{general: max(free.general, 1), high: max(free.high, 1)}
+
+	load := ch.loadOf(p, tenant)
+	free = ch.freeProviderSlots(p, tenant, now).within(ch.accountSlots(load, free, now))
+	return load.starts(free.at(priority), now)
 }
 
 // usableSlots returns how many slots ch could hold, apart from the HIGH slot. That includes those of other channels' fast
@@ -151,9 +181,8 @@ type accountBudget struct {
 func (a *allowance) accountStarts(p *provider, tenant string) int {
 	ch := a.channel
 	if a.accounts.jobs == nil {
-		free := ch.pool.freeForAccount(ch, &accountLoad{}, a.priority, a.now)
 		a.accounts = accountBudget{
-			callsLeft: ch.accounts.starts(free.at(a.priority), a.now),
+			callsLeft: ch.startsForAccounts(a.priority, a.now),
 			jobs:      make(map[*accountLoad]int),
 		}
 	}
@@ -162,8 +191,7 @@ func (a *allowance) accountStarts(p *provider, tenant string) int {
 	granted := a.accounts.jobs[load]
 	calls := a.accounts.callsLeft + ceilDiv(granted, p.perCall)
 	if calls > 0 {
-		free := ch.freeProviderSlots(p, tenant, a.priority, a.now)
-		calls = min(calls, load.starts(free.at(a.priority), a.now))
+		calls = min(calls, ch.startsForAccount(p, tenant, a.priority, a.now))
 	}
 	return max(calls*p.perCall-granted, 0)
 }

@@ -216,6 +216,13 @@ func (ch *channelState) takeAccount(j *Job, now time.Time) {
 	}
 }
 
+// usesRate reports whether j's start counts against the send rates. It does not if its lookup has left it without a provider,
+// or such jobs would delay other tenants.
+func (j *Job) usesRate() bool {
+	lacksAccount := j.channel.isLookedUp(j.provider) && j.account == nil
+	return !j.lookupFailed && !lacksAccount
+}
+
 // deliver makes one attempt with j's provider.
 func (e *Engine) deliver(ctx context.Context, j *Job) Result {
 	switch {

@@ -196,3 +196,29 @@ func TestTheCacheOfAccountsIsBounded(t *testing.T) {
 	require.Len(t, cache.byTenant, maxLookedUpTenants)
 	require.Len(t, cache.unused, 100)
 }
+
+func TestJobsWithoutAProviderUseNoneOfTheChannelsRate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newLookupTest(t, func(_ context.Context, tenant string) (account *Account, err error) {
+			if tenant == "broken" {
+				err = errors.New("down")
+			}
+			return account, err
+		})
+		l.jobs.channels[0].sendRate.rate = 1
+
+		start := func(tenant string) []*Job {
+			l.route(tenant)
+			l.jobs.put(tenantJobs(2, "EMAIL", tenant, normal), time.Now())
+			return startAll(l.jobs, time.Now())
+		}
+
+		failing := start("broken")
+		require.Len(t, failing, 2)
+		require.Len(t, start("plain"), 1)
+
+		l.jobs.finishStarting(failing[0])
+		require.Empty(t, startAll(l.jobs, time.Now()), "a start that was not taken is not refunded")
+	})
+}

@@ -142,8 +142,7 @@ func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candid
 
 	// A probe needs a free slot or one that will soon be, also among those that accounts may use.
 	if p := target.provider; p.isAccount {
-		free := ch.freeProviderSlots(p, partition.Tenant, priority, now)
-		if ch.accounts.starts(free.at(priority), now) == 0 || ch.loadOf(p, partition.Tenant).running >= p.Concurrency {
+		if ch.startsForAccounts(priority, now) == 0 || ch.startsForAccount(p, partition.Tenant, priority, now) == 0 {
 			return false
 		}
 	} else if ch.sharedSlotIsFree() {

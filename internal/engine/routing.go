@@ -221,7 +221,10 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 func (p *provider) limited() bool { return p.capped || p.isAccount }
 
 func (ch *channelState) providerHasSlot(target providerTarget, j *Job, now time.Time) bool {
-	free := ch.freeProviderSlots(target.provider, j.Tenant, int(j.Priority), now)
+	free := ch.freeProviderSlots(target.provider, j.Tenant, now)
+	if load := ch.loadOf(target.provider, j.Tenant); load != nil {
+		free = free.within(ch.accountSlots(load, ch.freeForAccounts(int(j.Priority), now), now))
+	}
 	return free.general > 0 || (free.high > 0 && ch.qualifiesForHighSlot(j, target))
 }
 
@@ -234,10 +237,9 @@ func (ch *channelState) partitionTarget(traits breaker.Traits, partition store.P
 }
 
 // freeProviderSlots returns how many more calls p may have for a tenant. Like a channel, it keeps a slot for HIGH jobs.
-func (ch *channelState) freeProviderSlots(p *provider, tenant string, priority int, now time.Time) freeSlots {
+func (ch *channelState) freeProviderSlots(p *provider, tenant string, now time.Time) freeSlots {
 	running := p.running
-	load := ch.loadOf(p, tenant)
-	if load != nil {
+	if load := ch.loadOf(p, tenant); load != nil {
 		running = load.running
 	}
 
@@ -245,12 +247,7 @@ func (ch *channelState) freeProviderSlots(p *provider, tenant string, priority i
 	if ch.highSlot && p.Concurrency >= minHighSlotConcurrency && ch.highInUse(now) {
 		free.general--
 	}
-	if load == nil {
-		return free
-	}
-
-	forAccount := ch.pool.freeForAccount(ch, load, priority, now)
-	return freeSlots{general: max(min(free.general, forAccount.general), 0), high: min(free.high, forAccount.high)}
+	return free
 }
 
 // budget returns how many jobs p can start within the horizon.
@@ -266,7 +263,7 @@ func (ch *channelState) budget(p *provider, priority int, now time.Time) *breake
 		}
 	}
 
-	free := ch.freeProviderSlots(p, "", priority, now).at(priority)
+	free := ch.freeProviderSlots(p, "", now).at(priority)
 	callsPerSlot := int(horizon / max(ch.callTime(now), time.Millisecond))
 	bySlots := max(free+callsPerSlot*(free+fast), 0)
 	byRate := p.sendRate.startsWithin(horizon, now)

@@ -192,3 +192,35 @@ func TestSystemSharedMailDoesNotWaitForARoundOfAccounts(t *testing.T) {
 		require.Zero(t, late(shared, 2*time.Second))
 	})
 }
+
+// Each slot that comes free is filled at once from the backlog, so an account's job must be claimed while none is free.
+func TestSystemABacklogDelaysNoAccount(t *testing.T) {
+	t.Parallel()
+	busy := tenantNames("busy", 12)
+	for name, c := range map[string]struct {
+		concurrency int
+		channels    []string
+		tenants     []string // with a backlog of mail
+	}{
+		"shared mail":     {concurrency: 10, channels: []string{"EMAIL"}, tenants: []string{"plain"}},
+		"one slot":        {concurrency: 1, channels: []string{"EMAIL"}, tenants: []string{"plain"}},
+		"other accounts":  {concurrency: 10, channels: []string{"EMAIL"}, tenants: busy},
+		"another channel": {concurrency: 1, channels: []string{"EMAIL", "SMS"}},
+	} {
+		for kind, route := range accountRoutes(append(slices.Clone(busy), "own")) {
+			cfg := simConfig{workers: 1, concurrency: c.concurrency, route: route, channels: c.channels}
+			t.Run(name+", "+kind, func(t *testing.T) {
+				simulateAccounts(t, cfg, func(t *testing.T, s *simFleet) {
+					for _, tenant := range c.tenants {
+						ofTenant(tenant, normal, s.mails(0, 600/len(c.tenants), 5))
+					}
+					s.texts(0, 100*(len(c.channels)-1))
+					own := ofTenant("own", normal, s.trickle(2*time.Second, 8*time.Second, 2*time.Second, normal))
+
+					s.run(9 * time.Second)
+					require.Zero(t, late(own, 2*time.Second))
+				})
+			})
+		}
+	}
+}

@@ -58,6 +58,11 @@ func (f freeSlots) at(priority int) int {
 	return f.general
 }
 
+// within returns the slots that both f and limit allow.
+func (f freeSlots) within(limit freeSlots) freeSlots {
+	return freeSlots{general: max(min(f.general, limit.general), 0), high: max(min(f.high, limit.high), 0)}
+}
+
 // freeFor returns the free slots that ch may take for a priority. Both the worker and the channel have a limit, and each
 // keeps its last slot for a HIGH job. A channel can always take its own minimum.
 func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSlots {
@@ -132,6 +137,11 @@ func (s *slotPool) obtainableSlots(ch *channelState, priority int, now time.Time
 	if free := s.freeFor(ch, priority, now).general; free > 0 {
 		return free
 	}
+	return s.obtainableFromOthers(ch, priority, now)
+}
+
+// obtainableFromOthers returns 1 if another channel is about to free a slot that ch can get, and otherwise 0.
+func (s *slotPool) obtainableFromOthers(ch *channelState, priority int, now time.Time) int {
 	if len(ch.slots) >= min(ch.share.maxRunning, s.fairShare(ch, priority, now)) {
 		return 0
 	}
@@ -379,10 +389,12 @@ func (s *slotPool) take(j *Job, now time.Time) {
 	}
 
 	ch.sync.startsSinceProbe++
-	ch.sendRate.takeStart(now)
 	j.provider.running++
-	j.provider.sendRate.takeStart(now)
 	j.provider.breaker.Acquire(j.traits, now)
+	if j.usesRate() {
+		ch.sendRate.takeStart(now)
+		j.provider.sendRate.takeStart(now)
+	}
 }
 
 // markSlow counts the slot of j as slow.
@@ -412,7 +424,7 @@ func (s *slotPool) release(j *Job, called bool) {
 	if j.account != nil {
 		ch.lookups.release(j.account)
 	}
-	if !called {
+	if !called && j.usesRate() {
 		ch.sendRate.refund()
 		j.provider.sendRate.refund()
 	}
