@@ -484,8 +484,11 @@ func (w *Worker) channelConfig(channel Channel, provider ProviderConfig) engine.
 func (w *Worker) lookUpAccount(route *Route, timeout time.Duration) func(context.Context, string) (*engine.Account, error) {
 	return func(ctx context.Context, tenant string) (*engine.Account, error) {
 		provider, err := route.LookUp(ctx, tenant)
-		if err != nil || provider == nil {
+		if err != nil {
 			return nil, err
+		}
+		if provider == nil {
+			return nil, nil
 		}
 
 		return &engine.Account{
@@ -671,6 +674,11 @@ func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt,
 	}
 
 	result := engineResult(ctx, receipt, err)
+
+	// This retry is safe only with the same service, and the tenant may have another account by then.
+	if job.Park && result.Class == engine.ClassTransient && job.Provider() == store.TenantAccount && wrapsAmbiguous(err) {
+		result.Class = engine.ClassAmbiguous
+	}
 
 	retriesAtMostOnceJob := job.Park && result.Class == engine.ClassTransient
 	if retriesAtMostOnceJob && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(job).Deduplicates {

@@ -465,10 +465,13 @@ func instrumentProvider(observer Observer, channel notifyq.Channel, provider not
 	if lookUp := route.LookUp; lookUp != nil {
 		route.LookUp = func(ctx context.Context, tenant string) (notifyq.Provider, error) {
 			own, err := lookUp(ctx, tenant)
-			if err != nil || own == nil {
+			if err != nil {
 				return nil, err
 			}
-			return observer.InstrumentProvider(channel, own), nil
+			if own != nil {
+				own = observer.InstrumentProvider(channel, own)
+			}
+			return own, nil
 		}
 	}
 

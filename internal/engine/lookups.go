@@ -374,7 +374,9 @@ func (l *lookups) finish(entry *lookup, account *Account, err error, began, now 
 	if account != nil {
 		account.users++
 	}
-	if err != nil || now.Sub(began) >= refreshAccountAfter {
+
+	usable := err == nil && now.Sub(began) < refreshAccountAfter
+	if !usable {
 		l.release(account)
 
 		const maxDoublings = 8

@@ -417,3 +417,14 @@ func TestRouteWithALookupIsValidated(t *testing.T) {
 		requireInvalid(t, err, "Providers[EMAIL].Route."+c.field)
 	}
 }
+
+func TestAtMostOnceJobDoesNotRelyOnAnAccountToDeduplicate(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	gateway := returning("", notifyq.RetryAfter(notifyq.AmbiguousResponse(errNo), 0)).Provider
+	b.start(b.routed(lookingUp(func(string) notifyq.Provider { return gateway })))
+
+	id := b.schedule(jobOfTenant("acme", notifyq.PriorityNormal), parked)
+	require.Equal(t, notifyq.ReasonAmbiguous, b.await(id, notifyq.StatusDeadLettered).Reason)
+	require.Len(t, b.attempts(id), 1)
+}
