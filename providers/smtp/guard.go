@@ -75,6 +75,8 @@ func guarded(dialer net.Dialer, guard httpclient.Guard) dialFunc {
 }
 
 // withoutAddresses reduces a network error to its cause. Its text can name the worker's own address and the DNS server's.
+//
+//nolint:contextcheck // the caller has already considered its context
 func withoutAddresses(err error) error {
 	if _, ok := errors.AsType[*net.OpError](err); !ok {
 		return err
