@@ -109,10 +109,13 @@ func (ch *channelState) sharedSlotIsFree() bool {
 // freeForAccounts is like freeFor, without the slot of the shared providers.
 func (ch *channelState) freeForAccounts(priority int, now time.Time) freeSlots {
 	free := ch.pool.freeFor(ch, priority, now)
-	if !ch.sharedSlotIsFree() {
-		return free
+	if ch.sharedSlotIsFree() {
+		free.general--
+		free.high--
 	}
-	return freeSlots{general: max(free.general-1, 0), high: max(free.high-1, 0)}
+
+	inBatch := ch.share.maxAccountCalls - ch.accounts.running
+	return free.within(freeSlots{general: inBatch, high: inBatch})
 }
 
 // accountSlots returns how many of the slots that are free for accounts may go to one with the given load.
@@ -131,7 +134,7 @@ func (ch *channelState) accountSlots(load *accountLoad, free freeSlots, now time
 // free, so it also counts one that a shared provider or another channel is about to free.
 func (ch *channelState) startsForAccounts(priority int, now time.Time) int {
 	free := ch.freeForAccounts(priority, now).at(priority)
-	if free > 0 {
+	if free > 0 || ch.accounts.running >= ch.share.maxAccountCalls {
 		return ch.accounts.starts(free, now)
 	}
 

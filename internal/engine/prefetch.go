@@ -81,7 +81,7 @@ func (b *claimBatch) resize(now time.Time) {
 	b.size = b.bounds.min
 	for _, ch := range b.channels {
 		// Calls that hang keep their jobs while throughput falls, and must leave a place for each free slot.
-		atLeast := ch.batchedJobs() + b.concurrency - b.bounds.min
+		atLeast := ch.batchedJobs() + ch.accounts.running + b.concurrency - b.bounds.min
 		ch.prefetch.adjust(max(ch.recentWork(now), atLeast), now)
 		b.size = min(b.size+ch.prefetch.jobs, b.bounds.max)
 	}
@@ -116,6 +116,9 @@ type channelShare struct {
 	// Concurrent deliveries.
 	minRunning int
 	maxRunning int
+
+	// maxAccountCalls leaves a place in a fixed batch for the job of a shared provider.
+	maxAccountCalls int
 }
 
 func newShare(cfg Config, cc ChannelConfig) channelShare {
@@ -127,11 +130,22 @@ func newShare(cfg Config, cc ChannelConfig) channelShare {
 	if cfg.Concurrency >= n {
 		s.minRunning = 1
 	}
+
+	s.maxAccountCalls = unlimited
+	if cfg.MaxBatchSize <= cfg.BatchSize && cc.Route != nil && len(cc.Route.Failover) > 0 {
+		s.maxAccountCalls = max(cfg.BatchSize-(n-1)*s.minClaimed-1, 1)
+	}
 	return s
 }
 
-// unusedShare is the unclaimed part of a channel's share of the batch.
-func (ch *channelState) unusedShare() int { return max(0, ch.share.minClaimed-ch.claimed) }
+// unusedShare is the unclaimed part of a channel's share of the batch. Its accounts' calls cannot use up the last place.
+func (ch *channelState) unusedShare() int {
+	unused := max(0, ch.share.minClaimed-ch.claimed)
+	if ch.sharedSlotIsFree() && ch.claimed == ch.accounts.running {
+		return max(unused, min(ch.share.minClaimed, 1))
+	}
+	return unused
+}
 
 // divide offers each channel that may have due jobs its own part of the batch. The rest is offered to the channels with a
 // backlog, or to all if none has one. use returns how much of an offer it took.
@@ -156,6 +170,10 @@ func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
 
 	for _, ch := range wanting {
 		own := ch.unusedShare()
+		if ch.claimed >= ch.share.minClaimed && b.free() <= 0 {
+			own = 0 // another channel still has the place that is kept for a shared provider
+		}
+
 		limit := own
 		if i := slices.Index(busy, ch); i >= 0 {
 			limit += ceilDiv(max(spare, 0), len(busy)-i) // the channels that started a job longest ago come first

@@ -224,3 +224,31 @@ func TestSystemABacklogDelaysNoAccount(t *testing.T) {
 		}
 	}
 }
+
+// Calls that hang keep their places in the batch, of which other channels reserve a part.
+func TestSystemSilentAccountsLeaveRoomInTheBatch(t *testing.T) {
+	t.Parallel()
+	silent := tenantNames("silent", 40)
+	route := accountRoutes(silent)["looked up"]
+	for name, cfg := range map[string]simConfig{
+		"adaptive": {concurrency: 100},
+		"fixed":    {concurrency: 10, batchSize: 10},
+	} {
+		cfg.workers = 1
+		cfg.route = route
+		cfg.channels = []string{"EMAIL", "SMS"}
+
+		t.Run(name, func(t *testing.T) {
+			simulateAccounts(t, cfg, func(t *testing.T, s *simFleet) {
+				for _, tenant := range silent {
+					ofTenant(tenant, normal, s.mails(0, 4, 2))
+				}
+				s.texts(5*time.Second, 200)
+				shared := ofTenant("plain", normal, s.trickle(4*time.Second, 10*time.Second, time.Second, normal))
+
+				s.run(12 * time.Second)
+				require.Zero(t, late(shared, 2*time.Second))
+			})
+		})
+	}
+}
