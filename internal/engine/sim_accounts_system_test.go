@@ -68,6 +68,8 @@ func simulateAccounts(t *testing.T, cfg simConfig, test func(t *testing.T, s *si
 				return simHang, simSilence
 			case strings.HasPrefix(j.Tenant, "refused"):
 				return simLogin, 20 * time.Millisecond
+			case strings.HasPrefix(j.Tenant, "fast"):
+				return simSent, 20 * time.Millisecond
 			}
 			return simSent, 200 * time.Millisecond
 		}))
@@ -181,15 +183,15 @@ func TestSystemBrokenAccountsDelayNoOtherAccount(t *testing.T) {
 }
 
 func TestSystemSharedMailDoesNotWaitForARoundOfAccounts(t *testing.T) {
-	healthy := tenantNames("healthy", 200)
-	simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(healthy)["looked up"]}, func(t *testing.T, s *simFleet) {
-		for _, tenant := range healthy {
+	fast := tenantNames("fast", 400)
+	simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(fast)["looked up"]}, func(t *testing.T, s *simFleet) {
+		for _, tenant := range fast {
 			ofTenant(tenant, normal, s.mails(0, 10, 5))
 		}
-		shared := s.trickle(time.Second, 30*time.Second, 700*time.Millisecond, normal)
+		shared := s.trickle(time.Second, 3*time.Second, 300*time.Millisecond, normal)
 
-		s.run(35 * time.Second)
-		require.Zero(t, late(shared, 2*time.Second))
+		s.run(4 * time.Second)
+		require.Zero(t, late(shared, 200*time.Millisecond), "a round takes a second")
 	})
 }
 
