@@ -180,19 +180,25 @@ type accountBudget struct {
 	jobs      map[*accountLoad]int
 }
 
-// accountStarts returns how many more jobs a tenant's account can start within the horizon.
-func (a *allowance) accountStarts(p *provider, tenant string) int {
-	ch := a.channel
+// accountCallsLeft returns how many more calls all accounts together can start within the horizon.
+func (a *allowance) accountCallsLeft() int {
 	if a.accounts.jobs == nil {
 		a.accounts = accountBudget{
-			callsLeft: ch.startsForAccounts(a.priority, a.now),
+			callsLeft: a.channel.startsForAccounts(a.priority, a.now),
 			jobs:      make(map[*accountLoad]int),
 		}
 	}
+	return a.accounts.callsLeft
+}
+
+// accountStarts returns how many more jobs a tenant's account can start within the horizon.
+func (a *allowance) accountStarts(p *provider, tenant string) int {
+	ch := a.channel
+	callsLeft := a.accountCallsLeft()
 
 	load := ch.loadOf(p, tenant)
 	granted := a.accounts.jobs[load]
-	calls := a.accounts.callsLeft + ceilDiv(granted, p.perCall)
+	calls := callsLeft + ceilDiv(granted, p.perCall)
 	if calls > 0 {
 		calls = min(calls, ch.startsForAccount(p, tenant, a.priority, a.now))
 	}
@@ -207,6 +213,35 @@ func (a *allowance) takeAccountStarts(p *provider, tenant string, jobs int) {
 	a.accounts.callsLeft -= ceilDiv(before+jobs, p.perCall) - ceilDiv(before, p.perCall)
 }
 
+// usesOnlyAccounts reports whether all of a tenant's partitions go to accounts.
+func (a *allowance) usesOnlyAccounts(tenant *tenantPartitions) bool {
+	return a.allGoTo(tenant, &tenant.onAccountsAt, func(p *provider) bool { return p.isAccount })
+}
+
+// awaitsLookupTurn reports whether a tenant needs a lookup, and there is no room to start one.
+func (a *allowance) awaitsLookupTurn(tenant *tenantPartitions) bool {
+	ch := a.channel
+	full := ch.lookups != nil && ch.lookups.quick >= maxQuickLookups
+	return full && a.allGoTo(tenant, &tenant.pendingAt, ch.isPending)
+}
+
+// allGoTo reports whether all of a tenant's partitions go to providers that match. It notes in matchedAt when they did, and relies
+// on that for a moment, because each claim may have to pass over thousands of such tenants.
+func (a *allowance) allGoTo(tenant *tenantPartitions, matchedAt *time.Time, match func(*provider) bool) bool {
+	if a.now.Sub(*matchedAt) < tickEvery {
+		return true
+	}
+
+	for _, part := range tenant.partitions {
+		if !match(a.channel.route(part.traits, part.Partition, a.priority, a.now)) {
+			return false
+		}
+	}
+
+	*matchedAt = a.now
+	return true
+}
+
 // withSharedTurnFirst puts the next tenant that uses a shared provider at the front of turns, if the slot for those providers is free.
 // It would otherwise stay free for a whole round of tenants with accounts.
 func (a *allowance) withSharedTurnFirst(turns []tenantTurn, newPartitionsOnly bool) []tenantTurn {
@@ -218,7 +253,7 @@ func (a *allowance) withSharedTurnFirst(turns []tenantTurn, newPartitionsOnly bo
 		return slices.Contains(a.channel.failover, a.channel.route(part.traits, part.Partition, a.priority, a.now))
 	}
 	for tenant := range a.channel.priorities[a.priority].partitions.tenants {
-		if !slices.ContainsFunc(tenant.partitions, isShared) {
+		if a.awaitsLookupTurn(tenant) || a.usesOnlyAccounts(tenant) || !slices.ContainsFunc(tenant.partitions, isShared) {
 			continue
 		}
 

@@ -93,6 +93,8 @@ type priorityState struct {
 type partitionQueue struct {
 	fifo
 	partition store.Partition
+
+	onAccountAt time.Time // when its first job was last seen to go to an account
 }
 
 // probeSubqueue keeps probes from waiting behind other jobs. No stored subqueue has this name.

@@ -52,6 +52,10 @@ type tenantPartitions struct {
 	turn       int // when it last moved to the end
 	credit     int // jobs left in its turn; see setQuotas
 	element    *list.Element
+
+	// See allGoTo.
+	onAccountsAt time.Time
+	pendingAt    time.Time
 }
 
 type partition struct {

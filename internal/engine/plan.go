@@ -288,8 +288,14 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
 		return nil
 	}
 
+	accountsAreFull := a.channel.accounts.inUse && a.accountCallsLeft() <= 0
+
 	var turns []tenantTurn
 	for tenant := range a.channel.priorities[a.priority].partitions.tenants {
+		if a.awaitsLookupTurn(tenant) || (accountsAreFull && a.usesOnlyAccounts(tenant)) {
+			continue
+		}
+
 		next, ok := a.turnOf(tenant, newPartitionsOnly)
 		if !ok {
 			continue

@@ -191,7 +191,7 @@ func TestSystemSharedMailDoesNotWaitForARoundOfAccounts(t *testing.T) {
 		shared := s.trickle(time.Second, 3*time.Second, 300*time.Millisecond, normal)
 
 		s.run(4 * time.Second)
-		require.Zero(t, late(shared, 200*time.Millisecond), "a round takes a second")
+		require.Zero(t, late(shared, 400*time.Millisecond), "a call takes 200 ms, and a round a second")
 	})
 }
 

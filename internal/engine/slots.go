@@ -249,11 +249,21 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 		return nil
 	}
 
+	// Thousands of partitions may wait for accounts, and finding each one's provider would cost more than a call.
+	accountsAreFull := ch.accounts.running > 0 && ch.freeForAccounts(priority, now).at(priority) == 0
+
 	compared := 0
 	var best *Job
 	for _, q := range ch.priorities[priority].queues {
+		if accountsAreFull && now.Sub(q.onAccountAt) < tickEvery {
+			continue
+		}
+
 		j := q.front()
 		target := ch.targetOf(j, now)
+		if target.provider.isAccount {
+			q.onAccountAt = now
+		}
 		if target.Open || target.Wait {
 			continue
 		}

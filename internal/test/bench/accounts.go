@@ -10,7 +10,7 @@ import (
 
 // accountDrains returns the measurements of routes on which tenants have their own providers.
 func accountDrains(o options) []measurement {
-	drain := drainer(o.n(200_000, 2_000))
+	drain := drainer(o.n(60_000, 2_000))
 	fixed := func(tenants, accounts int, idle bool) func(*task) {
 		return func(t *task) {
 			t.Tenants = tenants
