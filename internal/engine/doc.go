@@ -119,6 +119,10 @@
 // One provider can ask a job to wait while the job tries the others. That wait is kept only in the worker's memory,
 // because storing it in the subqueue would create a partition for each deadline.
 //
+// A provider that serves only some tenants is an account. Accounts leave slots free, so that one that hangs cannot stop the
+// shared providers (internal/engine/accounts.go). Those that are looked up at run time count as one provider
+// (internal/engine/lookups.go).
+//
 // # Hooks
 //
 // A worker has two hooks for application code. Resolve supplies a user's current address and preferences, and Prepare
