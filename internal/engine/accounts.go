@@ -19,9 +19,10 @@ import (
 
 // accountLoad counts the calls of one account, or of all accounts of a channel.
 type accountLoad struct {
-	running int
-	slow    int
-	latency callLatency
+	running   int
+	slow      int
+	abandoned int // see channelState.stuck
+	latency   callLatency
 }
 
 // starts returns how many calls can start within the horizon, given the free slots. It assumes nothing about an account that

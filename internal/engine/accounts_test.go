@@ -75,3 +75,29 @@ func TestAnAccountsAttachmentsDoNotStopSharedMail(t *testing.T) {
 	require.Len(t, add("A"), 1)
 	require.Len(t, add(""), 1, "only one payload may exceed the budget")
 }
+
+func TestAnAccountThatIgnoresItsContextStopsOnlyItself(t *testing.T) {
+	t.Parallel()
+	cj := newAccountJobs()
+	now := time.Now()
+	add := func(tenant string) []*Job {
+		cj.put(tenantJobs(1, "EMAIL", tenant, normal), now)
+		return startAll(cj, now)
+	}
+
+	var abandoned []*Job
+	for range 100 {
+		for _, j := range add("A") {
+			cj.abandon(j)
+			cj.drop(j)
+			abandoned = append(abandoned, j)
+		}
+	}
+
+	require.Len(t, abandoned, 40, "four for each slot")
+	require.Len(t, add(""), 1)
+	require.Len(t, add("B"), 1)
+
+	cj.callReturned(abandoned[0])
+	require.NotEmpty(t, add("A"))
+}

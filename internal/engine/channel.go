@@ -142,10 +142,11 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 	return ch
 }
 
+const maxAbandonedPerSlot = 4
+
 // stuck reports whether the provider has ignored the context of so many calls that no more are made. Each one holds a
 // goroutine and whatever the provider holds.
 func (ch *channelState) stuck() bool {
-	const maxAbandonedPerSlot = 4
 	return ch.abandonedCalls >= maxAbandonedPerSlot*ch.share.maxRunning
 }
 

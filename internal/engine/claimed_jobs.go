@@ -304,9 +304,7 @@ func (cj *claimedJobs) abandon(j *Job) (waiting []*Job) {
 	defer cj.mu.Unlock()
 
 	cj.returnSlotLocked(j)
-	if j.leadsCall() {
-		j.channel.abandonedCalls++
-	}
+	j.countAbandonedCall(1)
 
 	if j.channel.stuck() {
 		return j.channel.takeAll()
@@ -316,11 +314,20 @@ func (cj *claimedJobs) abandon(j *Job) (waiting []*Job) {
 
 func (cj *claimedJobs) callReturned(j *Job) {
 	cj.mu.Lock()
-	if j.leadsCall() {
-		j.channel.abandonedCalls--
-	}
+	j.countAbandonedCall(-1)
 	cj.mu.Unlock()
 	cj.wakeClaimer()
+}
+
+// countAbandonedCall counts a call against its account if it has one, so that one tenant's server cannot stop the channel.
+func (j *Job) countAbandonedCall(n int) {
+	switch {
+	case !j.leadsCall():
+	case j.accountLoad != nil:
+		j.accountLoad.abandoned += n
+	default:
+		j.channel.abandonedCalls += n
+	}
 }
 
 func (cj *claimedJobs) countAbandoned(ch *channelState, n int) {

@@ -111,7 +111,8 @@ func (l *lookups) entry(tenant string) *lookup {
 // dropWhere forgets the idle entries that match.
 func (l *lookups) dropWhere(match func(*lookup) bool) {
 	for tenant, entry := range l.byTenant {
-		if !entry.running && entry.load.running == 0 && match(entry) {
+		idle := !entry.running && entry.load.running == 0 && entry.load.abandoned == 0
+		if idle && match(entry) {
 			l.release(entry.account)
 			delete(l.byTenant, tenant)
 		}

@@ -240,6 +240,9 @@ func (ch *channelState) partitionTarget(traits breaker.Traits, partition store.P
 func (ch *channelState) freeProviderSlots(p *provider, tenant string, now time.Time) freeSlots {
 	running := p.running
 	if load := ch.loadOf(p, tenant); load != nil {
+		if load.abandoned >= maxAbandonedPerSlot*p.Concurrency {
+			return freeSlots{}
+		}
 		running = load.running
 	}
 

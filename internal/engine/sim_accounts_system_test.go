@@ -254,3 +254,23 @@ func TestSystemSilentAccountsLeaveRoomInTheBatch(t *testing.T) {
 		})
 	}
 }
+
+// The account has its channel's only slot, and the other channel never runs out of jobs.
+func TestSystemSharedMailGetsASlotOfASmallWorker(t *testing.T) {
+	t.Parallel()
+	for kind, route := range accountRoutes([]string{"silent"}) {
+		t.Run(kind, func(t *testing.T) {
+			cfg := simConfig{workers: 1, concurrency: 2, route: route, channels: []string{"EMAIL", "SMS"}}
+			simulateAccounts(t, cfg, func(t *testing.T, s *simFleet) {
+				ofTenant("silent", normal, s.mails(0, 30, 5))
+				s.texts(0, 1000)
+				codes := s.trickle(3*time.Second, 30*time.Second, 4*time.Second, high)
+				mails := s.trickle(5*time.Second, 30*time.Second, 4*time.Second, normal)
+
+				s.run(35 * time.Second)
+				require.Zero(t, late(codes, 2*time.Second), "codes")
+				require.Zero(t, late(mails, 2*time.Second), "mails")
+			})
+		})
+	}
+}

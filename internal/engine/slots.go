@@ -137,6 +137,9 @@ func (s *slotPool) obtainableSlots(ch *channelState, priority int, now time.Time
 	if free := s.freeFor(ch, priority, now).general; free > 0 {
 		return free
 	}
+	if ch.sharedSlotIsFree() && len(ch.slots) < ch.share.maxRunning {
+		return 1 // another channel has it until its call ends
+	}
 	return s.obtainableFromOthers(ch, priority, now)
 }
 
@@ -148,20 +151,37 @@ func (s *slotPool) obtainableFromOthers(ch *channelState, priority int, now time
 
 	for _, other := range s.channels {
 		top := other.topPriority()
-		if other != ch && top > 0 && ch.outranks(priority, other, top) && other.slotTurnover(0, now) > 0 {
+		if other != ch && top > 0 && ch.rankAt(priority).beats(other.rankAt(top)) && other.slotTurnover(0, now) > 0 {
 			return 1
 		}
 	}
 	return 0
 }
 
-// outranks reports whether a job of ch gets a slot before a job of other. The higher priority wins, and then the channel
-// with fewer slots.
-func (ch *channelState) outranks(priority int, other *channelState, otherPriority int) bool {
-	if priority != otherPriority {
-		return priority > otherPriority
+// rank is a job's claim to a free slot, beside that of another channel's job.
+type rank struct {
+	priority int
+	slots    int // held by its channel
+}
+
+// beats reports whether r gets the slot. The higher priority wins, and then the channel with fewer slots.
+func (r rank) beats(other rank) bool {
+	if r.priority != other.priority {
+		return r.priority > other.priority
 	}
-	return len(ch.slots) < len(other.slots)
+	return r.slots < other.slots
+}
+
+func (ch *channelState) rankAt(priority int) rank {
+	return rank{priority: priority, slots: len(ch.slots)}
+}
+
+// rankOf does not count the calls of accounts against the first call of a shared provider.
+func (ch *channelState) rankOf(j *Job, now time.Time) rank {
+	if ch.sharedSlotIsFree() && !ch.targetOf(j, now).provider.isAccount {
+		return rank{priority: int(j.Priority)}
+	}
+	return ch.rankAt(int(j.Priority))
 }
 
 // slowCapacity returns how many more slow calls ch may have if it gets free more slots. Fast jobs of the same or a higher
@@ -226,7 +246,7 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) *Job {
 		}
 
 		// In a tie, the channel that started a job longest ago wins, because it comes first.
-		if best == nil || ch.outranks(int(j.Priority), best.channel, int(best.Priority)) {
+		if best == nil || ch.rankOf(j, now).beats(best.channel.rankOf(best, now)) {
 			best = j
 		}
 	}
