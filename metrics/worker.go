@@ -35,10 +35,12 @@ func newWorkerCollector(running *memberSet) *workerCollector {
 		claimed: newDesc("worker_claimed_total", "Jobs claimed by this process."),
 		outcomes: newDesc("worker_outcomes_total",
 			"Outcomes of the jobs claimed by this process: sent, retried, failed, dead_lettered, released, suppressed, "+
-				"account_failed (any failure of a tenant's own account), deferred (by a rate limit) or lease_lost (the result was discarded).", "outcome"),
+				"account_failed (any failure of a tenant's own account), deferred (by a rate limit) or "+
+				"lease_lost (the result was discarded).", "outcome"),
 		recovered: newDesc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
 		isolated: newDesc("worker_isolated_failures_total",
 			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one chat webhook's repeated failures."),
+
 		jobs: newDesc("worker_jobs",
 			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).",
 			"state"),
@@ -47,10 +49,12 @@ func newWorkerCollector(running *memberSet) *workerCollector {
 		circuitOpen: newDesc("worker_provider_doubted",
 			"1 if this process has an open circuit and nothing else on the channel succeeds.",
 			"channel"),
+
 		deliveries: newDesc("worker_deliveries_total",
 			"Delivery attempts made by this process, by channel and outcome.", "channel", "outcome"),
 		late: newDesc("worker_late_seconds_total",
 			"Total delay between jobs becoming due and their delivery attempts starting.", "channel"),
+
 		relayClaimed: newDesc("relay_claimed_total", "Outbox events claimed by this process."),
 		relayEvents: newDesc("relay_outcomes_total",
 			"Outcomes of the events claimed by this process: published, failed, parked, released or lease_lost. Parked events are also counted as failed.",

@@ -86,7 +86,7 @@ func (s *service) saveAccount(ctx context.Context, tenant string, a account) (to
 			return "", err
 		}
 
-		// Whoever can edit the settings could otherwise send the stored password to their own server.
+		// A user who can edit the settings could otherwise send the stored password to their own server.
 		if old.host != a.host || old.port != a.port {
 			return "", &notifyq.InvalidError{Field: "password", Rule: "is required for a new host or port"}
 		}

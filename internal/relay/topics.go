@@ -187,8 +187,11 @@ func (c *claimer) searchTopics(ctx context.Context) error {
 		page, err = c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, c.topics.nextPage)
 		return page.Next != "", err
 	})
-	if !ran || err != nil {
+	if err != nil {
 		return err
+	}
+	if !ran {
+		return nil
 	}
 
 	c.topics.addPage(page, time.Now())
@@ -202,8 +205,11 @@ func (c *claimer) findArrivals(ctx context.Context) error {
 		arrivals, err = c.relay.cfg.Store.Arrivals(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, c.topics.arrivalsFrom)
 		return arrivals.More, err
 	})
-	if !ran || err != nil {
+	if err != nil {
 		return err
+	}
+	if !ran {
+		return nil
 	}
 
 	c.topics.add(arrivals.Due)
