@@ -92,7 +92,8 @@ type TenantLimits struct {
 //
 // InboxItems is approximate, so that notices do not wait for each other. A process counts again after storing the
 // margin that docs/guides/tenants.md gives. If the tenant has over 200 notices, it repeats a refusal for up to five seconds
-// without counting, unless the cap changes. Transactions that are open at the same time do not count each other's items.
+// without counting, unless the cap changes or the notice is essential. Transactions that are open at the same time do not
+// count each other's items.
 type Caps struct {
 	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
 	Policies         int64 // overrides of category policies

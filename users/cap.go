@@ -109,6 +109,11 @@ func (f *fanOut) newRefusal(ctx context.Context, room int64, followsOtherCalls b
 
 // repeatRefusal returns a *store.CapError if a recent count has found too little room for the items.
 func (f *fanOut) repeatRefusal(ctx context.Context, items int64) error {
+	// An essential notice would be sent without its items, and nobody would try again.
+	if f.essential {
+		return nil
+	}
+
 	refusal, ok := f.client.inboxCaps.refusal(f.client.tenant, f.inboxCap, items)
 	if !ok {
 		return nil

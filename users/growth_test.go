@@ -142,6 +142,29 @@ func TestItemsThatWereRolledBackRefuseNobody(t *testing.T) {
 	s.tell("fits")
 }
 
+func TestAnEssentialNoticeFindsRoomThatAnotherProcessHasFreed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
+	s.fill(300, time.Now().Add(-time.Hour))
+	require.NoError(t, s.root.Limits().Set(s.ctx, "acme", notifyq.TenantLimits{Caps: notifyq.Caps{InboxItems: 301}}, byTest))
+	s.tell("fills the cap")
+
+	_, err := s.Notify(s.ctx, headlineFor("refused", "ann"))
+	require.ErrorIs(t, err, notifyq.ErrCapReached)
+	s.prolongRefusal()
+
+	other, err := New(s.db.Pool, s.root, Config{})
+	require.NoError(t, err)
+	_, err = other.ForTenant("acme").Retract(s.ctx, Retraction{Key: "fills the cap"})
+	require.NoError(t, err)
+
+	s.policy(notifyq.Policy{Essential: true})
+	result, err := s.Notify(s.ctx, headlineFor("essential", "ann"))
+	require.NoError(t, err)
+	require.NotContains(t, result.Warning, "inboxItems")
+	require.Equal(t, "essential", s.page(InboxParams{}).Items[0].Key)
+}
+
 func TestARefusalAtTheInboxCapEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
