@@ -1,6 +1,7 @@
 package store
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -46,12 +47,13 @@ const (
 // planModes lists custom and generic plans, because PostgreSQL may choose either.
 func planModes() []string { return []string{"force_custom_plan", "force_generic_plan"} }
 
-// check explains statements sequentially, because each locks the rows that it changes until its rollback.
+// check explains statements sequentially, because each locks the rows that it changes until its rollback. The order is fixed,
+// because the next statements read the dead rows that a rollback leaves.
 func (p *planTables) check(t *testing.T, stage string, statements map[string]planned) {
 	t.Helper()
-	for name, s := range statements {
+	for _, name := range slices.Sorted(maps.Keys(statements)) {
 		for _, mode := range planModes() {
-			t.Run(stage+"/"+name+"/"+mode, func(t *testing.T) { p.checkOne(t, s, mode) })
+			t.Run(stage+"/"+name+"/"+mode, func(t *testing.T) { p.checkOne(t, statements[name], mode) })
 		}
 	}
 }
@@ -67,7 +69,8 @@ func (p *planTables) checkOne(t *testing.T, s planned, mode string) {
 		require.LessOrEqual(t, n.Looked(), max(s.most, 2*planBatch), "%s in\n%s", n.By(), plan)
 	}
 	if s.pages > 0 {
-		require.LessOrEqual(t, plan.Pages(), s.pages, "%s", plan)
+		// An audit entry takes about 90 more pages if the session has not cached the table's catalog entries.
+		require.LessOrEqual(t, plan.PagesExcept("operations"), s.pages, "%s", plan)
 	}
 	if !s.walks {
 		require.Less(t, plan.Pages(), max(planPages, 8*s.most), "%s", plan)
@@ -157,8 +160,9 @@ func (p *planTables) all() map[string]map[string]planned {
 
 func (p *planTables) checkAll(t *testing.T, stage string) {
 	t.Helper()
-	for name, statements := range p.all() {
-		p.check(t, stage+"/"+name, statements)
+	all := p.all()
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		p.check(t, stage+"/"+name, all[name])
 	}
 }
 

@@ -135,6 +135,16 @@ func (p Plan) Pages() (most int) {
 	return most
 }
 
+// PagesExcept is like Pages, but ignores a data-modifying CTE that writes to table and whose result is not read.
+func (p Plan) PagesExcept(table string) (most int) {
+	p.root.each(func(n *PlanNode) {
+		if n.Type != "ModifyTable" || n.Relation != table {
+			most = max(most, n.Hit+n.Read)
+		}
+	})
+	return most
+}
+
 // By returns the scan's index, or else its type and table.
 func (n *PlanNode) By() string {
 	if n.Index != "" {
