@@ -231,9 +231,11 @@ func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
 			return code == http.StatusCreated || code == http.StatusOK
 		})
 
-		job, err := client.GetByKey(t.Context(), key)
-		require.NoError(t, err)
-		ends(t, client, job.ID, notifyq.StatusSent)
+		until(t, "the worker sends the job", func() bool {
+			client.Wake() // the API's NOTIFY may have taken a closed connection, and this worker does not poll
+			job, err := client.GetByKey(t.Context(), key)
+			return err == nil && job.Status == notifyq.StatusSent
+		})
 	}
 
 	const disconnect = `select pg_terminate_backend(pid, 60000) from pg_stat_activity where usename in ('ann', 'bob')`
@@ -241,9 +243,13 @@ func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
 
 	// The server changes first, as on RDS, and the files follow later.
 	execute(`alter role ann password 'canary2'`)
-	execute(disconnect)
 	for _, p := range []*running{api, worker} {
 		until(t, "it is not ready", func() bool {
+			// A session that was logging in during the change appears late, and would keep its process ready.
+			if _, err := admin.Exec(t.Context(), disconnect); err != nil {
+				return false
+			}
+
 			code, _ := p.get("/readyz")
 			return code == http.StatusServiceUnavailable
 		})
