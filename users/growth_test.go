@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -19,13 +20,32 @@ func newGrowingSite(t *testing.T, via ...Via) *site {
 	if dbtest.OnCitus(t) {
 		t.Skip("the nodes count the pages")
 	}
-	return newSite(t, via...)
+
+	s := newSite(t, via...)
+	for _, table := range []string{"@notifications", "@notification_queue", "@user_notices"} {
+		_, err := s.db.Fixture(s.ctx, s.qualify(`alter table `+table+` set (autovacuum_enabled = off)`)) // it would discard plans
+		require.NoError(t, err)
+	}
+	return s
 }
 
 // pagesRead returns how many pages of a table and its indexes do reads, in a transaction that is rolled back.
+// It counts the second of two calls, because a connection's first also reads pages to plan its statements.
 func (s *site) pagesRead(table string, do func(c *Client)) int {
 	s.t.Helper()
-	tx := s.begin()
+	conn, err := s.db.Pool.Acquire(s.ctx)
+	require.NoError(s.t, err)
+	defer conn.Release()
+
+	s.pagesReadOn(conn, table, do)
+	return s.pagesReadOn(conn, table, do)
+}
+
+func (s *site) pagesReadOn(conn *pgxpool.Conn, table string, do func(c *Client)) int {
+	s.t.Helper()
+	tx, err := conn.Begin(s.ctx)
+	require.NoError(s.t, err)
+
 	count := func() (pages int) {
 		const sql = `
 select (pg_stat_get_xact_blocks_fetched(indrelid) + sum(pg_stat_get_xact_blocks_fetched(indexrelid)))::int
@@ -92,7 +112,10 @@ func TestARefusalAtTheInboxCapIsRepeatedWithoutACount(t *testing.T) {
 
 	s.fill(5000, time.Now().Add(-time.Hour))
 	setCap(5001)
-	counting := s.pagesRead("@user_notices", func(c *Client) { refuse(c, "ann", "bob") })
+	counting := s.pagesRead("@user_notices", func(c *Client) {
+		s.inboxCaps.endRefusal("acme")
+		refuse(c, "ann", "bob")
+	})
 
 	s.prolongRefusal()
 	require.Less(t, s.pagesRead("@user_notices", func(c *Client) { refuse(c, "ann", "bob") }), counting/2)
