@@ -117,13 +117,18 @@ func (b *bundle) awaitLock() {
 }
 
 // sabotage makes an operation on a table fail with a SQLSTATE for rows that meet a condition, until fix is called.
+// Without a condition, the statement fails before it locks a row.
 func (b *bundle) sabotage(table, operation, condition, code string) (fix func()) {
 	b.t.Helper()
+	each := "statement"
+	if condition != "" {
+		each = "row when (" + condition + ")"
+	}
+
 	name := fmt.Sprintf("sabotage_%d", b.keys.Add(1))
 	b.exec(fmt.Sprintf(`create function @%s() returns trigger language plpgsql as
 		$$begin raise exception 'canary-detail' using errcode = '%s'; end$$`, name, code))
-	b.exec(fmt.Sprintf(`create trigger %s before %s on @%s for each row when (%s) execute function @%s()`,
-		name, operation, table, condition, name))
+	b.exec(fmt.Sprintf(`create trigger %s before %s on @%s for each %s execute function @%s()`, name, operation, table, each, name))
 	return func() {
 		b.t.Helper()
 		b.exec(fmt.Sprintf(`drop trigger %s on @%s`, name, table))

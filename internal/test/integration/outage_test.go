@@ -63,26 +63,38 @@ func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 		t.Run(code, func(t *testing.T) {
 			t.Parallel()
 			b := newBundle(t)
-			fix := b.sabotage("notification_outcomes", "insert", "true", code)
+			fix := b.sabotage("notification_queue", "delete", "", code) // a timeout on a row's lock would resume claiming
 			ids := b.scheduleMany(3)
 			c := accepting()
 			cfg := b.config(c)
 			cfg.RecoveryInterval = time.Hour // it would compete with the renewal below
-			b.start(cfg)
+			worker, err := notifyq.NewWorker(b.Pool, cfg)
+			require.NoError(t, err)
+			b.startRun(worker.Run)
+
 			entry := b.logs.await(t, "worker.record_failed")
 			require.Equal(t, "database error "+code, entry.attrs["error"])
 			for range ids {
 				c.next(t)
 			}
+
 			leases := func() (until time.Time) {
 				return one[time.Time](b, `select min(leased_until) from @notification_queue where status = 1`)
 			}
 			b.expireLeases(ids...)
 			require.Eventually(t, func() bool { return one[bool](b, `select now() < $1`, leases()) }, patience, poll, "the leases are renewed")
+
+			awaitPoll := func() {
+				now := time.Now()
+				require.Eventually(t, func() bool { return worker.Stats().PolledAt.After(now) }, patience, poll)
+			}
+			awaitPoll() // a claim that began before the failure could still take the next job
 			later := b.schedule()
 			renewed := leases()
 			require.Eventually(t, func() bool { return leases().After(renewed) }, patience, poll)
+			awaitPoll()
 			require.Equal(t, notifyq.StatusPending, b.job(later).Status, "claiming pauses")
+
 			fix()
 			b.awaitCount(notifyq.StatusSent, len(ids)+1)
 			requireOnce(t, c, append(ids, later))
