@@ -55,8 +55,8 @@ type Config[T any] struct {
 	// Unstorable is called when a row is dropped because the database rejects it even after Strip.
 	Unstorable func(item *T, cause error)
 
-	// Failed is called when a write will be retried after wait. Responded is called when the database responds, with the
-	// number of preceding failures.
+	// Failed is called when a write will be retried after wait. Responded is called when the database responds. For a
+	// successful write, it gets the number of failures since the previous one.
 	Failed    func(items int, cause error, wait time.Duration)
 	Responded func(items, failures int)
 
@@ -76,7 +76,9 @@ const batchSize = 2000
 
 // Writer queues items for Loop to write.
 type Writer[T any] struct {
-	cfg     Config[T]
+	cfg      Config[T]
+	failures int // since the last successful write; only Loop uses it
+
 	mu      sync.Mutex
 	batches [][]T         // all but the last are full
 	spare   []T           // an empty batch to reuse
@@ -246,11 +248,12 @@ func (w *Writer[T]) markFinished(items int) {
 func (w *Writer[T]) writeBatch(ctx context.Context, batch []T, uncertain bool) {
 	const immediateRetries = 3
 
-	failures := 0
+	batchFailures := 0
 	for {
 		written, err := w.cfg.Write(ctx, batch)
 		if err == nil {
-			w.cfg.Responded(len(batch), failures)
+			w.cfg.Responded(len(batch), w.failures)
+			w.failures = 0
 			w.cfg.Done(batch, written, uncertain)
 			w.markFinished(len(batch))
 			return
@@ -266,12 +269,13 @@ func (w *Writer[T]) writeBatch(ctx context.Context, batch []T, uncertain bool) {
 			return
 		}
 
-		failures++
-		if store.MayRepeat(err) && failures <= immediateRetries {
+		w.failures++
+		batchFailures++
+		if store.MayRepeat(err) && batchFailures <= immediateRetries {
 			continue
 		}
 
-		wait := timing.Backoff(failures, w.cfg.Random())
+		wait := timing.Backoff(batchFailures, w.cfg.Random())
 		w.cfg.Failed(len(batch), err, wait)
 		timing.Sleep(ctx, wait)
 
