@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -69,8 +71,25 @@ func mayHaveCommitted(err error) bool {
 		return true
 	}
 
-	severity := cmp.Or(pgErr.SeverityUnlocalized, pgErr.Severity) // PgBouncer sends only the second
-	return severity == "FATAL" || severity == "PANIC" || strings.HasPrefix(Code(err), "08")
+	return endsSession(pgErr) || strings.HasPrefix(Code(err), "08")
+}
+
+func endsSession(err *pgconn.PgError) bool {
+	severity := cmp.Or(err.SeverityUnlocalized, err.Severity) // PgBouncer sends only the second
+	return severity == "FATAL" || severity == "PANIC"
+}
+
+// isConnectionLost reports whether an open connection has ended, during our statement or that of a pool's hook.
+func isConnectionLost(err error) bool {
+	if _, connecting := errors.AsType[*pgconn.ConnectError](err); connecting {
+		return false
+	}
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return endsSession(pgErr)
+	}
+
+	_, socketFailed := errors.AsType[*net.OpError](err)
+	return socketFailed || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, pgconn.ErrConnClosed)
 }
 
 // partError means that part of the batch was written before the error.

@@ -36,16 +36,26 @@ const (
 )
 
 // Notify announces a kind of work in a separate transaction.
+//
+// After a failover, every connection of the pool may turn out to be closed. Notify then tries the next one, because a
+// repeated notification is harmless and a lost one delays the work until the next poll.
 func (s *Store) Notify(ctx context.Context, pool *pgxpool.Pool, kind string) error {
 	channel := notifyChannel
 	if kind == KindEvents {
 		channel = eventsChannel
 	}
 
-	return onConn(ctx, pool, func(conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, notifySQL, channel, s.notifyPayload(kind))
-		return err
-	})
+	for retriesLeft := pool.Stat().TotalConns(); ; retriesLeft-- {
+		err := onConn(ctx, pool, func(conn *pgx.Conn) error {
+			_, err := conn.Exec(ctx, notifySQL, channel, s.notifyPayload(kind))
+			return err
+		})
+
+		mayRetry := isConnectionLost(err) && retriesLeft > 0 && ctx.Err() == nil
+		if !mayRetry {
+			return err
+		}
+	}
 }
 
 // NotifyTx announces all kinds of work when the caller's transaction commits.
