@@ -232,9 +232,16 @@ func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
 		})
 
 		until(t, "the worker sends the job", func() bool {
-			client.Wake() // the API's NOTIFY may have taken a closed connection, and this worker does not poll
 			job, err := client.GetByKey(t.Context(), key)
-			return err == nil && job.Status == notifyq.StatusSent
+			if err != nil {
+				return false
+			}
+
+			// The mock provider can fail on a closed connection, and this worker does not poll for the retry.
+			if job.Status == notifyq.StatusPending && job.LastError != "" {
+				client.Wake()
+			}
+			return job.Status == notifyq.StatusSent
 		})
 	}
 
@@ -262,7 +269,15 @@ func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
 	mountSecret(t, primaryDir, urlOf("bob", "canary/3%"))
 	writeSecret(t, replicaFile, urlOf("bob", "canary/3%"))
 	execute(`alter role ann nologin`)
-	execute(disconnect)
+	until(t, "the API reads as bob", func() bool {
+		// This is repeated for late sessions too.
+		if _, err := admin.Exec(t.Context(), disconnect+` and usename = 'ann'`); err != nil {
+			return false
+		}
+
+		api.get("/notifications")
+		return connected("bob", `application_name = 'replica'`)
+	})
 	requireWorking("bob", "as another user")
 
 	mountSecret(t, primaryDir, "")

@@ -67,6 +67,9 @@ func launch(t *testing.T, role settings.Role, environ ...string) *running {
 	t.Cleanup(func() {
 		_ = p.cmd.Process.Kill()
 		<-p.exited
+		if t.Failed() {
+			t.Logf("output of the %s:\n%s%s", role, p.stdout(), p.stderr.String())
+		}
 	})
 	p.await(started, "process.started")
 	return p
