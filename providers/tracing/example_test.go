@@ -4,36 +4,32 @@ import (
 	"context"
 	"fmt"
 
-	"go.opentelemetry.io/otel/sdk/trace"
-	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/providers/tracing"
 )
 
-// Link the span of a delivery to the request that scheduled it.
+// Continue the trace of a request in the delivery that it scheduled.
 func Example() {
-	spans := tracetest.NewSpanRecorder() // stands for your exporter
-	tracers := trace.NewTracerProvider(trace.WithSpanProcessor(spans))
+	// Your HTTP middleware puts the request's span in the context.
+	headers := propagation.MapCarrier{"traceparent": "00-5e1f0c7a9b3d4e68a2c4d6f8091b3d57-1a2b3c4d5e6f7081-01"}
+	request := propagation.TraceContext{}.Extract(context.Background(), headers)
 
 	// A client with ClientConfig.TraceContext set to tracing.TraceContext stores this value with the job.
-	ctx, checkout := tracers.Tracer("shop").Start(context.Background(), "checkout")
-	defer checkout.End()
-
-	stored := tracing.TraceContext(ctx)
+	stored := tracing.TraceContext(request)
 
 	// A worker later passes it to the wrapped provider.
-	email := tracing.Provider(&notifyqtest.Provider{}, tracing.Config{TracerProvider: tracers})
+	send := notifyq.ProviderFunc(func(ctx context.Context, _ notifyq.Delivery) (notifyq.Receipt, error) {
+		fmt.Println("delivering in trace", trace.SpanContextFromContext(ctx).TraceID())
+		return notifyq.Receipt{}, nil
+	})
+	email := tracing.Provider(send, tracing.Config{Parent: true})
+
 	_, err := email.Deliver(context.Background(), notifyq.Delivery{Channel: notifyq.ChannelEmail, TraceContext: stored})
 	if err != nil {
 		panic(err)
 	}
-
-	delivery := spans.Ended()[0]
-	fmt.Println(delivery.Name())
-	fmt.Println("linked to checkout:", delivery.Links()[0].SpanContext.SpanID() == checkout.SpanContext().SpanID())
-	// Output:
-	// process notifyq.email
-	// linked to checkout: true
+	// Output: delivering in trace 5e1f0c7a9b3d4e68a2c4d6f8091b3d57
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -19,23 +20,22 @@ func container() devdb.Fallback {
 }
 
 func startContainer(ctx context.Context) (url string, stop func() error, err error) {
-	// Nested modules lack testcontainers, so the program runs in the main module.
+	// This also finds the repository from a nested module, through its replace directive.
 	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/notifyq/notifyq").Output()
 	if err != nil {
 		return "", nil, fmt.Errorf("find the notifyq module: %w", err)
 	}
 
-	args := []string{
-		"run", "-C", strings.TrimSpace(string(root)), "-buildvcs=false", "-tags=container", "./internal/test/dbtest/container",
-		"-c", "synchronous_commit=off", "-c", "full_page_writes=off",
-	}
-
+	args := []string{"run", "-buildvcs=false", ".", "-c", "synchronous_commit=off", "-c", "full_page_writes=off"}
 	all := settings()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		args = append(args, "-c", name+"="+all[name])
 	}
 
-	return startProgram(ctx, exec.CommandContext(context.WithoutCancel(ctx), "go", args...))
+	cmd := exec.CommandContext(context.WithoutCancel(ctx), "go", args...)
+	cmd.Dir = filepath.Join(strings.TrimSpace(string(root)), "internal", "test", "dbtest", "container")
+	cmd.Env = append(cmd.Environ(), "GOWORK=off") // a developer's workspace may not list the program's module
+	return startProgram(ctx, cmd)
 }
 
 // startProgram starts a program that prints a server's URL, and then runs until its standard input closes. It therefore also

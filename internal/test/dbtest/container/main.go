@@ -1,9 +1,7 @@
-//go:build container
-
 // Command container runs PostgreSQL in Docker for package dbtest. It prints the server's URL, and removes the container
 // when its standard input closes. Its arguments are the server's.
 //
-// It is a separate program with a build tag, so that only those who need Docker compile and link testcontainers.
+// It is a separate module, so that notifyq's go.mod does not upgrade an application's testcontainers.
 package main
 
 import (
