@@ -78,6 +78,9 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"056_item_times.sql":         "53044a69686e420e986501836f226720a819dc70cb5c54be266475fa28e2d1b5",
 		"057_category_opt_outs.sql":  "6ae34cfd1e33cbb7d12bdd08777849c5166934bcb464fbfd2745632a3403c88b",
 		"058_timings.sql":            "abbe22d466235a7de9dcf0d0a27af29dc43d8aae3179ca7107caf48fde58c14d",
+		"059_outbox.sql":             "566eed8512135362370ac557a456bd197ea9b018b43ea0e5157bc2e0b691ac97",
+		"060_publish.sql":            "a7546de565042cb674f1e7b1bc27631c960f35a474eb0f4483c73f4b7d86922d",
+		"061_notice_upkeep.sql":      "6dcfd64ef600e25e9154bdd24cf46796c6323b68c66d4f8f755e8c1a85bc86c4",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")
