@@ -10,7 +10,28 @@ permissions:
   contents: read
 
 jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        name: List the steps of .ci/run
+        run: |
+          names=$(sed -nE 's/^steps=\(setup (.*)\)$/\1/p' .ci/run)
+          : "${names:?.ci/run has no list of steps}"
+          printf 'steps=["%s"]\n' "${names// /\",\"}" >>"$GITHUB_OUTPUT"
+
   run:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
     runs-on: ubuntu-24.04
     # .ci/setup installs Debian's packages, and some tests need root.
     container:
@@ -23,7 +44,13 @@ jobs:
           fetch-depth: 0 # the compatibility checks build earlier releases
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - run: .ci/run
+      - uses: actions/cache@v4 # otherwise, every job compiles the tools
+        with:
+          path: ~/.cache/notifyq-tools
+          key: tools-${{ hashFiles('go.mod', '.ci/env', '.ci/setup', 'testdata/released/**') }}
+      - run: .ci/run setup "$STEP"
+        env:
+          STEP: ${{ matrix.step }}
 
   quickstart:
     strategy:
