@@ -32,6 +32,21 @@
 //   - A job's queue row comes before its outcome, notification, attempts, event and reservation.
 //   - An endpoint comes before its events, and a redrive before its jobs.
 //
+// # Steering the planner
+//
+// A queue's statistics are often stale, and PostgreSQL has no planner hints. Two idioms restrict the plan without changing
+// the result. The plan tests check their effect.
+//
+//	cross join lateral (select * from notifications n where n.id = q.id offset 0) n
+//
+// OFFSET 0 keeps the planner from merging a subquery into the outer query, and from pushing conditions into it. This one
+// stays a lookup for each row of q. As a plain join, it could scan a whole table that the planner believes to be small.
+//
+//	where c.canonical = $1 and c.channel || '' = $2
+//
+// Appending an empty string turns a column into an expression, which matches no index. The planner must then use the index
+// for the other condition, and apply this one as a filter. A cast such as c.ref::text does the same for other types.
+//
 // # Payloads
 //
 // Large payloads. A payload over 64 KiB, or with a reference to stored content, is packed (internal/wire/content). Its
