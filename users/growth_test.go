@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -20,33 +20,13 @@ func newGrowingSite(t *testing.T, via ...Via) *site {
 	if dbtest.OnCitus(t) {
 		t.Skip("the nodes count the pages")
 	}
-
-	s := newSite(t, via...)
-	for _, table := range []string{"@notifications", "@notification_queue", "@user_notices"} {
-		_, err := s.db.Fixture(s.ctx, s.qualify(`alter table `+table+` set (autovacuum_enabled = off)`)) // it would discard plans
-		require.NoError(t, err)
-	}
-	return s
+	return newSite(t, via...)
 }
 
-// pagesRead returns how many pages of a table and its indexes do reads, in a transaction that is rolled back.
-// It counts the second of two calls, because a connection's first also reads pages to plan its statements.
+// pagesRead returns how many pages of a table and its indexes do reads. It calls do repeatedly, and rolls back its changes.
 func (s *site) pagesRead(table string, do func(c *Client)) int {
 	s.t.Helper()
-	conn, err := s.db.Pool.Acquire(s.ctx)
-	require.NoError(s.t, err)
-	defer conn.Release()
-
-	s.pagesReadOn(conn, table, do)
-	return s.pagesReadOn(conn, table, do)
-}
-
-func (s *site) pagesReadOn(conn *pgxpool.Conn, table string, do func(c *Client)) int {
-	s.t.Helper()
-	tx, err := conn.Begin(s.ctx)
-	require.NoError(s.t, err)
-
-	count := func() (pages int) {
+	fetched := func(tx pgx.Tx) (pages int) {
 		const sql = `
 select (pg_stat_get_xact_blocks_fetched(indrelid) + sum(pg_stat_get_xact_blocks_fetched(indexrelid)))::int
   from pg_index where indrelid = $1::text::regclass group by indrelid`
@@ -54,12 +34,11 @@ select (pg_stat_get_xact_blocks_fetched(indrelid) + sum(pg_stat_get_xact_blocks_
 		return pages
 	}
 
-	before := count()
-	do(s.In(tx))
-	pages := count() - before
-
-	require.NoError(s.t, tx.Rollback(s.ctx))
-	return pages
+	return dbtest.CountPages(s.t, s.db.Pool, func(tx pgx.Tx) int {
+		before := fetched(tx)
+		do(s.In(tx))
+		return fetched(tx) - before
+	})
 }
 
 func TestMarkingReadsOnlyTheMarkedItems(t *testing.T) {

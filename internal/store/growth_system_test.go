@@ -111,7 +111,7 @@ func TestSystemCursorsSkipDeadRows(t *testing.T) {
 	p.hold(t)
 	check := func(st statement, from time.Time, args func(from pgtype.Timestamptz) []any) {
 		pages := func(from time.Time) int {
-			return p.explain(t, planned{sql: p.store.sql(st), args: args(cursorTime(Cursor{At: from}))}, "force_generic_plan").Pages()
+			return p.pages(t, planned{sql: p.store.sql(st), args: args(cursorTime(Cursor{At: from}))}, "force_generic_plan")
 		}
 		require.Greater(t, pages(time.Time{}), 100, "the snapshot keeps the rows")
 		require.Less(t, pages(from), 20)
@@ -177,8 +177,8 @@ func (p *planTables) checkStatsCountIndexEntries(t *testing.T) {
 
 	for _, tenant := range []string{"many", ""} {
 		args := []any{tenant, CountCap + 1, TenantCap + 1}
-		plan := p.explain(t, planned{sql: p.store.tenantStatsText(tenant), args: args}, "force_generic_plan")
-		require.Less(t, plan.Pages(), 500, "%s", plan)
+		pages := p.pages(t, planned{sql: p.store.tenantStatsText(tenant), args: args}, "force_generic_plan")
+		require.Less(t, pages, 500, "tenant %q", tenant)
 	}
 }
 
@@ -210,8 +210,7 @@ func (p *planTables) checkOldFailuresAreSkipped(t *testing.T) {
 		{sql: matching, args: matchingArgs},
 		{sql: p.store.sql(redriveByStatus.find), args: choice.scanArgs(redriveByStatus, uuid.Nil, planBatch)},
 	} {
-		plan := p.explain(t, search, "force_generic_plan")
-		require.Less(t, plan.Pages(), 2*planBatch, "%s", plan)
+		require.Less(t, p.pages(t, search, "force_generic_plan"), 2*planBatch, search.sql)
 	}
 }
 

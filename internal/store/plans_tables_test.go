@@ -42,17 +42,8 @@ func newPlanTables(t *testing.T) *planTables {
 	require.NoError(t, err)
 	p := &planTables{pool: pool, store: New("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}), token: uuid.New()}
 	p.store.detected.Store(true) // the plans are PostgreSQL's, even if the server looks like Citus
-	for _, table := range planTableNames() {
-		p.exec(t, "alter table @"+table+" set (autovacuum_enabled = off)") // the tests control the statistics
-	}
+	require.NoError(t, dbtest.DisableAutovacuum(t.Context(), pool, "notifyq"))
 	return p
-}
-
-func planTableNames() []string {
-	return []string{
-		"notifications", "notification_queue", "notification_outcomes", "notification_attempts", "rate_limit_reservations",
-		"outbox_events", "outbox_signals", "operations", "channel_states", "webhook_endpoints", "claim_marks", "outcome_minutes",
-	}
 }
 
 func (p *planTables) exec(t *testing.T, sql string, args ...any) {

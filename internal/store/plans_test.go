@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -69,11 +70,12 @@ func (p *planTables) checkOne(t *testing.T, s planned, mode string) {
 		require.LessOrEqual(t, n.Looked(), max(s.most, 2*planBatch), "%s in\n%s", n.By(), plan)
 	}
 	if s.pages > 0 {
-		// An audit entry takes about 90 more pages if the session has not cached the table's catalog entries.
-		require.LessOrEqual(t, plan.PagesExcept("operations"), s.pages, "%s", plan)
+		require.LessOrEqual(t, p.pages(t, s, mode), s.pages, "%s", plan)
 	}
-	if !s.walks {
-		require.Less(t, plan.Pages(), max(planPages, 8*s.most), "%s", plan)
+
+	// A statement that keeps this wide limit on a cold connection need not run again.
+	if limit := max(planPages, 8*s.most); !s.walks && plan.Pages() >= limit {
+		require.Less(t, p.pages(t, s, mode), limit, "%s", plan)
 	}
 }
 
@@ -129,20 +131,34 @@ func (p *planTables) explain(t *testing.T, s planned, mode string) dbtest.Plan {
 	tx, err := p.pool.Begin(t.Context())
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(t.Context()) }()
+
+	return s.explain(t, tx, mode)
+}
+
+// pages returns how many pages a statement reads.
+func (p *planTables) pages(t *testing.T, s planned, mode string) int {
+	t.Helper()
+	return dbtest.CountPages(t, p.pool, func(tx pgx.Tx) int { return s.explain(t, tx, mode).Pages() })
+}
+
+func (s planned) explain(t *testing.T, tx pgx.Tx, mode string) dbtest.Plan {
+	t.Helper()
 	if !s.free {
-		_, err = tx.Exec(t.Context(), forcePlansSQL)
+		_, err := tx.Exec(t.Context(), forcePlansSQL)
 		require.NoError(t, err)
 	}
 	if s.hashed {
-		_, err = tx.Exec(t.Context(), hashedSQL)
+		_, err := tx.Exec(t.Context(), hashedSQL)
 		require.NoError(t, err)
 	}
 	if s.merged {
-		_, err = tx.Exec(t.Context(), mergedSQL)
+		_, err := tx.Exec(t.Context(), mergedSQL)
 		require.NoError(t, err)
 	}
-	_, err = tx.Exec(t.Context(), "set local plan_cache_mode = "+mode)
+
+	_, err := tx.Exec(t.Context(), "set local plan_cache_mode = "+mode)
 	require.NoError(t, err)
+
 	plan, err := dbtest.ExplainAnalyze(t.Context(), tx.Conn(), s.sql, s.args...)
 	require.NoError(t, err)
 	return plan

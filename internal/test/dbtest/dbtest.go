@@ -165,6 +165,9 @@ func checkMajor(ctx context.Context, pool *pgxpool.Pool) error {
 // searches it for leaked data.
 func settings() map[string]string {
 	all := map[string]string{"max_connections": "500", "track_activity_query_size": "16kB"}
+	if !measuring() {
+		all["autovacuum"] = "off"
+	}
 	if os.Getenv("NOTIFYQ_TEST_CTID") == "off" {
 		all["citus.version"] = "none, but a test's"
 	}

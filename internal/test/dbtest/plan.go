@@ -7,10 +7,37 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
+
+// CountPages returns what count measures on a warm connection. It calls count three times, in transactions that it rolls
+// back, and returns the lowest result.
+//
+// A cold connection reads about 100 more pages to plan statements and fill its catalog cache. The first call warms it.
+// Another test's migration can empty that cache again, even from another database, so two calls are not enough.
+func CountPages(t testing.TB, pool *pgxpool.Pool, count func(tx pgx.Tx) int) int {
+	t.Helper()
+	conn, err := pool.Acquire(t.Context())
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+	defer conn.Release()
+
+	once := func() int {
+		tx, err := conn.Begin(t.Context())
+		if err != nil {
+			t.Fatalf("dbtest: %v", err)
+		}
+		defer tx.Rollback(t.Context())
+
+		return count(tx)
+	}
+	return min(once(), once(), once())
+}
 
 // Plan is a PostgreSQL query plan.
 type Plan struct{ root PlanNode }
@@ -129,19 +156,9 @@ func (p Plan) Sorts() (sorts int) {
 	return sorts
 }
 
-// Pages returns the number of shared buffers that the statement accessed.
+// Pages returns the number of shared buffers that the statement accessed. See [CountPages].
 func (p Plan) Pages() (most int) {
 	p.root.each(func(n *PlanNode) { most = max(most, n.Hit+n.Read) })
-	return most
-}
-
-// PagesExcept is like Pages, but ignores a data-modifying CTE that writes to table and whose result is not read.
-func (p Plan) PagesExcept(table string) (most int) {
-	p.root.each(func(n *PlanNode) {
-		if n.Type != "ModifyTable" || n.Relation != table {
-			most = max(most, n.Hit+n.Read)
-		}
-	})
 	return most
 }
 

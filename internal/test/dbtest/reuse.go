@@ -81,6 +81,9 @@ func (p *schemaPool) acquire(ctx context.Context) (s pooledSchema, err error) {
 	if !reused {
 		s, err = p.create(ctx)
 	}
+	if err == nil && !reused && !measuring() {
+		err = DisableAutovacuum(ctx, p.admin, s.name)
+	}
 	if err == nil {
 		err = p.admin.QueryRow(ctx, startUseSQL, s.oid).Scan(&s.nextXID)
 	}

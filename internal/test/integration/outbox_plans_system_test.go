@@ -57,6 +57,8 @@ func drainedOutbox(t *testing.T) (url string) {
 	pool := openPool(t, url)
 	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
+	require.NoError(t, dbtest.DisableAutovacuum(t.Context(), pool, "notifyq"))
+
 	exec := func(sql string) {
 		t.Helper()
 		_, err := pool.Exec(t.Context(), sql)

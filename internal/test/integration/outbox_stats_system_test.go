@@ -11,8 +11,6 @@ func TestSystemLargeOutboxCountsAreMarkedAsEstimates(t *testing.T) {
 	b := newBundle(t)
 	const many, bound = 100_010, 100_000
 
-	// A vacuum during the updates would estimate the rows from a half-rewritten table.
-	b.exec(`alter table @outbox_events set (autovacuum_enabled = off)`)
 	b.pending(5, "1 hour", 0)
 	b.exec(`insert into @outbox_events (id, topic, key, body, failure_count)
 		select gen_random_uuid(), 't', 'k', 'b', 3 from generate_series(1, $1::int)`, many)

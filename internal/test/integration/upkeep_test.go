@@ -45,7 +45,6 @@ func TestHealthRemindsOfALargeHistoryWithoutRetention(t *testing.T) {
 	b.idleWorker()
 	b.exec(`update @workers set settings = '[]'`)
 	require.Empty(t, b.health(b.client).Reminders)
-	b.exec(`alter table @notification_outcomes set (autovacuum_enabled = off)`)
 	b.exec(`update pg_class set reltuples = 2500000 where oid = '@notification_outcomes'::regclass`)
 	defer b.exec(`analyze @notification_outcomes`)
 
@@ -64,7 +63,7 @@ func TestHealthRemindsOfALargeHistoryWithoutRetention(t *testing.T) {
 	require.NoError(t, err, reminders[0].Text)
 	size := one[float64](b, `select sum(pg_total_relation_size(oid))::float8 from pg_class
 		where relkind = 'r' and relnamespace = $1::text::regnamespace`, b.Schema)
-	require.InDelta(t, size/1e6, megabytes, 0.2) // the text is rounded, and autovacuum may add a few pages
+	require.InDelta(t, size/1e6, megabytes, 0.2) // the text is rounded
 	require.Empty(t, b.health(b.client.ForTenant("acme")).Reminders)
 
 	migration, err := b.Pool.Begin(t.Context())

@@ -52,9 +52,6 @@ func TestSystemListeningWorkerTakesNoTransactionIDs(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	b := bundleOn(t, server.New(t))
-	b.exec(`alter system set autovacuum = off`) // autovacuum uses transaction IDs too
-	b.exec(`select pg_reload_conf()`)
-	require.Eventually(t, func() bool { return one[string](b, `show autovacuum`) == "off" }, patience, poll)
 	next := func() string { return one[string](b, `select pg_snapshot_xmax(pg_current_snapshot())::text`) }
 	cfg := b.config(accepting())
 	cfg.RecordEvents = true
