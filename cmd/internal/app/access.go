@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -17,7 +18,7 @@ import (
 // newKeyRing returns a cache of the primary database's API keys. It logs read failures once per outage.
 func newKeyRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 	table := store.NewAPIKeys(schema)
-	var failing atomic.Bool
+	var failing, hadKeys, emptied atomic.Bool
 	return auth.NewRing(func(ctx context.Context) (auth.Known, error) {
 		began := time.Now()
 		keys, ever, err := table.Valid(ctx, pool)
@@ -30,12 +31,37 @@ func newKeyRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring 
 
 		failing.Store(false)
 
-		known := auth.Known{Ever: ever}
+		// Revoked keys stay in the table, so only a manual DELETE empties it. That must not open an API on loopback.
+		if ever {
+			hadKeys.Store(true)
+			emptied.Store(false)
+		} else if hadKeys.Load() && !emptied.Swap(true) {
+			log.ErrorContext(ctx, "keys.deleted")
+		}
+
+		known := auth.Known{Ever: hadKeys.Load()}
 		for _, k := range keys {
 			known.Keys = append(known.Keys, auth.Stored(k.Name, k.Tenant, k.Scopes, k.Hash, began.Add(k.Left)))
 		}
 		return known, nil
 	})
+}
+
+// awaitKeys reads the keys until one exists, so that an API without any request also learns that it must require one.
+func (n *Node) awaitKeys(ctx context.Context) {
+	s := n.cfg.Settings
+	alwaysRequired := len(s.APIKeys) > 0 || auth.RequireKeys(s.Host, nil) != nil
+	if !n.cfg.API || alwaysRequired {
+		return
+	}
+
+	n.health.AwaitReady(ctx)
+	for ctx.Err() == nil {
+		if _, err := n.keys.Find(ctx, ""); errors.Is(err, auth.ErrUnknownKey) {
+			return
+		}
+		timing.Sleep(ctx, store.ProcessInterval)
+	}
 }
 
 // consoleSessions returns the console's session store, or nil if the console is disabled.

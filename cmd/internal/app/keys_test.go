@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -197,4 +199,45 @@ func TestPublicListenerRequiresAKey(t *testing.T) {
 	_, _, code = keysCommand(t, environ, "revoke", "ann")
 	require.Zero(t, code)
 	require.NoError(t, refused(environ))
+}
+
+func TestAPIOnLoopbackKeepsRequiringAKeyAfterAllAreDeleted(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema}
+	s, err := settings.Load(environ, settings.Options{Role: settings.RoleAPI})
+	require.NoError(t, err)
+
+	out := &buffer{}
+	n, err := NewNode(t.Context(), NodeConfig{Name: "notifyq-api", Settings: s, Logger: NewLogger(out, s.LogLevel), API: true})
+	require.NoError(t, err)
+	defer n.Close()
+
+	create := func() string {
+		secret, _, code := keysCommand(t, environ, "create", "ann", "-tenant", "*", "-scopes", "read")
+		require.Zero(t, code)
+		return strings.TrimSpace(secret)
+	}
+	status := func(key string) int {
+		n.keys.Reload(t.Context())
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/notifications", nil)
+		if key != "" {
+			r.Header.Set("Authorization", "Bearer "+key)
+		}
+
+		w := httptest.NewRecorder()
+		n.handler.ServeHTTP(w, r)
+		return w.Code
+	}
+
+	// No request arrives while the key exists.
+	deleted := create()
+	n.awaitKeys(t.Context())
+	_, err = db.Pool.Exec(t.Context(), "delete from "+db.Schema+".api_keys")
+	require.NoError(t, err)
+
+	require.Equal(t, http.StatusUnauthorized, status(""))
+	require.Equal(t, http.StatusUnauthorized, status(deleted))
+	require.Equal(t, 1, strings.Count(out.String(), "keys.deleted"))
+	require.Equal(t, http.StatusOK, status(create()))
 }

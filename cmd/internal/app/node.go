@@ -392,6 +392,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	wg.Go(func() { n.metrics.Run(serveCtx) })
 	wg.Go(func() { n.health.Watch(serveCtx) })
 	wg.Go(func() { n.expectReports(serveCtx) })
+	wg.Go(func() { n.awaitKeys(workCtx) })
 	wg.Go(func() { n.register(workCtx) })
 	wg.Go(func() { n.checkBroker(workCtx) })
 
