@@ -198,25 +198,42 @@ func (p *endpoints) refresh(ctx context.Context) error {
 	const batchSize = 1000
 
 	for batch := range slices.Chunk(p.list(), batchSize) {
-		byKey := make(map[store.EndpointKey]*endpoint, len(batch))
-		keys := make([]store.EndpointKey, len(batch))
-		for i, ep := range batch {
-			keys[i] = ep.info.key()
-			byKey[keys[i]] = ep
-		}
-
-		err := p.relay.taskCall(ctx, func(ctx context.Context) error {
-			rows, err := p.relay.cfg.Store.Endpoints(ctx, p.relay.cfg.Pool, keys)
-			for _, row := range rows { // also those that were read before an error
-				p.update(byKey[row.EndpointKey], row)
-			}
-			return err
-		})
+		err := p.relay.taskCall(ctx, func(ctx context.Context) error { return p.refreshBatch(ctx, batch) })
 		if err != nil {
 			return err
 		}
 	}
 
+	return nil
+}
+
+func (p *endpoints) refreshBatch(ctx context.Context, batch []*endpoint) error {
+	unread := make(map[store.EndpointKey]*endpoint, len(batch))
+	for _, ep := range batch {
+		unread[ep.info.key()] = ep
+	}
+
+	rows, err := p.relay.cfg.Store.Endpoints(ctx, p.relay.cfg.Pool, slices.Collect(maps.Keys(unread)))
+	for _, row := range rows { // also those that were read before an error
+		p.update(unread[row.EndpointKey], row)
+		delete(unread, row.EndpointKey)
+	}
+	if err != nil {
+		return err
+	}
+	if len(unread) == 0 {
+		return nil
+	}
+
+	// An endpoint whose row was deleted could be neither disabled nor enabled.
+	rows, err = p.relay.cfg.Store.RegisterEndpoints(ctx, p.relay.cfg.Pool, slices.Collect(maps.Keys(unread)))
+	if err != nil {
+		return err
+	}
+
+	for _, row := range rows {
+		p.update(unread[row.EndpointKey], row)
+	}
 	return nil
 }
 
