@@ -544,6 +544,10 @@ func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure,
 				return err
 			}
 
+			if err := c.store.EndStateless(ctx, q, found[:limit]); err != nil {
+				return err
+			}
+
 			if !erasure.Before.IsZero() { // this is a replay
 				return c.store.EndLostClaims(ctx, q, found[:limit])
 			}

@@ -92,6 +92,10 @@ const CauseTenantPaused CauseCode = "tenant_paused"
 // CauseUserTiming means that the job waits for the digest or the quiet hours that its user has chosen.
 const CauseUserTiming CauseCode = "user_timing"
 
+// CauseStateLost means that the job's queue row or outcome was deleted with SQL. The job may have been sent. It reads as
+// pending, but is never requeued.
+const CauseStateLost CauseCode = "state_lost"
+
 // Causes for the items of a digest.
 const (
 	CauseDigestWindow CauseCode = "digest_window" // the item is waiting for its window to end

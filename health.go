@@ -172,6 +172,10 @@ const (
 	ProblemKeysBlocked       ProblemCode = "keys_blocked"       // an ordered event is parked, or has failed three times
 )
 
+// ProblemSuppressionKeyLost means that suppressions no longer apply, because the key of their hashes was deleted or replaced.
+// The check hashes the addresses of the oldest and the newest 100 entries again.
+const ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
+
 // Problems of jobs that wait for their tenant's limits, and therefore do not count as lag; see [TenantLimits].
 const (
 	ProblemTenantPaused  ProblemCode = "tenant_paused"  // due jobs wait because an operator paused their tenant

@@ -144,7 +144,7 @@ func (r *replay) findCalls() replayedCalls {
 
 // isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
 func isCancellation(event *journal.Event) bool {
-	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
+	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonStateLost, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
 	return event.Outcome == store.RequestCancelled || (event.Outcome == store.RequestUnknown && !slices.Contains(failures, event.Reason))
 }
 

@@ -438,6 +438,8 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 		Channels:     channelNames(cfg.Channels),
 		Hooks:        cfg.Hooks(),
 		Settings:     append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...),
+		Events:       w.cfg.RecordEvents,
+		CheckEvery:   min(10*w.cfg.RecoveryInterval, store.HeartbeatInterval),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
 	})

@@ -77,6 +77,7 @@ var reasonDescriptions = map[string]string{
 	"":                         "No error was recorded.",
 	notifyq.ReasonExpired:      "The job expired before it could be sent.",
 	notifyq.ReasonRefused:      "The provider rejected the job without an error message.",
+	notifyq.ReasonStateLost:    "The state of the fallback's primary job was deleted.",
 	notifyq.ReasonNotAllowed:   "The list of allowed recipients refused the job.",
 	notifyq.ReasonExhausted:    "The last attempt failed without an error message.",
 	notifyq.ReasonLeaseExpired: "The lease expired before a worker recorded a result.",

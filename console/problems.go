@@ -118,7 +118,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return parkedEventsURL(p.Endpoint)
 	case notifyq.ProblemKeysBlocked:
 		return blockedKeysURL
-	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated:
+	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated, notifyq.ProblemSuppressionKeyLost:
 		return "" // no page has more than the advice
 	case notifyq.ProblemEventsFailing, notifyq.ProblemEventsLagging:
 		return "receivers"

@@ -161,6 +161,7 @@ var reasonLabels = map[string]string{
 	notifyq.ReasonExhausted:    "retries exhausted",
 	notifyq.ReasonAmbiguous:    "outcome unknown",
 	notifyq.ReasonLeaseExpired: "lease expired",
+	notifyq.ReasonStateLost:    "primary job's state lost",
 	notifyq.ReasonNotAllowed:   "recipient not allowed",
 }
 

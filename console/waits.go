@@ -13,6 +13,7 @@ import (
 // waitLabels names the causes that delay a job. A job with another cause waits only for its due time or its turn.
 var waitLabels = map[notifyq.CauseCode]string{
 	notifyq.CauseCancelling: "Being cancelled",
+	notifyq.CauseStateLost:  "State lost",
 	notifyq.CauseExpired:    "Expired",
 	notifyq.CauseWorkerGone: "Its worker is not responding",
 

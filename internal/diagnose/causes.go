@@ -36,6 +36,7 @@ type CauseCode string
 
 // The values of notifyq.CauseCode.
 const (
+	CauseStateLost        CauseCode = "state_lost"
 	CauseCancelling       CauseCode = "cancelling"
 	CauseGroupPaused      CauseCode = "group_paused"
 	CauseDelivering       CauseCode = "delivering"
@@ -92,6 +93,7 @@ type causeRow struct {
 var causeTable = map[CauseCode]causeRow{
 	CauseDelivering: {withoutAdvice, describeDelivering},
 	CauseWorkerGone: {withoutAdvice, describeWorkerGone},
+	CauseStateLost:  {withAdvice, describeStateLost},
 
 	CauseCancelling:      {withAdvice, describeCancelling},
 	CauseExpired:         {withAdvice, describeExpired},
@@ -170,6 +172,13 @@ func causesForTenant(causes []Cause) []Cause {
 	}
 
 	return visible
+}
+
+func describeStateLost(*jobState) Cause {
+	return Cause{
+		Text:   "The job's queue row or outcome was deleted outside notifyq. It may have been sent, so it is never requeued.",
+		Advice: Advice{Do: "If the recipient still needs it, schedule it again with a new idempotency key."},
+	}
 }
 
 func describeDelivering(state *jobState) Cause {
@@ -257,7 +266,10 @@ func (s *jobState) expiredDuring() CauseCode {
 
 func describeGroupPaused(state *jobState) Cause {
 	if !state.groupPaused() {
-		return Cause{Text: "The job's group is being resumed. A worker will make the job due."}
+		return Cause{
+			Text:   "The job's group is being resumed. A worker will make the job due.",
+			Advice: Advice{Do: "If the job keeps waiting although workers run, pause and resume the group again."},
+		}
 	}
 
 	if state.groupPausedInAll {
@@ -566,6 +578,12 @@ func describeFailed(state *jobState) Cause {
 	}
 	if state.Job.Reason == reasonExpired {
 		return Cause{Text: state.expiredText(), Advice: state.sendAgainAdvice()}
+	}
+	if state.Job.Reason == store.ReasonStateLost {
+		return Cause{
+			Text:   "The fallback failed, because its primary's queue row or outcome was deleted outside notifyq.",
+			Advice: describeStateLost(state).Advice,
+		}
 	}
 
 	rejected := "The provider permanently rejected the job"

@@ -98,6 +98,11 @@ var ownCauses = map[CauseCode]causeCase{
 	CauseQuietHours: {
 		waitingFor("category news quiet 1 acme"), "The recipient is in the quiet hours of the news category. The job is deferred until {later}.", "", "",
 	},
+	CauseStateLost: {
+		func(s *jobState) { s.Job.NextAttemptAt = time.Time{} },
+		"The job's queue row or outcome was deleted outside notifyq. It may have been sent, so it is never requeued.",
+		"If the recipient still needs it, schedule it again with a new idempotency key.", "",
+	},
 	CauseUserTiming: {waitingFor("category news user 1 acme"), "The user has chosen quiet hours. The job is deferred until {later}.", "", ""},
 	CauseCategoryLimit: {
 		waitingFor("category news limit 1 acme"), "The recipient has reached a limit of the news category. The job is deferred until {later}.", "", "",

@@ -74,7 +74,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 // loadDelays reads the group, waitlist, holds and tenant limits that can delay an unfinished job.
 func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 	job := &state.Job
-	if job.Status > store.StatusProcessing {
+	if job.Status > store.StatusProcessing || job.StateLost() {
 		return nil
 	}
 
@@ -257,6 +257,8 @@ func (s *jobState) explain() []Cause {
 	var causes []Cause
 	status := s.Job.Status
 	switch {
+	case s.Job.StateLost():
+		causes = []Cause{s.cause(CauseStateLost)}
 	case status == store.StatusPending && s.cancelRequested:
 		causes = []Cause{s.cause(CauseCancelling)}
 	case status == store.StatusPending && s.waitsForPrimary() && !s.hasExpired():

@@ -525,6 +525,16 @@ func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
 // optOutProblems finds the faults that keep recipients' opt-outs from arriving.
 func (s *snapshot) optOutProblems() []Problem {
 	var problems []Problem
+	if s.secretLost {
+		problems = append(problems, Problem{
+			Code:  ProblemSuppressionKeyLost,
+			Level: LevelCritical,
+			Text:  "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.",
+			Advice: Advice{Do: "Pause the channels, and restore that table's row from a backup. " +
+				"Then follow \"Rows deleted with SQL\" in docs/reference/alerts.md."},
+		})
+	}
+
 	for _, r := range s.rejected {
 		problems = append(problems, Problem{
 			Code:   ProblemReportsRejected,

@@ -182,6 +182,10 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.outbox.OldestPending, s.outbox.Pending = time.Minute, 7 },
 		LevelWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
 	},
+	ProblemSuppressionKeyLost: {
+		func(s *snapshot) { s.secretLost = true },
+		LevelCritical, operatorOnly, "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.", "",
+	},
 	ProblemKeysBlocked: {
 		func(s *snapshot) { s.blockedKeys.Count = 2 },
 		LevelWarning, operatorOnly, "Ordered events are blocked for 2 keys, whose first event is parked or keeps failing.", "notifyq events -blocked",

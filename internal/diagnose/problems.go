@@ -96,6 +96,8 @@ const (
 	ProblemPublishersCompete ProblemCode = "publishers_compete"
 	ProblemNoRelay           ProblemCode = "no_relay"
 	ProblemKeysBlocked       ProblemCode = "keys_blocked"
+
+	ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
 )
 
 // problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, redrives and webhook
@@ -144,6 +146,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemPublishersCompete: operatorOnly,
 	ProblemNoRelay:           operatorOnly,
 	ProblemKeysBlocked:       operatorOnly,
+
+	ProblemSuppressionKeyLost: operatorOnly,
 }
 
 func problemsForTenant(problems []Problem) []Problem {

@@ -112,6 +112,7 @@ type snapshot struct {
 
 	processes    []store.Process              // only in the operator's snapshot
 	missingFiles []templateaccess.MissingFile // likewise
+	secretLost   bool                         // likewise
 	unreadable   []store.UnreadableEndpoint
 
 	// These are read only if a rule needs them.
@@ -261,6 +262,14 @@ func (r Reader) checkDeliveries(ctx context.Context, snap *snapshot) error {
 	}
 
 	snap.reputations, err = r.Store.Reputations(ctx, r.Pool, r.Tenant, fewestBounces, fewestComplaints)
+	if err != nil {
+		return err
+	}
+	if r.Tenant != nil {
+		return nil
+	}
+
+	snap.secretLost, err = r.Store.SecretLost(ctx, r.Pool)
 	return err
 }
 

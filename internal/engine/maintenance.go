@@ -40,6 +40,10 @@ func (e *Engine) maintain(ctx context.Context) {
 		NewRedrive:  e.newRedrive,
 		NewSweep:    e.newSweep,
 		UsageRead:   e.usageRead,
+		RateLimits:  e.longestWindow() > 0,
+	}
+	for _, ch := range e.cfg.Channels {
+		queue.Channels = append(queue.Channels, ch.Channel)
 	}
 
 	keep := retention.Policy{
@@ -76,7 +80,7 @@ func (e *Engine) applyMaintenance(c maintenance.Changes) {
 	e.counts.accountFailures.Add(int64(c.OnAccounts))
 	e.counts.isolated.Add(int64(c.Isolated))
 
-	if c.Requeued+c.Redriven+c.Resumed > 0 {
+	if c.Requeued+c.Redriven+c.Resumed+c.Dangling > 0 {
 		e.jobs.requestClaim()
 	}
 }

@@ -36,6 +36,9 @@ type Queue struct {
 	Every  time.Duration
 	Events bool // write an outbox event for each job that a task ends
 
+	Channels   []string // the worker's
+	RateLimits bool     // the worker has limits for recipients
+
 	// OutageDelay returns how long the tasks must wait. After a database outage, workers first write the outcomes that
 	// they still hold; recovering those claims would deliver the jobs again.
 	OutageDelay func() time.Duration
@@ -60,6 +63,7 @@ type Changes struct {
 	Expired      int
 	Redriven     int
 	Resumed      int
+	Dangling     int // deleted queue rows that blocked other jobs
 
 	Isolated int // part of Expired; see store.Expired
 
@@ -95,6 +99,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "bounce counts", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneBounceCounts)},
 		{Name: "report rejections", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneRejections)},
 		{Name: "offline workers", Every: min(rarely, store.HeartbeatInterval/2), Step: q.sweepWorkers()},
+		q.repairTask(),
 	}
 }
 

@@ -139,14 +139,16 @@ type FallbackVerdict struct {
 	// Only DecideFallbacks sets these. Of several primaries, Primary is an untried one if possible, and otherwise an unfinished one.
 	Primary   Primary
 	Primaries []Claimed
+	StateLost bool // a primary has neither a queue row nor an outcome
 }
 
 // Primary describes a fallback's primary for the pre-send checks.
 type Primary struct {
 	Claimed // only the ID, the tenant, the channel, the recipient, the payload, ExpiresIn and TriedFor
 
-	queued   bool
-	WaitsFor string
+	queued    bool
+	stateLost bool
+	WaitsFor  string
 
 	// Untried is true if it has had no call before the deadline, and no pause or open circuit stops its channel.
 	Untried bool
@@ -162,7 +164,8 @@ type Primary struct {
 var primariesSQL = register(`
 select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
        (select b.body from (select `+claimedPayloadSQL+`) b (body) where strpos(b.body::text, '"subscription"') > 0),
-       q.id is not null, coalesce(q.waits_for, ''),
+       q.id is not null, q.id is null and not exists (select from @notification_outcomes o where o.id = n.id offset 0),
+       coalesce(q.waits_for, ''),
        coalesce(q.last_error is null and q.attempt_count = q.status and coalesce(q.locked_at > f.deadline, true)
                 and coalesce(q.expires_at > statement_timestamp(), true) and not exists (
                     select`+coveringStatesSQL("n.channel")+`
@@ -197,6 +200,7 @@ func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, primary Primary, e
 		&primary.RecipientKey,
 		&primary.Payload,
 		&primary.queued,
+		&primary.stateLost,
 		&primary.WaitsFor,
 		&primary.Untried,
 		&primary.Served,
@@ -257,6 +261,7 @@ func (s *Store) DecideFallbacks(
 				verdict.Primary = primary
 			}
 
+			verdict.StateLost = verdict.StateLost || primary.stateLost
 			verdict.Primaries = append(verdict.Primaries, primary.Claimed)
 			verdicts[id] = verdict
 			return nil

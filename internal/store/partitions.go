@@ -178,13 +178,13 @@ func (c Candidate) Range() Range {
 }
 
 var candidatesSQL = register(`
-select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error is not null,
-       (select n.recipient from @notifications n where n.id = q.id)
+select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error is not null, n.recipient
   from unnest($2::smallint[], $3::text[], $4::text[], $5::int[]) as f(priority, tenant, subqueue, cap)
  cross join lateral (
      ({due} order by q.next_attempt_at desc, q.id desc limit f.cap)
      union all
-     ({due} order by q.next_attempt_at, q.id limit f.cap)) q`, "{due}", `
+     ({due} order by q.next_attempt_at, q.id limit f.cap)) q
+ cross join lateral (select n.recipient from @notifications n where n.id = q.id offset 0) n`, "{due}", `
       select q.next_attempt_at, q.id, q.last_error from @notification_queue q
        where {in partition} and q.next_attempt_at <= statement_timestamp()
          and (q.expires_at is null or q.expires_at > statement_timestamp())`,

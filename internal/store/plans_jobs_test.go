@@ -136,7 +136,40 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		},
 		"primaries": {
 			sql: p.store.sql(primariesSQL), args: []any{uuids(p.ids())},
-			reads: []string{"notifications_pkey", "notification_queue_pkey", "channel_states_pkey", "Seq Scan on workers"},
+			reads: []string{"notifications_pkey", "notification_queue_pkey", outcomeByID, "channel_states_pkey", "Seq Scan on workers"},
+		},
+		"find dangling": {
+			sql:   p.store.sql(findDanglingSQL),
+			args:  []any{"", planBatch},
+			reads: []string{"notification_queue_flow", "tenant_limits_pkey", jobByID},
+			walks: true,
+		},
+		"has due jobs": {
+			sql:   p.store.sql(hasDueJobsSQL),
+			args:  []any{[]string{"EMAIL"}},
+			reads: []string{"notification_queue_due"},
+			walks: true,
+		},
+		"delete dangling": {
+			sql:  p.store.sql(deleteDanglingSQL),
+			args: []any{pgUUID(uuid.Nil), planBatch},
+			reads: []string{
+				"notification_queue_pkey", "tenant_limits_pkey", jobByID,
+				"notification_attempts_pkey", "rate_limit_reservations_pkey", "delivery_reports_pkey",
+			},
+			walks: true,
+		},
+		"delete dangling bookings": {
+			sql:   p.store.sql(deleteDanglingBookingsSQL),
+			args:  []any{pgUUID(uuid.Nil), planBatch},
+			reads: []string{"rate_limit_reservations_pkey", "notification_queue_pkey", outcomeByID},
+			walks: true,
+		},
+		"sample suppressions": {sql: p.store.sql(sampleSuppressionsSQL), reads: []string{"suppressions_created"}},
+		"end stateless": {
+			sql:   p.store.sql(endStatelessSQL),
+			args:  []any{uuids(p.ids())},
+			reads: []string{jobByID, "notification_queue_pkey", outcomeByID},
 		},
 		"fallbacks of jobs": {sql: p.store.sql(fallbacksOfSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},
 		"erase primaries":   {sql: p.store.sql(erasePrimariesSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"crypto/rand"
 	"slices"
 	"time"
 
@@ -245,16 +244,12 @@ var (
 // SetRecordEvents stores whether workers write events, which Settle follows in any process. With events, it also creates the
 // secret, so that backups have it before the first event with a hash.
 func (s *Store) SetRecordEvents(ctx context.Context, pool *pgxpool.Pool, on bool) error {
-	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		if !on {
-			b.Queue(s.sql(stopEventsSQL))
-			return
-		}
+	if !on {
+		return poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(stopEventsSQL)) })
+	}
 
-		var secret Secret
-		_, _ = rand.Read(secret[:]) // never fails
-
-		b.Queue(s.sql(startEventsSQL))
-		b.Queue(s.sql(createSecretSQL), secret[:])
-	})
+	if _, err := s.Secret(ctx, pool); err != nil {
+		return err
+	}
+	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(startEventsSQL)) })
 }

@@ -974,8 +974,7 @@ select o.reason, o.private_reason from "notifyq".notification_outcomes o
  where $3::text is null and o.status = any(array[5::smallint]) and o.status <> 2 order by o.status desc, o.id desc limit $2) o;
 
 -- name: store.candidatesSQL
-select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error is not null,
-       (select n.recipient from "notifyq".notifications n where n.id = q.id)
+select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error is not null, n.recipient
   from unnest($2::smallint[], $3::text[], $4::text[], $5::int[]) as f(priority, tenant, subqueue, cap)
  cross join lateral (
      (
@@ -986,7 +985,8 @@ select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error i
      (
       select q.next_attempt_at, q.id, q.last_error from "notifyq".notification_queue q
        where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = ($1::text || chr(f.priority) || f.tenant || chr(1) || f.subqueue) and q.next_attempt_at <= statement_timestamp()
-         and (q.expires_at is null or q.expires_at > statement_timestamp()) order by q.next_attempt_at, q.id limit f.cap)) q;
+         and (q.expires_at is null or q.expires_at > statement_timestamp()) order by q.next_attempt_at, q.id limit f.cap)) q
+ cross join lateral (select n.recipient from "notifyq".notifications n where n.id = q.id offset 0) n;
 
 -- name: store.capRoomSQL
 select "notifyq".cap_room($1::text, $2::text);
@@ -2251,6 +2251,43 @@ with shared_clock as materialized (select statement_timestamp() as now), back as
 )
 select id from back;
 
+-- name: store.deleteDanglingBookingsSQL
+with walk as materialized (
+    select r.job_id as id,
+           case when r.booked then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
+                               and not exists (select from "notifyq".notification_outcomes o where o.id = r.job_id offset 0) end as dangling
+      from "notifyq".rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
+), mine as materialized (
+    select r.job_id
+      from walk
+     cross join lateral (select r.job_id from "notifyq".rate_limit_reservations r where r.job_id = walk.id for update skip locked) r
+     where walk.dangling
+), gone as (
+    delete from "notifyq".rate_limit_reservations r using mine where r.job_id = any(array[mine.job_id])
+)
+select count(*), (select count(*) from mine), max(id::text)::uuid from walk;
+
+-- name: store.deleteDanglingSQL
+with walk as materialized (
+    select q.id, case when q.next_attempt_at < statement_timestamp() + interval '10 minutes'
+              or q.tenant <> '' and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
+            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end as blocks from "notifyq".notification_queue q where q.id > $1::uuid order by q.id limit $2
+), mine as materialized (
+    select q.id
+      from walk
+     cross join lateral (select q.id from "notifyq".notification_queue q where q.id = walk.id and q.status + 0 = 0 for update) q
+     where walk.blocks
+), gone as (
+    delete from "notifyq".notification_queue q using mine where q.id = any(array[mine.id])
+), attempt as (
+    delete from "notifyq".notification_attempts a using mine where a.id = any(array[mine.id])
+), slot as (
+    delete from "notifyq".rate_limit_reservations r using mine where r.job_id = any(array[mine.id]) and r.booked
+), reports as (
+    delete from "notifyq".delivery_reports r using mine where r.job_id = any(array[mine.id])
+)
+select count(*), (select count(*) from mine), max(id::text)::uuid from walk;
+
 -- name: store.deleteDeliveriesSQL
 with mine as materialized (
     select e.id from "notifyq".webhook_deliveries e where e.endpoint_id = $1 order by num_nonnulls(e.published_at, e.parked_at, e.parked_at) limit 10000 for update skip locked
@@ -2909,6 +2946,18 @@ with shared_clock as materialized (select statement_timestamp() as now), gone as
     delete from "notifyq".rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
 )
 select count(*) from gone;
+
+-- name: store.endStatelessSQL
+with lost as materialized (
+    select n.id, n.tenant, n.max_attempts
+      from unnest($1::uuid[]) x (id)
+      join "notifyq".notifications n on n.id = any(array[x.id])
+     where not exists (select from "notifyq".notification_outcomes o where o.id = x.id offset 0)
+       and not exists (select from "notifyq".notification_queue q where q.id = x.id offset 0)
+)
+insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reason)
+select id, tenant, 5, statement_timestamp(), 0, max_attempts, 'erased' from lost
+on conflict do nothing;
 
 -- name: store.endedSQL
 with gone as (
@@ -3603,6 +3652,24 @@ with page as materialized (
 )
 select (select count(*) from page), (select min(id::text)::uuid from page), array(select page.id from page where page.copied order by page.id desc);
 
+-- name: store.findDanglingSQL
+with recursive walk (key, id, tenant, next_attempt_at, step) as (
+    select $1::text collate "C", null::uuid, '' collate "C", null::timestamptz, 0
+    union all
+    select f.*, w.step + 1
+      from walk w
+     cross join lateral (
+         select (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue), q.id, q.tenant, q.next_attempt_at
+           from "notifyq".notification_queue q
+          where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) > w.key and (q.expires_at is null or q.expires_at > statement_timestamp())
+          order by (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue), q.next_attempt_at
+          limit 1) f
+     where w.step < $2::int
+)
+select coalesce(bool_or(case when q.next_attempt_at < statement_timestamp() + interval '1 minute'
+              or q.tenant <> '' and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
+            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end), false), case when count(*) = $2::int then max(q.key) else '' end from walk q where q.step > 0;
+
 -- name: store.findDigestItemsSQL
 select b.position - 1, x.id, x.bytes
   from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::uuid[]) with ordinality as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item, position)
@@ -4039,12 +4106,26 @@ select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
 
+-- name: store.hasDueJobsSQL
+select exists (
+    select from unnest($1::text[]) as c(channel)
+     cross join unnest(array[1, 2, 3]::smallint[]) as p(priority)
+     cross join lateral (
+         select from "notifyq".notification_queue q
+          where q.status = 0 and q.channel = c.channel and q.priority = p.priority and q.next_attempt_at <= statement_timestamp()
+          order by q.next_attempt_at desc
+          limit 1) due);
+
 -- name: store.hasOrderedEventsSQL
 select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
          order by e.order_key limit 1) is not null;
 
 -- name: store.hasRecentEventsSQL
 select exists (select from (select e.tenant from "notifyq".outbox_events e order by e.id desc limit $2) e where e.tenant = $1);
+
+-- name: store.hasUnkeyedHashesSQL
+select not exists (select from "notifyq".suppression_secret k where k.only_row)
+       and exists (select from "notifyq".suppressions s where s.address is null and coalesce(s.expires_at, 'infinity') > statement_timestamp());
 
 -- name: store.hashedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),
@@ -5443,12 +5524,18 @@ update "notifyq".notifications n set expires_at = mine.expiry from mine where n.
 insert into "notifyq".channel_states (channel, urgent_at) values ($1, statement_timestamp())
 on conflict (channel) do update set urgent_at = excluded.urgent_at;
 
+-- name: store.markSecretSQL
+insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
+
 -- name: store.markedJobsSQL
 select q.id from "notifyq".notification_queue q where q.cancel_reason is not null and q.status + 0 = 0
  order by q.id limit $1 for update skip locked;
 
 -- name: store.markedSQL
 select coalesce(current_setting('notifyq.transaction', true), '') = 'open';
+
+-- name: store.mayCheckSecretSQL
+select has_table_privilege('"notifyq".suppression_secret', 'select') and has_table_privilege('"notifyq".suppressions', 'select');
 
 -- name: store.mayGrantKeysSQL
 select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc;
@@ -5987,7 +6074,8 @@ select waits_for from walk where n > 0 and waits_for is not null;
 -- name: store.primariesSQL
 select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
        (select b.body from (select case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end) b (body) where strpos(b.body::text, '"subscription"') > 0),
-       q.id is not null, coalesce(q.waits_for, ''),
+       q.id is not null, q.id is null and not exists (select from "notifyq".notification_outcomes o where o.id = n.id offset 0),
+       coalesce(q.waits_for, ''),
        coalesce(q.last_error is null and q.attempt_count = q.status and coalesce(q.locked_at > f.deadline, true)
                 and coalesce(q.expires_at > statement_timestamp(), true) and not exists (
                     select from "notifyq".channel_states c where c.channel between split_part(n.channel, '.', 1) and n.channel and starts_with(n.channel || '.', c.channel || '.')
@@ -7593,6 +7681,11 @@ select k.name, k.target from unnest($1::text[], $2::text[]) as k(name, target) g
 on conflict (name, target) do update set met_at = excluded.met_at
 returning w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason;
 
+-- name: store.registrationSQL
+select true, not exists (select from "notifyq".worker_options w where w.name = 'record_events')
+             and not exists (select from "notifyq".workers later where later.started_at > own.started_at and later.gone_at is null)
+  from "notifyq".workers own where own.id = $1;
+
 -- name: store.rejectionsSQL
 select r.tenant, r.provider, r.since from "notifyq".report_rejections r
  where ($1::text is null or r.tenant = $1) and not r.last_at < statement_timestamp() - interval '24 hours' order by r.tenant, r.provider limit 20;
@@ -8492,6 +8585,13 @@ select p.tenant from "notifyq".tenant_purges p where p.finished_at is null order
 select r.id, coalesce((extract(epoch from greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) - interval '5 seconds' - statement_timestamp()) * 1000000)::bigint, 0)
   from "notifyq".redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100;
 
+-- name: store.sampleSuppressionsSQL
+select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
+       coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '')
+  from ((select * from "notifyq".suppressions s where s.channel <> '' order by s.created_at, s.id limit 100) union all (select * from "notifyq".suppressions s where s.channel <> '' order by s.created_at desc, s.id desc limit 100)) s
+ where coalesce(s.expires_at, 'infinity') > statement_timestamp();
+
 -- name: store.sampledHeadersOrOrderSQL
 select count(*) > 0
   from ((select e.headers, e.order_key from "notifyq".outbox_events e where e.published_at is not null and e.topic is not null
@@ -8568,6 +8668,9 @@ select coalesce(sum(pg_catalog.pg_total_relation_size(c.oid)), 0)::bigint
   from pg_catalog.pg_class c
  where c.relname = any($1::text[]::name[]) and not (current_setting('citus.version', true) is not null)
    and c.relnamespace = (select n.relnamespace from pg_catalog.pg_class n where n.oid = '"notifyq".notifications'::regclass);
+
+-- name: store.secretMarkedSQL
+select exists (select from "notifyq".worker_options w where w.name = $1::text);
 
 -- name: store.secretSQL
 select k.secret from "notifyq".suppression_secret k where k.only_row;

@@ -24,12 +24,13 @@ type Store struct {
 	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
 	RestoreEvents bool
 
-	schema   string
-	expander *strings.Replacer
-	variants map[statement]statement  // see UseDeliveries
-	texts    []atomic.Pointer[string] // indexed by statement; see render
-	ctidMode atomic.Int32             // CTIDMode
-	secret   atomic.Pointer[Secret]   // see SuppressionsOf
+	schema       string
+	expander     *strings.Replacer
+	variants     map[statement]statement  // see UseDeliveries
+	texts        []atomic.Pointer[string] // indexed by statement; see render
+	ctidMode     atomic.Int32             // CTIDMode
+	secret       atomic.Pointer[Secret]   // see SuppressionsOf
+	formerSecret atomic.Pointer[Secret]   // likewise
 
 	largeGroups largeGroups
 	orderInUse  atomic.Bool

@@ -349,10 +349,17 @@ func (s *Store) Suppression(ctx context.Context, q Querier, id uuid.UUID) (Suppr
 var suppressionsOfSQL = register(selectSuppressionsSQL + ` where s.address_hash = any($1::bigint[]) and ` + unexpiredSQL)
 
 // SuppressionsOf returns the unexpired entries of each canonical address, in all tenants and channels. It hashes with the
-// cached secret and verifies it in the same round trip, because the schema may have been restored or recreated.
+// cached secret and verifies it in the same round trip, because the schema may have been restored or recreated. If the secret
+// changes, the former one still finds its entries for as long as this process runs.
 func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresses []string) (map[string][]Suppression, error) {
 	cached := cmp.Or(s.secret.Load(), new(Secret))
+	hashed := addresses
 	hashes := cached.hashes(addresses)
+	if former := s.formerSecret.Load(); former != nil && *former != *cached {
+		hashed = slices.Concat(addresses, addresses)
+		hashes = append(hashes, former.hashes(addresses)...)
+	}
+
 	var secret Secret
 	var found []Suppression
 
@@ -366,6 +373,9 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 
 	// The hashes came from an outdated secret. Repeat the lookup with the stored one.
 	if secret != *cached {
+		if *cached != (Secret{}) {
+			s.formerSecret.Store(cached)
+		}
 		s.secret.Store(&secret)
 		return s.SuppressionsOf(ctx, pool, addresses)
 	}
@@ -373,7 +383,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 		return nil, nil
 	}
 
-	byAddress := suppressionsByAddress(found, addresses, hashes)
+	byAddress := suppressionsByAddress(found, hashed, hashes)
 	return byAddress, s.findSpared(ctx, pool, byAddress)
 }
 
@@ -410,7 +420,8 @@ func suppressionsByAddress(found []Suppression, addresses []string, hashes []int
 	byAddress := make(map[string][]Suppression)
 	for i, hash := range hashes {
 		if entries := byHash[hash]; entries != nil {
-			byAddress[addresses[i]] = entries
+			byAddress[addresses[i]] = append(byAddress[addresses[i]], entries...)
+			delete(byHash, hash) // an address can be listed twice
 		}
 	}
 	return byAddress

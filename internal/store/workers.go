@@ -82,6 +82,29 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, worker *Wor
 	})
 }
 
+// The worker that started last decides whether events are recorded.
+var registrationSQL = register(`
+select true, not ` + recordsEventsSQL + `
+             and not exists (select from @workers later where later.started_at > own.started_at and later.gone_at is null)
+  from @workers own where own.id = $1`)
+
+// Registration is what remains of the rows that a worker wrote at its start.
+type Registration struct {
+	Listed      bool
+	EventsUnset bool // the option of SetRecordEvents is off, although no later worker runs that could have turned it off
+}
+
+// Registration reads a worker's registration.
+func (s *Store) Registration(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) (Registration, error) {
+	var found Registration
+	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		b.Queue(s.sql(registrationSQL), pgUUID(id)).Query(func(rows pgx.Rows) error {
+			return scanOptional(rows, &found.Listed, &found.EventsUnset)
+		})
+	})
+	return found, err
+}
+
 // RemoveWorker deletes the row of a worker that has stopped.
 func (s *Store) RemoveWorker(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
 	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {

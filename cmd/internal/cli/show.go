@@ -123,7 +123,7 @@ func (s *session) nextAttempt(j *job) string {
 	const pausedYear = 9999 // the jobs of a paused group are deferred to this year
 
 	switch {
-	case j.Status != "PENDING":
+	case j.Status != "PENDING", j.NextAttemptAt.IsZero():
 		return ""
 	case j.Group != "" && j.NextAttemptAt.UTC().Year() == pausedYear:
 		return "when the group is resumed"

@@ -5,6 +5,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -35,6 +36,10 @@ type Config struct {
 	Channels []string
 	Hooks    store.Hooks
 	Settings []registration.Setting
+	Events   bool // the worker records events
+
+	// CheckEvery is how often the worker checks that nobody has deleted its row. The default is store.HeartbeatInterval.
+	CheckEvery time.Duration
 
 	// OpenCircuits returns the channels whose circuits are open on this worker.
 	OpenCircuits func() []store.OpenCircuit
@@ -52,6 +57,7 @@ type Entry struct {
 	draining    atomic.Bool
 	changed     chan struct{}
 	written     bool // the row has been written at least once
+	checkedAt   time.Time
 }
 
 // callTimeout limits each write, and shutdownTimeout limits the write at shutdown.
@@ -62,6 +68,7 @@ const (
 
 // New returns an Entry. Call Run to write it.
 func New(cfg Config) *Entry {
+	cfg.CheckEvery = cmp.Or(cfg.CheckEvery, store.HeartbeatInterval)
 	return &Entry{cfg: cfg, id: uuid.New(), lockKey: rand.Int64(), changed: make(chan struct{}, 1)}
 }
 
@@ -110,6 +117,7 @@ func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) error {
 // Run writes the row until ctx ends, and then removes it.
 func (e *Entry) Run(ctx context.Context) {
 	defer e.remove(ctx)
+	e.checkedAt = time.Now()
 
 	var (
 		lastRow     store.WorkerRow
@@ -128,7 +136,7 @@ func (e *Entry) Run(ctx context.Context) {
 		// A failed write may have committed, so the stored row is unknown until one succeeds.
 		upToDate := e.written && failures == 0 && sameState(&row, &lastRow)
 
-		if !upToDate || beatDue {
+		if !upToDate || !e.checkRegistration(ctx) || beatDue {
 			if err := e.write(ctx, &row); err != nil {
 				failures++
 				e.logFailure(ctx, err, failures)
@@ -143,8 +151,35 @@ func (e *Entry) Run(ctx context.Context) {
 			e.written = true
 		}
 
-		e.awaitChange(ctx, store.HeartbeatInterval)
+		e.awaitChange(ctx, e.cfg.CheckEvery)
 	}
+}
+
+// checkRegistration returns false if the row was deleted. It also restores a deleted option for events. After an error, the next
+// check tries again.
+func (e *Entry) checkRegistration(ctx context.Context) (listed bool) {
+	if time.Since(e.checkedAt) < e.cfg.CheckEvery {
+		return true
+	}
+	e.checkedAt = time.Now()
+
+	listed = true
+	err := e.call(ctx, func(ctx context.Context) error {
+		found, err := e.cfg.Store.Registration(ctx, e.cfg.Pool, e.id)
+		if err != nil {
+			return err
+		}
+
+		listed = found.Listed
+		if e.cfg.Events && found.EventsUnset {
+			return e.cfg.Store.SetRecordEvents(ctx, e.cfg.Pool, true)
+		}
+		return nil
+	})
+	if err != nil && ctx.Err() == nil {
+		e.cfg.Logger.Warn("worker.repair_failed", "error", store.Describe(err))
+	}
+	return listed
 }
 
 // awaitChange waits for a change, or for d.
@@ -182,12 +217,16 @@ func sameState(a, b *store.WorkerRow) bool {
 	return a.Beats == b.Beats && a.Draining == b.Draining && slices.Equal(a.OpenCircuits, b.OpenCircuits)
 }
 
-// write ignores shutdown, because a cancelled write could still execute after the row is removed.
 func (e *Entry) write(ctx context.Context, row *store.WorkerRow) error {
+	return e.call(ctx, func(ctx context.Context) error { return e.cfg.Store.WriteWorker(ctx, e.cfg.Pool, row) })
+}
+
+// call ignores shutdown, because a cancelled write could still execute after the row is removed.
+func (e *Entry) call(ctx context.Context, do func(ctx context.Context) error) error {
 	return e.cfg.Call(context.WithoutCancel(ctx), func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		return e.cfg.Store.WriteWorker(ctx, e.cfg.Pool, row)
+		return do(ctx)
 	})
 }
 

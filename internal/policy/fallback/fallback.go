@@ -102,6 +102,12 @@ func Stop(v store.FallbackVerdict, now time.Time) presend.Verdict {
 	switch {
 	case v.Unused:
 		return presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
+	case v.StateLost: // it would wait forever
+		return presend.Verdict{
+			Action: presend.Fail,
+			Reason: store.ReasonStateLost,
+			Error:  "the primary job's queue row or outcome was deleted, so it is unknown whether this fallback is needed",
+		}
 	case v.Until.After(now):
 		return waitVerdict(v.Until.Sub(now))
 	}

@@ -27,6 +27,7 @@ var quick = []string{
 	"TestTraceContextOfTheCallerReachesTheProvider",
 
 	// Failures
+	"TestDeletedNotificationsDoNotBlockLaterJobs",
 	"TestTransientFailureIsTriedAgainAfterABackoff",
 	"TestJobIsDeadLetteredAfterItsLastAttempt",
 	"TestJobsExpireWhereverTheyWait",

@@ -1,0 +1,225 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// deleteJobs removes what remains of damaged jobs, so that the invariants hold at the end of the test.
+func (b *bundle) deleteJobs(ids ...uuid.UUID) {
+	b.t.Helper()
+	for _, table := range []string{"notification_queue", "notification_attempts", "notification_outcomes", "notifications"} {
+		b.exec(`delete from @`+table+` where id = any($1)`, ids)
+	}
+}
+
+func TestDeletedNotificationsDoNotBlockLaterJobs(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	deleted := b.scheduleMany(300)
+	between := b.schedule()
+	deleted = append(deleted, b.scheduleMany(300)...)
+	last := b.schedule()
+	tomorrow := b.schedule(func(n *notifyq.Notification) { n.Delay = 24 * time.Hour })
+	b.exec(`delete from @notifications where id = any($1) or id = $2`, deleted, tomorrow)
+
+	mail := accepting()
+	b.run(mail)
+	b.await(between, notifyq.StatusSent)
+	b.await(last, notifyq.StatusSent)
+
+	require.EqualValues(t, 600, b.logs.await(t, "worker.dangling_rows_deleted").attrs["rows"])
+	requireOnce(t, mail, []uuid.UUID{between, last})
+	require.Equal(t, tomorrow, one[uuid.UUID](b, `select id from @notification_queue`), "it blocks nothing yet")
+	b.deleteJobs(tomorrow)
+}
+
+func TestDanglingRowsAreFoundAtOnceAmongManyTenants(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.scheduleMany(700, func(n *notifyq.Notification) {
+		n.Tenant = n.IdempotencyKey
+		n.Delay = time.Hour
+	})
+	b.limitTenant("paused", notifyq.TenantLimits{Paused: true})
+	b.scheduleMany(100, ownedBy("paused"))
+	b.exec(`delete from @notifications where id = any($1)`, b.scheduleMany(100, ownedBy("zeta")))
+	later := b.schedule(ownedBy("zeta"))
+
+	cfg := b.config(accepting())
+	cfg.RecoveryInterval = time.Hour
+	b.start(cfg)
+
+	b.await(later, notifyq.StatusSent)
+	require.Equal(t, 800, b.count("@notification_queue"))
+}
+
+func TestDanglingRowsAreNoCandidatesForAProbe(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ids := b.scheduleMany(2)
+	b.exec(`delete from @notifications where id = $1`, ids[0])
+
+	ranges := []store.Range{{Priority: 2, Partition: &store.Partition{}, Limit: 1}}
+	found, err := b.store.Candidates(t.Context(), b.Pool, "EMAIL", ranges)
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+	require.Equal(t, ids[1], found[0].ID)
+	b.deleteJobs(ids...)
+}
+
+func TestDanglingRowsDoNotFillABacklog(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.limitTenant("acme", notifyq.TenantLimits{Backlog: 5})
+	b.scheduleMany(5, ownedBy("acme"), func(n *notifyq.Notification) { n.Delay = 24 * time.Hour })
+	b.exec(`delete from @notifications`)
+
+	b.run(accepting())
+	b.logs.await(t, "worker.dangling_rows_deleted")
+	b.await(b.schedule(ownedBy("acme")), notifyq.StatusSent)
+}
+
+func TestBookingsOfDeletedJobsDoNotDelayTheirRecipient(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := b.config(accepting())
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+	b.start(cfg)
+
+	awaitBookings := func(n int) {
+		require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == n }, patience, poll)
+	}
+	b.await(b.schedule(), notifyq.StatusSent)
+	b.schedule()
+	awaitBookings(1)
+	deleted := b.scheduleMany(20)
+	awaitBookings(21)
+
+	b.deleteJobs(deleted...)
+	require.EqualValues(t, 20, b.logs.await(t, "worker.dangling_rows_deleted").attrs["rows"])
+
+	third := b.schedule()
+	awaitBookings(2)
+	require.WithinDuration(t, time.Now().Add(2*time.Hour), b.job(third).NextAttemptAt, 30*time.Minute)
+}
+
+func TestJobWithoutStateIsExplainedAndNeverRequeued(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	mail := accepting()
+	b.run(mail)
+	sent := b.await(b.schedule(), notifyq.StatusSent).ID
+	waiting := b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour })
+	b.exec(`delete from @notification_outcomes`)
+	b.exec(`delete from @notification_queue`)
+
+	for _, id := range []uuid.UUID{sent, waiting} {
+		b.onlyCause(b.client, id, notifyq.CauseStateLost)
+		require.ErrorContains(t, errorOf(b.client.SendNow(t.Context(), id, operator)), "was deleted")
+		require.Error(t, errorOf(b.client.Redrive(t.Context(), id, operator)))
+	}
+
+	later := b.await(b.schedule(), notifyq.StatusSent).ID
+	requireOnce(t, mail, []uuid.UUID{sent, later})
+
+	erased, err := b.client.EraseRecipient(t.Context(), "u@example.test")
+	require.NoError(t, err)
+	require.Equal(t, 3, erased.Erased)
+	require.Zero(t, b.count("@notifications where recipient <> ''"))
+}
+
+func TestFallbackOfAJobWithoutStateFails(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	primary, fallback := b.scheduleWithFallback()
+	b.exec(`delete from @notification_queue where id = $1`, primary)
+	b.reachDeadline(fallback)
+
+	b.start(b.fallbackConfig(accepting().Deliver))
+	job := b.await(fallback, notifyq.StatusFailed)
+	require.Equal(t, notifyq.ReasonStateLost, job.Reason)
+	require.Zero(t, job.AttemptCount)
+
+	_, cause := b.causes(fallback, notifyq.CauseFailed)
+	require.Contains(t, cause.Text, "was deleted")
+	b.deleteJobs(primary)
+}
+
+func TestResumingReleasesTheJobsOfADeletedPause(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	group := b.client.Group("spring")
+	require.NoError(t, group.Pause(t.Context(), operator))
+	id := b.schedule(func(n *notifyq.Notification) { n.Group = "spring" })
+	b.run(accepting())
+	b.awaitJob(id, func(j notifyq.Job) bool { return j.NextAttemptAt.Year() == 9999 })
+
+	b.exec(`delete from @groups`)
+	_, cause := b.causes(id, notifyq.CauseGroupPaused)
+	require.Contains(t, cause.Do, "pause and resume")
+
+	require.NoError(t, group.Pause(t.Context(), operator))
+	require.NoError(t, group.Resume(t.Context(), operator))
+	b.await(id, notifyq.StatusSent)
+}
+
+// hashListAgain runs the runbook's statements.
+func (b *bundle) hashListAgain() {
+	b.t.Helper()
+	page, err := os.ReadFile("../../../docs/reference/alerts.md")
+	require.NoError(b.t, err)
+
+	_, section, _ := strings.Cut(string(page), "## Rows deleted with SQL")
+	_, script, _ := strings.Cut(section, "```sql")
+	script, _, _ = strings.Cut(script, "```")
+	b.exec(strings.ReplaceAll(script, "notifyq.", "@"))
+}
+
+func TestLostSuppressionKeyIsCriticalUntilItIsRepaired(t *testing.T) {
+	t.Parallel()
+	const critical = "critical suppression_key_lost"
+
+	for _, erased := range []bool{false, true} {
+		t.Run(fmt.Sprint("erased=", erased), func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			b.currentIdleWorker()
+			b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "ann@example.test"})
+			if erased {
+				require.NoError(t, errorOf(b.client.EraseRecipient(t.Context(), "ann@example.test")))
+			}
+			b.health(b.client)
+
+			backup := one[[]byte](b, `delete from @suppression_secret returning secret`)
+			b.health(b.client, critical)
+			b.health(b.client.ForTenant("acme"))
+
+			// The next entry creates another secret, which must not end the problem.
+			b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "böb@example.test"})
+			b.health(b.client, critical)
+
+			b.exec(`update @suppression_secret set secret = $1`, backup)
+			b.health(b.client, critical)
+
+			b.hashListAgain()
+			b.health(b.client)
+			require.Len(t, b.findSuppressions(notifyq.SuppressionFilter{Address: "ann@example.test"}), 1)
+
+			// The statements also work without a backup.
+			b.exec(`delete from @suppression_secret`)
+			b.hashListAgain()
+			b.health(b.client)
+			require.Len(t, b.findSuppressions(notifyq.SuppressionFilter{Address: "böb@example.test"}), 1)
+		})
+	}
+}
