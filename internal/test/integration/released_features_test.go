@@ -141,6 +141,7 @@ type releasedFeatures struct {
 		Notices          []users.Notice
 		PlainNotices     []users.Notice // from a client without templates
 		Events           []notifyq.Event
+		OrderedEvents    []notifyq.Event // in the order of writing
 		Retracted        []users.Notice
 		Declarations     map[string]users.Declaration
 		Requests         []notifyq.Notification
@@ -178,6 +179,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 		if version >= 58 {
 			maps.Copy(f.jobs, schema58Jobs)
 		}
+		if version >= 61 {
+			maps.Copy(f.jobs, schema61Jobs)
+		}
 		f.takeUsers()
 	}
 	for _, n := range f.kept.Requests {
@@ -203,6 +207,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 	if version >= 58 {
 		f.takeDigests(jobs)
 		f.readSchema58()
+	}
+	if version >= 61 {
+		f.readSchema61()
 	}
 	return f
 }
@@ -249,6 +256,9 @@ func (f *releasedFeatures) configure(cfg *notifyq.WorkerConfig, p notifyq.Provid
 	cfg.Providers["routed"] = notifyq.ProviderConfig{Route: &notifyq.Route{Failover: []notifyq.ProviderConfig{
 		{Name: "http", Provider: p, RatePerSecond: 100, RateShared: true}, {Name: "backup_http", Provider: p},
 	}}}
+	cfg.Providers["own"] = notifyq.ProviderConfig{Route: &notifyq.Route{
+		LookUp: func(context.Context, string) (notifyq.Provider, error) { return p, nil },
+	}}
 	cfg.UnsubscribeURL = "https://notify.example.test/unsubscribe"
 	cfg.TenantWebhooks = &notifyq.TenantWebhooks{
 		EncryptionKeys: []string{f.kept.EncryptionKey}, Sender: f, Retention: 2 * tenYears,

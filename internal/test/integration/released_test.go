@@ -41,6 +41,9 @@ func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration
 	if version >= 58 {
 		r.requireRows(schema58Rows)
 	}
+	if version >= 61 {
+		r.requireRows(schema61Rows)
+	}
 	r.migrateFrom(version)
 	r.shadowClockInFunctions()
 	jobs := r.read()
@@ -321,6 +324,9 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job, features *releasedFe
 	}
 	worker := r.start(cfg)
 	relay := r.relay(at(publisher, notifyq.Endpoint{Name: "default", Target: "of today"}))
+	if features != nil && features.version >= 61 {
+		features.unblockKeys(publisher)
+	}
 	r.settle()
 	if features != nil {
 		features.resume()

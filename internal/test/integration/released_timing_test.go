@@ -221,8 +221,10 @@ func (f *releasedFeatures) requirePublished(publisher *post) {
 	for _, want := range f.kept.Events {
 		sent := publisher.sent(want.ID)
 		require.Len(f.t, sent, 1, want.Topic)
+		assert.Equal(f.t, want, asWritten(sent[0]))
+	}
 
-		e := sent[0]
-		assert.Equal(f.t, want, notifyq.Event{ID: e.ID, Topic: e.Topic, Key: e.Key, Tenant: e.Tenant, Body: e.Body})
+	if f.version >= 61 {
+		f.requirePublishedInOrder(publisher)
 	}
 }

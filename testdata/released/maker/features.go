@@ -33,6 +33,7 @@ type application struct {
 	Notices          []users.Notice
 	PlainNotices     []users.Notice // from a client without templates
 	Events           []notifyq.Event
+	OrderedEvents    []notifyq.Event // in the order of writing
 	Retracted        []users.Notice
 	Declarations     map[string]users.Declaration
 	Requests         []notifyq.Notification
@@ -81,7 +82,7 @@ func (m *maker) useFeatures() {
 		"PROVIDER_TIMEOUT_MS=240000", "JOB_VISIBILITY_TIMEOUT_SECONDS=300", "BASE_RETRY_DELAY_MS=1800000", "MAX_RETRY_DELAY_MS=1800000")
 	for _, feature := range []func(){
 		f.categories, f.groups, f.digests, f.fallbacks, f.payloads, f.reports, f.suppressions, f.routes, f.holds, f.tenants, f.webhooks,
-		f.safeguards, f.users, f.declaredNotices, f.builtDigests, f.quietHours, f.chatHooks, f.waitlist, f.purge,
+		f.safeguards, f.users, f.declaredNotices, f.builtDigests, f.quietHours, f.chatHooks, f.sentDigest, f.accounts, f.waitlist, f.purge,
 	} {
 		feature()
 	}
@@ -332,6 +333,45 @@ func (f *features) holds() {
 	f.queue("status = 0 and last_error is not null", "hold-cause", request{Channel: "throttled"})
 	f.until("exists (select from holds where channel = 'throttled')")
 	f.queue("status = 0 and subqueue <> ''", "hold-waiting", request{Channel: "throttled"})
+	stop()
+	check(<-ended)
+}
+
+// accounts leaves jobs of tenants whose providers are looked up at run time. The account of the tenant "busy" is throttled.
+func (f *features) accounts() {
+	account := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+		switch {
+		case d.Tenant == "busy":
+			return notifyq.Receipt{}, notifyq.WithScope(notifyq.SlowDown(errors.New("too many messages"), tenMinutes), notifyq.ScopeTenant)
+		case strings.HasPrefix(d.Recipient, "unknown"):
+			return notifyq.Receipt{}, notifyq.Permanent(errors.New("no such mailbox"))
+		case strings.HasPrefix(d.Recipient, "unsure"):
+			return notifyq.Receipt{}, notifyq.AmbiguousResponse(errors.New("internal error"))
+		}
+		return notifyq.Receipt{}, nil
+	})
+	route := &notifyq.Route{LookUp: func(context.Context, string) (notifyq.Provider, error) { return account, nil }}
+
+	worker, err := notifyq.NewWorker(f.pool, notifyq.WorkerConfig{
+		ID:           "accounts",
+		RecordEvents: true,
+		PollInterval: 50 * time.Millisecond,
+		Retry:        notifyq.RetryPolicy{BaseDelay: 3 * tenMinutes, MaxDelay: 3 * tenMinutes},
+		Providers:    map[notifyq.Channel]notifyq.ProviderConfig{"own": {Route: route}},
+	})
+	check(err)
+
+	ctx, stop := context.WithCancel(f.ctx)
+	ended := make(chan error)
+	go func() { ended <- worker.Run(ctx) }()
+
+	const retrying = "status = 0 and last_error is not null"
+	f.finish("SENT", "account-sent", request{Channel: "own"})
+	f.finish("FAILED", "account-failed", request{Channel: "own", Recipient: "unknown"})
+	f.queue(retrying, "account-pinned", request{Channel: "own", Recipient: "unsure"})
+	f.queue(retrying, "account-held", request{Channel: "own", Tenant: "busy"})
+	f.until("exists (select from holds where tenant = 'busy')")
+
 	stop()
 	check(<-ended)
 }

@@ -130,7 +130,7 @@ func (m *maker) publish() {
 }
 
 // panics runs a library worker whose provider panics for one recipient. It is the era's last worker, so it also leaves what
-// the next worker's maintenance would remove: an entry in the usage log, and a hold.
+// the next worker's maintenance would remove: an entry in the usage log, and holds.
 func (m *maker) panics() {
 	ctx, stop := context.WithCancel(context.Background())
 	panics := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -145,7 +145,10 @@ func (m *maker) panics() {
 	worker, err := notifyq.NewWorker(m.pool, notifyq.WorkerConfig{
 		ID: "chat", RecordEvents: true, BatchSize: 1, // a claim that takes all it asked for leaves a mark
 		Client: m.client, Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond},
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{"chat.room": {Provider: panics}},
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			"chat.room": {Provider: panics},
+			"own":       {Route: &notifyq.Route{LookUp: func(context.Context, string) (notifyq.Provider, error) { return panics, nil }}},
+		},
 	})
 	check(err)
 	ended := make(chan error)
@@ -161,6 +164,16 @@ func (m *maker) panics() {
 	m.ended("DEAD_LETTERED", schedule("room-1"))
 	m.ended("SENT", schedule("room-2"))
 	if m.era == "last" {
+		_, err := m.client.Schedule(ctx, notifyq.Notification{
+			IdempotencyKey: "last-account",
+			Tenant:         "shop",
+			Recipient:      "room@busy.test",
+			Channel:        "own",
+			Payload:        []byte(`{}`),
+		})
+		check(err)
+		m.until("exists (select from holds where tenant = 'shop' and provider = '_tenant')")
+
 		schedule("room@busy.test")
 		m.until("exists (select from holds where channel = 'chat.room') and exists (select from tenant_usage_log)")
 	}

@@ -43,9 +43,14 @@ type maker struct {
 	started []*process
 }
 
-// The arguments are the directory of the binaries and the output directory.
+// The arguments are the directory of the binaries and the output directory, or only "relay" for runRelay.
 func main() {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
+	if os.Args[1] == "relay" {
+		runRelay()
+		return
+	}
+
 	ctx := context.Background()
 	server, err := devdb.Start(ctx, devdb.Config{Fast: true})
 	check(err)
@@ -62,6 +67,7 @@ func main() {
 	m.live()
 	m.open("last", lastWrite.Add(-40*day))
 	m.live()
+	m.leaveOrderedEvents()
 
 	var rows bytes.Buffer
 	check(dump(ctx, m.pool, &rows))

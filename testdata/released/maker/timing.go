@@ -79,6 +79,18 @@ func (f *features) builtDigests() {
 	}
 }
 
+// sentDigest sends a chosen digest, whose outcome records how it was rendered.
+func (f *features) sentDigest() {
+	check(f.people.Put(f.ctx, userWithEmail("abe", "abe")))
+	f.choose("abe", users.Daily)
+
+	first := f.notify("sent-chosen-1", "activity", "abe")[0]
+	f.notify("sent-chosen-2", "activity", "abe")
+	_, err := f.client.SendNow(f.ctx, uuid.MustParse(first), operator)
+	check(err)
+	f.until("exists (select from notification_outcomes o join notifications n on n.digest_id = o.id where n.id = $1)", first)
+}
+
 // quietHours leaves jobs that the worker has deferred for their users' quiet hours.
 func (f *features) quietHours() {
 	for _, id := range []string{"quin", "rex"} {
@@ -162,6 +174,10 @@ func (f *features) leaveEvents() {
 		{Topic: "invoice.created", Key: "invoice-7", Tenant: "acme", Body: []byte(`{"total": "12.50 €"}`)},
 		{Topic: "invoice.paid", Key: "invoice-7", Tenant: "hooked", Body: []byte(`{}`), ID: uuid.New()},
 		{Topic: "invoice.scanned", Body: []byte{0, 0xff, '\n'}},
+		{Topic: "invoice.sent", Body: []byte(`<sent/>`), Headers: map[string]string{
+			"Content-Type": `application/xml; charset="utf-8"`,
+			"traceparent":  "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+		}},
 	} {
 		check(pgx.BeginFunc(f.ctx, f.pool, func(tx pgx.Tx) (err error) {
 			e.ID, err = f.client.PublishTx(f.ctx, tx, e)
