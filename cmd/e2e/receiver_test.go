@@ -31,6 +31,7 @@ type event struct {
 	EventID, JobID, Status string
 	AttemptCount           int
 	Timestamp              time.Time
+	header                 http.Header
 	body                   string
 	times                  int // how often it arrived
 }
@@ -66,14 +67,14 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if plain := request.Header.Get("X-Webhook-Event-Id"); plain != id {
 		r.t.Errorf("the header has the id %q, what is signed %q", plain, id)
 	}
-	status, hold := r.take(id, body)
+	status, hold := r.take(id, request.Header, body)
 	if hold != nil {
 		<-hold
 	}
 	w.WriteHeader(status)
 }
 
-func (r *receiver) take(id string, body []byte) (status int, hold <-chan struct{}) {
+func (r *receiver) take(id string, header http.Header, body []byte) (status int, hold <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	status = http.StatusOK
@@ -89,7 +90,7 @@ func (r *receiver) take(id string, body []byte) (status int, hold <-chan struct{
 			return status, r.holds
 		}
 	}
-	e := event{body: string(body), times: 1}
+	e := event{header: header, body: string(body), times: 1}
 	if err := json.Unmarshal(body, &e); err != nil || e.EventID != id {
 		r.t.Errorf("an event that is none: %s", body)
 	}
