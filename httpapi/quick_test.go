@@ -5,6 +5,7 @@ var quick = []string{
 	// Requests
 	"TestJobLifecycleOverHTTP",
 	"TestSameRequestIsReplayedAndDifferentOneConflicts",
+	"TestEveryNotificationFieldIsStoredAndCompared",
 	"TestInvalidNotificationsAreRejected",
 	"TestBodiesThatAreNotStrictJSONAreRefused",
 	"TestBatchItemThatIsNotStrictJSONFailsAlone",
