@@ -58,8 +58,16 @@ func versionTable(schemaName string) string {
 // exampleRole is the placeholder role in the output of SQL.
 const exampleRole = "notifyq_app"
 
-// SQL returns all migrations as one script for use with another migration tool. Run it on an empty schema in a single
-// transaction (psql -1). The script records the schema version, so [Up], [Status] and [Validate] work afterwards. It
+// createSchemaTemplate is the script's form of createSchema.
+const createSchemaTemplate = `do $$ begin
+    if pg_catalog.to_regnamespace('%[1]s') is null then
+        create schema if not exists %[1]s;
+    end if;
+end $$;
+`
+
+// SQL returns all migrations as one script for use with another migration tool. Run it in a single transaction (psql -1).
+// Like [Up], it refuses names that are taken. It records the schema version, so Up, [Status] and [Validate] work afterwards. It
 // ends with commented-out grants for an application role. An empty schemaName means "notifyq".
 func SQL(schemaName string) (string, error) {
 	opts, err := Options{Schema: schemaName}.withDefaults()
@@ -72,12 +80,18 @@ func SQL(schemaName string) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 
+	checks, err := checksSQL(opts.Schema, beforeVersionTable, requireNewSQL(opts.Schema))
+	if err != nil {
+		return "", fmt.Errorf("migrate: %w", err)
+	}
+
 	var script strings.Builder
 	table := versionTable(opts.Schema)
 
 	// Rails 6.1 takes exponential time to classify a long script that starts with a line comment.
 	fmt.Fprintf(&script, "/* notifyq's schema, version %d. Run it in one transaction. */\n\n", schema.Version)
-	fmt.Fprintf(&script, "create schema if not exists %s;\n", schema.Quote(opts.Schema))
+	fmt.Fprintf(&script, "%s\n\n", checks)
+	fmt.Fprintf(&script, createSchemaTemplate, schema.Quote(opts.Schema))
 	fmt.Fprintf(&script, "create table %s (version int4 not null primary key);\n", table)
 	fmt.Fprintf(&script, "insert into %s (version) values (0);\n", table)
 

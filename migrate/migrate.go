@@ -98,6 +98,8 @@ func (o Options) withDefaults() (Options, error) {
 // does not run the pool's AfterConnect hook. To create the tables under a different owner, set the "role" connection
 // parameter. If the schema was loaded from a schema-only dump, Up first restores its version.
 //
+// If the application's objects have names that a pending migration introduces, Up lists them in an error and changes nothing.
+//
 // The role needs the CREATE privilege on the schema, or on the database if the schema does not exist. If the schema is
 // up to date, the privileges from [Grants] are enough. Errors wrap [ErrSchema], [ErrLocked], [ErrPooled] or a
 // PostgreSQL error.
@@ -158,9 +160,20 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 	}
 
 	// Version 0 is either a new schema, or one loaded from a schema-only dump.
-	if version == 0 {
-		version, err = restoreVersion(ctx, conn, opts)
+	recorded := version
+	if recorded == 0 {
+		version, err = inferVersion(ctx, conn, opts)
 		if err != nil {
+			return Result{}, err
+		}
+	}
+
+	if err := checkNames(ctx, conn, opts.Schema, version); err != nil {
+		return Result{}, err
+	}
+
+	if version != recorded {
+		if err := restoreVersion(ctx, conn, opts, version); err != nil {
 			return Result{}, err
 		}
 	}
@@ -183,8 +196,8 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 	return result, nil
 }
 
-// checkUpToDate returns the result for an up-to-date schema, after checking that the version table is not another
-// application's. It ignores missing privileges, because the application may use a different role.
+// checkUpToDate returns the result for an up-to-date schema, after checking that it has all its tables.
+// It ignores missing privileges, because the application may use a different role.
 func checkUpToDate(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Result, error) {
 	_, err := schema.Check(ctx, conn, opts.Schema)
 	if err != nil && !hasProblem(err, schema.RightMissing) {

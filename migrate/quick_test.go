@@ -4,6 +4,7 @@ package migrate_test
 var quick = []string{
 	"TestUpMakesTheSameSchemaAsSQLAndASecondRunChangesNothing",
 	"TestMigratorsStartedTogetherAllSucceedAndOneMigrates",
+	"TestInstallationRefusesTheApplicationsNames",
 	"TestStatusReportsAppliedMigrations",
 	"TestBadOptionsAreRefused",
 	"TestRoleWithGrantsWorksAndCreatesNothing",

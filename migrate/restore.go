@@ -9,8 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/tern/v2/migrate"
-
-	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // A schema-only dump has every object but not the row that holds the version. The version follows from the objects.
@@ -56,18 +54,21 @@ func createdObjects(migration *migrate.Migration) []string {
 	return names
 }
 
-// restoreVersion records and returns the version of a schema that has lost it. It returns 0 for a new schema. The caller
+// inferVersion returns the version of a schema that has lost it. It returns 0 for a new schema. The caller
 // must hold the lock.
-func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+func inferVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+	var installed bool
+	if err := conn.QueryRow(ctx, "select "+installedSQL(opts.Schema)).Scan(&installed); err != nil {
+		return 0, err
+	}
+	if !installed {
+		return 0, nil
+	}
+
 	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema)) // CollectRows returns the error
 	objects, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return 0, err
-	}
-
-	// Every version has these two tables, so a schema without them is new.
-	if !slices.Contains(objects, "claim_marks") || !slices.Contains(objects, schema.VersionTable) {
-		return 0, nil
 	}
 
 	all, err := loadMigrations(ctx, opts.Schema)
@@ -92,12 +93,18 @@ func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, err
 		version++
 	}
 
-	if _, err := conn.Exec(ctx, setVersionSQL(opts.Schema, version)); err != nil {
-		return 0, fmt.Errorf("restore the schema version: %w", err)
+	return version, nil
+}
+
+// restoreVersion also creates the version table, which a dump may have excluded.
+func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options, version int) error {
+	create := "create table if not exists " + versionTable(opts.Schema) + " (version int4 not null primary key);\n"
+	if _, err := conn.Exec(ctx, create+setVersionSQL(opts.Schema, version)); err != nil {
+		return fmt.Errorf("restore the schema version: %w", err)
 	}
 
 	opts.Logger.InfoContext(ctx, "schema version restored", "schema", opts.Schema, "version", version)
-	return version, nil
+	return nil
 }
 
 func setVersionSQL(schemaName string, version int) string {

@@ -27,7 +27,7 @@ type UpgradeOptions struct {
 
 // UpgradeSQL returns a script that upgrades a schema to this release's version, for use with another migration tool.
 // Unless opts.Online is set, run it in one transaction, which blocks the queue until it commits. The script fails before
-// changing anything if the schema's version is not opts.From.
+// changing anything if the schema's version is not opts.From, or if the application uses a name that the upgrade introduces.
 func UpgradeSQL(opts UpgradeOptions) (string, error) {
 	switch {
 	case opts.From < 0 || opts.From > schema.Version:
@@ -48,9 +48,13 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 
+	prologue, err := checksSQL(valid.Schema, opts.From, requireVersionSQL(valid.Schema, all[:opts.From]))
+	if err != nil {
+		return "", fmt.Errorf("migrate: %w", err)
+	}
+
 	pending := all[opts.From:]
 	title := fmt.Sprintf("Upgrades notifyq's schema from version %d to %d.", opts.From, schema.Version)
-	prologue := requireVersionSQL(valid.Schema, all[:opts.From])
 	epilogue := setVersionSQL(valid.Schema, schema.Version)
 	if opts.From >= usersVersion {
 		epilogue += "\n" + forCopiedSQL(valid.Schema, "raise warning '"+copiedWarning+": %; to remove it, run: %', g.role, g.remedy")
@@ -112,6 +116,51 @@ func onlineSteps(schemaName string, migration *migrate.Migration) []string {
 	return steps
 }
 
+// checksTemplate runs a script's checks twice. Only a client that ignored the first failure can reach the second. It keeps no
+// state between the two, because a pooler could pass that on to the application. After SET ROLE, a session may be unable to end itself.
+const checksTemplate = `do $$
+%[1]s
+end $$;
+
+-- psql continues after an error unless ON_ERROR_STOP is set. This repeats the checks, and ends the session if they fail.
+do $$
+%[1]s
+exception when others then
+    begin
+        perform pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid());
+    exception when insufficient_privilege then
+        set default_transaction_read_only = on;
+    end;
+end $$;`
+
+// checksSQL returns the start of a script. It runs the PL/pgSQL statements in versionCheck, and then does the same as checkNames.
+func checksSQL(schemaName string, from int, versionCheck string) (string, error) {
+	takenNames, err := takenNamesSQL(schemaName, from)
+	if err != nil {
+		return "", err
+	}
+
+	refusal := &schema.Error{Problem: schema.NamesTaken, Schema: schemaName, Object: "%"}
+	checks := fmt.Sprintf(`declare
+    installed integer;
+    taken text;
+begin
+    %s
+    taken := (%s);
+    if taken <> '' then
+        raise exception '%s', taken;
+    end if;`, versionCheck, takenNames, refusal.Error())
+
+	return fmt.Sprintf(checksTemplate, checks), nil
+}
+
+// requireNewSQL fails if notifyq is installed, so that its own tables are not reported as the application's.
+func requireNewSQL(schemaName string) string {
+	return fmt.Sprintf(`if %s then
+        raise exception 'notifyq is already installed in schema %s; upgrade it with migrate sql -from N';
+    end if;`, installedSQL(schemaName), schemaName)
+}
+
 // requireVersionSQL fails unless the schema is at the version of the last applied migration. If a schema-only dump has
 // lost the version, it requires the objects of the applied migrations instead.
 func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
@@ -120,15 +169,14 @@ func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
 		objects = append(objects, createdObjects(migration)...)
 	}
 
-	return fmt.Sprintf(`do $$
-declare
-    installed integer := (select coalesce(max(version), 0) from %[1]s);
-begin
+	return fmt.Sprintf(`if not %[5]s then
+        raise exception 'notifyq is not installed in schema %[6]s; use migrate sql without -from';
+    end if;
+    installed := (select coalesce(max(version), 0) from %[1]s);
     if installed not in (0, %[2]d) then
         raise exception 'this script upgrades notifyq from version %[2]d, but the schema has version %%; use migrate sql -from %%', installed, installed;
     end if;
     if installed = 0 and not array(%[3]s) @> '{%[4]s}' then
         raise exception 'notifyq''s schema has no version, as after a schema-only dump, and lacks objects of version %[2]d; run migrate up';
-    end if;
-end $$;`, versionTable(schemaName), len(applied), objectsSQL(schemaName), strings.Join(objects, ","))
+    end if;`, versionTable(schemaName), len(applied), objectsSQL(schemaName), strings.Join(objects, ","), installedSQL(schemaName), schemaName)
 }

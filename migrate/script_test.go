@@ -61,3 +61,15 @@ func checkLostVersion(t *testing.T, version int, lose string) {
 	exec(t, pool, "%s; drop function notifyq.check_invariants", lose)
 	require.ErrorContains(t, upError(t, pool, migrate.Options{}), "schema.rb")
 }
+
+func TestScriptInstallsInASchemaMadeForTheRole(t *testing.T) {
+	t.Parallel()
+	admin, role, pool := withRole(t)
+	exec(t, admin, "create schema notifyq; grant usage, create on schema notifyq to %s", role)
+
+	exec(t, pool, "%s", mustSQL(t))
+	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
+
+	_, err := pool.Exec(t.Context(), mustSQL(t))
+	require.ErrorContains(t, err, "already installed")
+}

@@ -127,31 +127,11 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 		return version, nil
 	}
 
-	if err := checkOwnVersion(ctx, conn, opts.Schema, version); err != nil {
-		return 0, err
-	}
 	if err := checkMayCreate(ctx, conn, opts.Schema); err != nil {
 		return 0, err
 	}
 
 	return version, nil
-}
-
-// checkOwnVersion keeps migrations from raising the version in another application's table of the same name.
-func checkOwnVersion(ctx context.Context, conn *pgx.Conn, schemaName string, version int) error {
-	const table = "claim_marks" // every version has it
-	const sql = `
-		select exists (select from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-		                where n.nspname = $1 and c.relname = $2)`
-
-	var found bool
-	if err := conn.QueryRow(ctx, sql, schemaName, table).Scan(&found); err != nil {
-		return err
-	}
-	if found || version == 0 {
-		return nil
-	}
-	return &schema.Error{Problem: schema.ObjectMissing, Schema: schemaName, Object: table}
 }
 
 func checkServer(ctx context.Context, conn *pgx.Conn, opts Options) error {

@@ -80,6 +80,10 @@ func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 
 // installedVersion returns the schema version, or 0 if the schema does not exist.
 func installedVersion(ctx context.Context, db schema.Querier, name string) (int, error) {
+	if err := checkVersionTable(ctx, db, name); err != nil {
+		return 0, err
+	}
+
 	version, err := schema.Installed(ctx, db, name)
 	if hasProblem(err, schema.SchemaMissing) || hasProblem(err, schema.VersionMissing) {
 		return 0, nil

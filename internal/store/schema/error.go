@@ -24,13 +24,14 @@ const (
 	ObjectMissing
 	RowsHidden  // row level security hides Object's rows from Role
 	RoleMissing // the grantee Role does not exist
+	NamesTaken  // Object lists the application's objects whose names a migration needs
 )
 
 // Error describes why a schema cannot be used and how to fix it.
 type Error struct {
 	Problem  Problem
 	Schema   string
-	Object   string // of RightMissing and ObjectMissing
+	Object   string // of RightMissing, ObjectMissing and NamesTaken
 	Right    string // of RightMissing, such as SELECT
 	Role     string // of RightMissing, RowsHidden and RoleMissing
 	Encoding string // of EncodingNotUTF8 and ClientEncodingNotUTF8
@@ -77,6 +78,11 @@ func (e *Error) Error() string {
 
 	case RoleMissing:
 		return fmt.Sprintf("role %s does not exist; create it before granting it access to schema %s", e.Role, e.Schema)
+
+	case NamesTaken:
+		return fmt.Sprintf("schema %s already has objects with names that notifyq needs: %s; is the schema shared with another "+
+			"application? Install notifyq in a separate schema (DATABASE_SCHEMA or Options.Schema), or rename those objects "+
+			"to keep an existing installation", e.Schema, e.Object)
 
 	default:
 		return fmt.Sprintf("schema %s: problem %d", e.Schema, int(e.Problem))
