@@ -14,36 +14,72 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// Runs the guide's recipes: a new installation, and an old schema's installation followed by the upgrade.
+// Runs the guide's recipes: a new installation, and an old schema's installation followed by the upgrade. Neither can be rolled back.
 // psql stands in for Flyway, which also sends one statement at a time.
 func TestSystemMigrationToolRecipes(t *testing.T) {
 	begin(t)
 	guide, err := os.ReadFile("../../docs/guides/database.md")
 	require.NoError(t, err)
 	current, oldScript := filepath.Dir(binary(t, "notifyq-api")), writeOldScript(t)
-	for tool, apply := range map[string]string{
-		"goose":  `goose postgres "$DATABASE_URL" up`,
-		"Flyway": `psql -qX -v ON_ERROR_STOP=1 -f V*.sql "$DATABASE_URL"; rm V*.sql`,
-		"Rails": `ruby -rlogger -ractive_record -e 'Process.setrlimit(:CPU, 30)
+
+	const (
+		goose         = `goose postgres "$DATABASE_URL" `
+		golangMigrate = `migrate -path . -database "$DATABASE_URL" `
+		rails         = `ruby -rlogger -ractive_record -e 'Process.setrlimit(:CPU, 30)
 			ActiveRecord::Base.establish_connection(ENV["DATABASE_URL"])
-			ActiveRecord::MigrationContext.new("db/migrate", ActiveRecord::SchemaMigration).migrate'`,
+			ActiveRecord::MigrationContext.new("db/migrate", ActiveRecord::SchemaMigration).send(ARGV[0])' `
+	)
+
+	for name, tool := range map[string]struct{ up, down, resume string }{
+		"goose": {up: goose + "up", down: goose + "reset", resume: goose + "up"},
+		"golang-migrate": {
+			up:     golangMigrate + "up",
+			down:   golangMigrate + "down -all",
+			resume: golangMigrate + "force $(ls *.up.sql | wc -l); " + golangMigrate + "up",
+		},
+		"Flyway": {up: `psql -qX -v ON_ERROR_STOP=1 -f V*.sql "$DATABASE_URL"; rm V*.sql`},
+		"Rails":  {up: rails + "migrate", down: rails + "rollback"},
 	} {
-		t.Run(tool, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if _, err := exec.LookPath(strings.Fields(apply)[0]); err != nil {
+			if _, err := exec.LookPath(strings.Fields(tool.up)[0]); err != nil {
 				t.Skip(err)
 			}
-			_, section, _ := strings.Cut(string(guide), "## "+tool)
+
+			_, section, found := strings.Cut(string(guide), "## "+name)
+			require.True(t, found, "the guide has no recipe")
 			recipes := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, 2)
-			install, upgrade := recipes[0][1]+apply, recipes[1][1]+apply
+			install := recipes[0][1] + tool.up
 			installOld := strings.Replace(install, "notifyq-api migrate sql", "cat '"+oldScript+"'", 1)
 			require.NotEqual(t, install, installOld)
-			upgrade = regexp.MustCompile(`-from \w+`).ReplaceAllString(upgrade, "-from "+oldSchema)
+			upgrade := regexp.MustCompile(`-from \w+`).ReplaceAllString(recipes[1][1], "-from "+oldSchema) + tool.up
+
 			for _, script := range []string{install, installOld + "\n" + upgrade} {
-				require.Contains(t, shell(t, current, "mkdir -p db/migrate\n"+script+"\nnotifyq-api migrate up"), "nothing to do")
+				lines := []string{"mkdir -p db/migrate", script}
+				if tool.down != "" {
+					lines = append(lines,
+						"if "+tool.down+" 2>down.log; then echo the rollback succeeded; exit 1; fi",
+						"cat down.log",
+						"grep -Eq '(^|ERROR: |failed: )notifyq has no down migrations' down.log",
+						tool.resume,
+					)
+				}
+
+				lines = append(lines, "notifyq-api migrate up")
+				require.Contains(t, shell(t, current, strings.Join(lines, "\n")), "nothing to do")
 			}
 		})
 	}
+}
+
+func TestSystemMigrateCommandNamesTheApplicationsTables(t *testing.T) {
+	begin(t)
+	output := shell(t, filepath.Dir(binary(t, "notifyq-api")), `
+		psql -qX -c 'create table users (id int); create table workers (id int)' "$DATABASE_URL"
+		! DATABASE_SCHEMA=public notifyq-api migrate up`)
+
+	require.Contains(t, output, "table public.users, table public.workers")
+	require.Contains(t, output, "separate schema")
 }
 
 // oldSchema is the schema version of 0.2.0. Upgrading from it builds indexes concurrently, which each tool must allow.
