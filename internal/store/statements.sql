@@ -22,13 +22,19 @@ select pg_catalog.current_database(), current_user::text, n.oid is not null,
 		  left join pg_catalog.pg_namespace n on n.nspname = $1
 		 where d.datname = pg_catalog.current_database();
 
--- name: migrate.checkOwnVersion.sql
-select exists (select from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-		                where n.nspname = $1 and c.relname = $2);
-
 -- name: migrate.checkServer.sql
 select pg_catalog.current_setting('server_version_num')::int, s.setting
 		  from pg_catalog.pg_settings s where s.name = 'lock_timeout';
+
+-- name: migrate.checkVersionTable.sql
+select %s,
+		       c.oid is not null or exists (select from pg_catalog.pg_type t where t.typnamespace = n.oid and t.typname = $2),
+		       exists (select from pg_catalog.pg_attribute a
+		                where a.attrelid = c.oid and a.attname = 'version' and a.atttypid = 'integer'::regtype
+		                  and c.relkind = 'r' and c.relnatts = 1 and c.relhasindex
+		                  and pg_catalog.has_table_privilege(c.oid, 'SELECT'))
+		  from pg_catalog.to_regnamespace($1) n (oid)
+		  left join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = $2;
 
 -- name: migrate.disableTransactionTimeout.sql
 select pg_catalog.set_config(s.name, '0', false) from pg_catalog.pg_settings s where s.name = 'transaction_timeout';
