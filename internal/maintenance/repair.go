@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
@@ -76,10 +78,16 @@ func (r *repair) isBlocked(ctx context.Context) bool {
 
 // deleteQueueRows reads the whole queue, because dangling rows can alternate with intact ones.
 func (r *repair) deleteQueueRows(ctx context.Context) {
+	const maxLockTimeouts = 25 // other workers may be deleting the same rows
+
 	var after uuid.UUID
-	deleted := 0
+	var deleted, lockTimeouts int
 	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (int, error) {
 		batch, err := r.Store.DeleteDangling(ctx, r.Pool, after, limit)
+		if store.IsBusy(err) && lockTimeouts < maxLockTimeouts {
+			lockTimeouts++
+			return limit, nil
+		}
 		if err != nil {
 			return 0, err
 		}
