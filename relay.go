@@ -45,7 +45,7 @@ type RelayConfig struct {
 	// the others. The last pattern that matches decides. The limit is 4,096 bytes.
 	Topics string
 
-	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is "notifyq".
+	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is the Client's, or else "notifyq".
 	Schema string
 
 	// ID identifies the relay in logs and in the database, in at most 255 bytes. It is informational, because each
@@ -167,7 +167,7 @@ const defaultMaxEventDelay = 5 * time.Minute
 const defaultRelayConcurrency = 500
 
 func (cfg RelayConfig) withDefaults() RelayConfig {
-	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
+	cfg.Schema = cmp.Or(cfg.Schema, schemaOf(cfg.Client))
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
 	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
 

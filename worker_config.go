@@ -71,7 +71,7 @@ type WorkerConfig struct {
 	// retention and the Archive like any other worker.
 	MaintenanceOnly bool
 
-	// Schema is the PostgreSQL schema that holds notifyq's tables. The default is "notifyq".
+	// Schema is the PostgreSQL schema that holds notifyq's tables. The default is the Client's, or else "notifyq".
 	Schema string
 
 	// ID identifies the worker in logs and attempt records, in at most 255 bytes. The default combines the host name,
@@ -323,9 +323,9 @@ const (
 )
 
 func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
-	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
-	cfg.ID = cmp.Or(cfg.ID, defaultID())
 	cfg.applyUserDefaults()
+	cfg.Schema = cmp.Or(cfg.Schema, schemaOf(cfg.Client))
+	cfg.ID = cmp.Or(cfg.ID, defaultID())
 
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = defaultConcurrency
@@ -415,6 +415,14 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 			}
 		}
 	}
+}
+
+// schemaOf returns the default schema of a worker or relay. client may be nil.
+func schemaOf(client *Client) string {
+	if client == nil {
+		return DefaultSchema
+	}
+	return client.cfg.Schema
 }
 
 // defaultID is unique across workers and names the host and process.

@@ -80,7 +80,7 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 
 // sequentialConfig returns cfg for a worker that polls quickly and runs one job at a time.
 func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
-	cfg.Schema = cmp.Or(cfg.Schema, notifyq.DefaultSchema)
+	cfg.Schema = cmp.Or(cfg.Schema, defaultSchema(&cfg))
 	cfg.Concurrency = 1
 	cfg.BatchSize = 1
 	cfg.PollInterval = pollEvery
@@ -102,6 +102,19 @@ func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return cfg
+}
+
+// defaultSchema returns the schema that NewWorker would choose.
+func defaultSchema(cfg *notifyq.WorkerConfig) string {
+	client := cfg.Client
+	if users := core.Of(cfg).Users; users != nil {
+		client = cmp.Or(client, users.Queue)
+	}
+
+	if client == nil {
+		return notifyq.DefaultSchema
+	}
+	return core.Of(client).Store.Schema()
 }
 
 // skipBackoff retries immediately, but decides as if each attempt had waited for its backoff.

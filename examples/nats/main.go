@@ -72,7 +72,6 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	relay, err := notifyq.NewRelay(db.pool, notifyq.RelayConfig{
 		Publisher: publisher,
 		Topics:    "@application",
-		Schema:    db.schema,
 		Client:    client,
 		Logger:    logger,
 	})

@@ -66,7 +66,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 
-	return play(ctx, pool, client, schema)
+	return play(ctx, pool, client)
 }
 
 // gateway is an SMS provider that fails until its password is fixed.
@@ -79,7 +79,7 @@ func (g *gateway) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, e
 	return notifyq.Receipt{ProviderID: "sms-4711"}, nil
 }
 
-func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schema string) error {
+func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client) error {
 	ann := notifyq.Operation{Actor: "ann", Reason: "provider migration"}
 	if err := client.PauseChannel(ctx, notifyq.ChannelSMS, ann); err != nil {
 		return err
@@ -110,14 +110,13 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 		return err
 	}
 
-	return deliver(ctx, pool, client, schema, job.ID)
+	return deliver(ctx, pool, client, job.ID)
 }
 
 // deliver starts a worker with a wrong password, and then corrects the password.
-func deliver(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schema string, id uuid.UUID) (err error) {
+func deliver(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, id uuid.UUID) (err error) {
 	sms := &gateway{}
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		Schema:    schema,
 		Client:    client,
 		Logger:    slog.New(slog.DiscardHandler),
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}},

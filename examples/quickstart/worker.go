@@ -12,7 +12,6 @@ import (
 //nolint:contextcheck // on interrupt, the scenario stops before the worker
 func startWorker(db *database, mails *mailing, client *notifyq.Client, show *screen) (stop func() error, err error) {
 	worker, err := notifyq.NewWorker(db.pool, notifyq.WorkerConfig{
-		Schema: db.schema,
 		Client: client,
 		Logger: show.logger(),
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{

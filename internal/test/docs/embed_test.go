@@ -56,7 +56,7 @@ func _() {
 func _(t *testing.T, schema string) {
 	require.NoError(t, notifyqtest.Advance(ctx, pool, schema, 25*time.Hour))
 	require.NoError(t, notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
-		Schema:    schema,
+		Client:    client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
 	}))
 }
