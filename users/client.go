@@ -248,8 +248,8 @@ func (c *Client) read(ctx context.Context, what string, do func(q store.Querier)
 		err = do(c.pool)
 	}
 
-	if errors.Is(err, store.ErrNoTransaction) {
-		return invalid("tx", "must be an open transaction")
+	if rule, ok := errors.AsType[store.SQLTxError](err); ok {
+		return invalid("tx", string(rule))
 	}
 
 	return c.mapError(what, err)

@@ -13,13 +13,21 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// SQLTx is a caller's database/sql transaction, with any driver.
+// SQLTx is a caller's database/sql transaction. Its driver must report the types of columns.
 type SQLTx interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-// ErrNoTransaction means that an SQLTx does not run its statements in one transaction. Nothing was written.
-var ErrNoTransaction = errors.New("not an open transaction")
+// SQLTxError is a rule that an SQLTx breaks. Nothing was written.
+type SQLTxError string
+
+func (e SQLTxError) Error() string { return string(e) }
+
+const (
+	errNoTransaction SQLTxError = "must be an open transaction"
+	errDriver        SQLTxError = "must use the pgx (github.com/jackc/pgx/v5/stdlib) or lib/pq driver: " +
+		"this one reports no column types, like Bun's pgdriver"
+)
 
 // InSQLTx runs do in a caller's transaction, reusing the pgx statements and row scanners. Values are passed as text, as
 // in pgx's simple protocol, because every driver supports that.
@@ -72,7 +80,7 @@ func (q *sqlQuerier) checkSession(ctx context.Context) error {
 			return err
 		}
 		if !marked {
-			return ErrNoTransaction
+			return errNoTransaction
 		}
 	}
 
@@ -231,6 +239,11 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*bufferedResult, error) {
 
 		row := make([][]byte, len(values))
 		for i, value := range values {
+			// A session's first query returns a Boolean, so this refuses a driver before any write.
+			if _, isBool := value.(bool); isBool && result.columns[i].DataTypeOID == pgtype.TextOID {
+				return nil, errDriver
+			}
+
 			row[i], err = q.encodeValue(value, result.columns[i].DataTypeOID)
 			if err != nil {
 				return nil, err

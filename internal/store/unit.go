@@ -110,7 +110,7 @@ func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) err
 
 	if err := u.run(ctx, `savepoint `+u.savepoint, lock, do); err != nil {
 		if Code(err) == noTransactionCode {
-			return ErrNoTransaction
+			return errNoTransaction
 		}
 		return err
 	}
