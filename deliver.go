@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/declared"
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
@@ -461,11 +462,7 @@ func (w *Worker) channelConfig(channel Channel, provider ProviderConfig) engine.
 		}
 
 		if r.ForTenant != nil {
-			cfg.Route.ForTenant = func(tenant string) (name string) {
-				name = "?" // unknown, if the hook panics
-				defer w.recoverHook(channel, "ForTenant")
-				return r.ForTenant(tenant)
-			}
+			cfg.Route.ForTenant = w.guardForTenant(channel, r)
 		}
 
 		if r.LookUp != nil {
@@ -478,6 +475,22 @@ func (w *Worker) channelConfig(channel Channel, provider ProviderConfig) engine.
 
 	cfg.ExceedsLease = cfg.Timeout > w.cfg.Lease-LeaseMargin
 	return cfg
+}
+
+// guardForTenant adapts Route.ForTenant to the engine, which calls it under a lock.
+func (w *Worker) guardForTenant(channel Channel, route *Route) func(tenant string) string {
+	hook := guard.Hook{
+		Name:   "ForTenant",
+		Report: func(panicType, _ string) { w.logHookPanic(channel, "ForTenant", panicType) },
+	}
+
+	return func(tenant string) string {
+		name, err := guard.Go(hook, func() (string, error) { return route.ForTenant(tenant), nil }).Result()
+		if err != nil {
+			return "?" // no provider has this name
+		}
+		return name
+	}
 }
 
 // lookUpAccount adapts Route.LookUp to the engine. timeout is the channel's, or 0.
@@ -512,8 +525,12 @@ func (w *Worker) batchingConfig(provider ProviderConfig) engine.Batching {
 
 func (w *Worker) recoverHook(channel Channel, hook string) {
 	if p := recover(); p != nil {
-		w.log.Error("provider.hook_panicked", "channel", channel, "hook", hook, "panicType", fmt.Sprintf("%T", p))
+		w.logHookPanic(channel, hook, fmt.Sprintf("%T", p))
 	}
+}
+
+func (w *Worker) logHookPanic(channel Channel, hook, panicType string) {
+	w.log.Error("provider.hook_panicked", "channel", channel, "hook", hook, "panicType", panicType)
 }
 
 var errNoProvider = Misconfigured(errors.New("the worker does not have the provider that this job is pinned to, or that ForTenant named"))

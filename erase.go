@@ -19,6 +19,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/address"
@@ -723,13 +724,7 @@ type ArchivedJob struct {
 }
 
 // archiveRows converts the rows and calls the archive function.
-func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archived) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("archive function panicked: %T", p) // the panic value may contain personal data
-		}
-	}()
-
+func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archived) error {
 	jobs := make([]ArchivedJob, len(found))
 	for i := range found {
 		jobs[i] = ArchivedJob{
@@ -754,7 +749,13 @@ func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archi
 		}
 	}
 
-	return a(ctx, tx, jobs)
+	var crash error
+	hook := guard.Hook{
+		Name:   "Archive",
+		Report: func(panicType, _ string) { crash = errors.New("archive function panicked: " + panicType) },
+	}
+	_, err := guard.Go(hook, func() (struct{}, error) { return struct{}{}, a(ctx, tx, jobs) }).Result()
+	return cmp.Or(crash, err)
 }
 
 // JSONLines returns an [Archive] that writes each job to w as one line of JSON. Open a new file on each start, because

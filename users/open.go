@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/declared"
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -440,7 +441,7 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 		}
 
 		group.Go(func() error {
-			observer.Run(ctx)
+			guard.Run(a.Users.core.Log, "Observer", func() { observer.Run(ctx) })
 			return nil
 		})
 	}
@@ -449,7 +450,9 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 		group.Go(func() error { return worker.Run(ctx) })
 	}
 
-	group.Go(func() error { return a.Users.Run(ctx) })
+	group.Go(func() error {
+		return guard.Call(a.Users.core.Log, "users.Client.Run", func() error { return a.Users.Run(ctx) })
+	})
 	return group.Wait()
 }
 

@@ -311,8 +311,6 @@ func (c *claimer) closeAccounts(ctx context.Context) {
 	}
 }
 
-var errLookupExited = errors.New("the function ended its goroutine")
-
 // lookUp makes one call. The tenant gets no other until it returns, which bounds the goroutines of a function that ignores its
 // context.
 func (e *Engine) lookUp(ctx context.Context, ch *channelState, entry *lookup) {
@@ -329,33 +327,26 @@ func (e *Engine) lookUp(ctx context.Context, ch *channelState, entry *lookup) {
 		e.jobs.wakeClaimer()
 	}
 
-	var account *Account
-	err := errLookupExited
-	returned := make(chan struct{})
-	go func() {
-		defer close(returned)
-		err = guard.Call(e.log, "Route.LookUp", func() (err error) {
-			account, err = ch.Route.LookUp(callCtx, entry.tenant)
-			return err
-		})
-	}()
+	call := guard.Go(guard.Hook{Name: "Route.LookUp", Log: e.log}, func() (*Account, error) {
+		return ch.Route.LookUp(callCtx, entry.tenant)
+	})
 
 	select {
-	case <-returned:
+	case <-call.Done():
 	case <-time.After(e.cfg.QuickHook):
 	}
 	update(func() { ch.lookups.quick-- })
 
 	timedOut := false
 	select {
-	case <-returned:
+	case <-call.Done():
 	case <-callCtx.Done():
 		timedOut = true
 		e.logLookupFailure(ctx, ch, callCtx.Err())
 		update(func() { entry.overdue = ctx.Err() == nil })
-		<-returned
 	}
 
+	account, err := call.Result()
 	if err != nil && !timedOut {
 		e.logLookupFailure(ctx, ch, err)
 	}

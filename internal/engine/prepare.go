@@ -2,12 +2,11 @@ package engine
 
 import (
 	"context"
-	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
@@ -173,36 +172,32 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 		verdict:   j.verdict,
 	}
 
-	done := make(chan Prepared, 1)
-	e.goroutines.Go(func() {
-		p := failed("prepare: the hook panicked or ended its goroutine")
-		defer func() {
-			if panicked := recover(); panicked != nil {
-				e.log.Error("provider.hook_panicked",
-					"jobId", jobCopy.ID,
-					"channel", jobCopy.Channel,
-					"hook", "Prepare",
-					"panicType", fmt.Sprintf("%T", panicked),
-					"stack", string(debug.Stack()),
-				)
-			}
-			done <- p
-		}()
-
-		p = e.cfg.Prepare(ctx, jobCopy)
+	report := func(panicType, stack string) {
+		e.log.Error("provider.hook_panicked",
+			"jobId", jobCopy.ID,
+			"channel", jobCopy.Channel,
+			"hook", "Prepare",
+			"panicType", panicType,
+			"stack", stack,
+		)
+	}
+	call := guard.Go(guard.Hook{Name: "Prepare", Report: report, Goroutines: e.goroutines}, func() (Prepared, error) {
+		return e.cfg.Prepare(ctx, jobCopy), nil
 	})
 
-	select {
-	case p := <-done:
-		return p
-	case <-ctx.Done():
+	prepared, err := call.Wait(ctx)
+	if err == nil {
+		return prepared
+	}
+	if guard.Crash(err) != nil {
+		return failed("prepare: the hook panicked or ended its goroutine")
 	}
 
 	// The hook's goroutine cannot be stopped. Until it returns, it counts towards the channel's limit of abandoned
 	// calls.
 	e.jobs.countAbandoned(j.channel, 1)
 	go func() {
-		<-done
+		<-call.Done()
 		e.jobs.countAbandoned(j.channel, -1)
 	}()
 

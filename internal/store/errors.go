@@ -201,8 +201,8 @@ func Describe(err error) string {
 	if unsent, ok := errors.AsType[*unsentError](err); ok {
 		return Describe(unsent.error)
 	}
-	if panicked, ok := errors.AsType[*guard.PanicError](err); ok {
-		return panicked.Error()
+	if crash := guard.Crash(err); crash != nil {
+		return crash.Error()
 	}
 	if errors.Is(err, ErrRefused) {
 		return ErrRefused.Error()

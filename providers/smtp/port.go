@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // A port with implicit TLS waits for the client to speak first, so it looks like a server that greets slowly. A TLS
@@ -164,7 +165,7 @@ func (p *Provider) probe(ctx context.Context) error {
 		cfg = &tls.Config{ServerName: p.cfg.Host, MinVersion: tls.VersionTLS12}
 	}
 
-	err = tls.Client(socket, cfg).HandshakeContext(ctx)
+	err = guard.Func(nil, "TLSConfig", tls.Client(socket, cfg).HandshakeContext)(ctx)
 	if speaksTLS(err) {
 		return errImplicitTLS
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // Config configures a Publisher. Only URL is required. Printing a Config omits the credentials.
@@ -87,6 +88,12 @@ func (c Config) parse() (*settings, error) {
 	}
 	if s.mapping, err = parseMapping(address.params["topic"]); err != nil {
 		return nil, err
+	}
+
+	// The client connects and logs in on its own goroutines.
+	guard.TLS(c.Logger, s.tls)
+	if c.SASL != nil {
+		s.sasl = guardedLogin{next: c.SASL, log: c.Logger}
 	}
 
 	if c.Topic != nil && len(s.mapping) > 0 {

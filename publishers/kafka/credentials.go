@@ -1,14 +1,17 @@
 package kafka
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"log/slog"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/secret"
 )
 
@@ -38,6 +41,37 @@ func (a *address) login(custom sasl.Mechanism) (sasl.Mechanism, error) {
 	default:
 		return nil, invalidParam("sasl_mechanism", "must be plain, scram-sha-256 or scram-sha-512 to log in")
 	}
+}
+
+// guardedLogin turns a panic in the application's mechanism into a failed login.
+type guardedLogin struct {
+	next sasl.Mechanism
+	log  *slog.Logger
+}
+
+func (l guardedLogin) Name() string { return guard.Func(l.log, "SASL", l.next.Name)() }
+
+func (l guardedLogin) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
+	session, first, err := guard.Func(l.log, "SASL", l.next.Authenticate)(ctx, host)
+	if err != nil {
+		return nil, nil, err
+	}
+	return guardedSession{next: session, log: l.log}, first, nil
+}
+
+func (l guardedLogin) Close() {
+	if closer, ok := l.next.(sasl.ClosingMechanism); ok {
+		guard.Func(l.log, "SASL", closer.Close)()
+	}
+}
+
+type guardedSession struct {
+	next sasl.Session
+	log  *slog.Logger
+}
+
+func (s guardedSession) Challenge(challenge []byte) (done bool, response []byte, err error) {
+	return guard.Func(s.log, "SASL", sasl.Session.Challenge)(s.next, challenge)
 }
 
 // tlsConfig returns nil for a plaintext connection.

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 const noLeader = "has no leader; start a broker that holds an in-sync replica"
@@ -82,6 +83,9 @@ func (s *settings) connectionError(err error) error {
 	}
 	if errors.Is(err, errClosed) {
 		return notifyq.Unavailable(err)
+	}
+	if crash := guard.Crash(err); crash != nil {
+		return notifyq.Unavailable(fmt.Errorf("kafka: %w", crash))
 	}
 	if !isDisconnect(err) {
 		const remedy = "check the URL's scheme, hosts and ports, and that Kafka is running"

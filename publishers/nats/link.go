@@ -1,9 +1,11 @@
 package nats
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/url"
 	"sync/atomic"
 	"time"
@@ -11,6 +13,7 @@ import (
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/natserror"
 )
 
@@ -51,7 +54,10 @@ func dial(cfg Config, inFlight int) (*link, error) {
 	}
 
 	// Later options win, so the caller can override the defaults but not the rules.
-	options := append(l.defaultOptions(), cfg.Options...)
+	options := l.defaultOptions()
+	for _, option := range cfg.Options {
+		options = append(options, guard.Func(l.log, "Options", option))
+	}
 	options = append(options, l.setRequiredOptions)
 
 	conn, err := natsgo.Connect(cfg.URL, options...)
@@ -111,9 +117,61 @@ func (l *link) setRequiredOptions(o *natsgo.Options) error {
 	// By default, a failed write is detected only by a timeout.
 	o.ReconnectOnFlusherError = true
 
+	l.guardCallbacks(o)
 	l.wrapHandlers(o)
 	return nil
 }
+
+// guardCallbacks contains panics in the caller's options, which the client runs on its own goroutines.
+func (l *link) guardCallbacks(o *natsgo.Options) {
+	if delay := o.CustomReconnectDelayCB; delay != nil {
+		o.CustomReconnectDelayCB = func(attempts int) time.Duration {
+			wait := o.ReconnectWait // after a panic, zero would cause a busy loop
+			guard.Func(l.log, "Options.CustomReconnectDelayCB", func() { wait = delay(attempts) })()
+			return wait
+		}
+	}
+	if load := o.TLSCertCB; load != nil {
+		o.TLSCertCB = func() (tls.Certificate, error) {
+			certificate, err := load()
+			return guard.Certificate(l.log, certificate), err
+		}
+	}
+	guard.Fields(l.log, "Options", o)
+
+	o.TLSConfig = o.TLSConfig.Clone()
+	guard.TLS(l.log, o.TLSConfig)
+
+	if o.Dialer != nil {
+		o.Dialer = new(*o.Dialer)
+		guard.Fields(l.log, "Options.Dialer", o.Dialer)
+	}
+	if o.CustomDialer != nil {
+		o.CustomDialer = guardedDialer{next: o.CustomDialer, log: l.log}
+	}
+	if o.InProcessServer != nil {
+		o.InProcessServer = inProcessFunc(guard.Func(l.log, "Options.InProcessServer", o.InProcessServer.InProcessConn))
+	}
+}
+
+type guardedDialer struct {
+	next natsgo.CustomDialer
+	log  *slog.Logger
+}
+
+func (d guardedDialer) Dial(network, address string) (net.Conn, error) {
+	return guard.Func(d.log, "Options.CustomDialer", d.next.Dial)(network, address)
+}
+
+// SkipTLSHandshake forwards an optional method that the client looks for.
+func (d guardedDialer) SkipTLSHandshake() bool {
+	next, ok := d.next.(interface{ SkipTLSHandshake() bool })
+	return ok && guard.Func(d.log, "Options.CustomDialer", next.SkipTLSHandshake)()
+}
+
+type inProcessFunc func() (net.Conn, error)
+
+func (f inProcessFunc) InProcessConn() (net.Conn, error) { return f() }
 
 // wrapHandlers makes the link see each change of the connection before the caller's handlers do.
 func (l *link) wrapHandlers(options *natsgo.Options) {

@@ -172,7 +172,7 @@ func (c *Cache) fill(ctx context.Context, e *entry, tenant string) {
 
 // describe omits the error's text, which may contain the application's data or credentials.
 func describe(err error) string {
-	if _, panicked := errors.AsType[*guard.PanicError](err); panicked {
+	if guard.Crash(err) != nil {
 		return "panicked"
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -204,21 +204,9 @@ func (c *Cache) call(ctx context.Context, tenant string) (Brand, error) {
 		return Brand{}, ctx.Err()
 	}
 
-	var found Brand
-	returned := make(chan error, 1)
-	go func() {
+	call := guard.Go(guard.Hook{Name: "Config.Brand", Log: c.log}, func() (Brand, error) {
 		defer func() { <-c.slots }()
-
-		returned <- guard.Call(c.log, "Config.Brand", func() (err error) {
-			found, err = c.find(ctx, tenant)
-			return err
-		})
-	}()
-
-	select {
-	case err := <-returned:
-		return found, err
-	case <-ctx.Done():
-		return Brand{}, ctx.Err()
-	}
+		return c.find(ctx, tenant)
+	})
+	return call.Wait(ctx)
 }

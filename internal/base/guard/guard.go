@@ -3,6 +3,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -22,13 +23,34 @@ func (e *PanicError) Error() string { return fmt.Sprintf("panic in %s (%s)", e.i
 func Call(log *slog.Logger, in string, do func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			valueType := fmt.Sprintf("%T", p)
-			log.Error("panic.recovered", "in", in, "panicType", valueType, "stack", string(debug.Stack()))
-			err = &PanicError{in: in, valueType: valueType}
+			err = Hook{Name: in, Log: log}.crashed(p)
 		}
 	}()
 
 	return do()
+}
+
+// crashed reports a call that did not return, and returns its error. recovered is nil after runtime.Goexit.
+func (h Hook) crashed(recovered any) error {
+	if recovered == nil {
+		h.report("runtime.Goexit")
+		return ErrExited
+	}
+
+	valueType := fmt.Sprintf("%T", recovered)
+	h.report(valueType)
+	return &PanicError{in: h.Name, valueType: valueType}
+}
+
+func (h Hook) report(panicType string) {
+	stack := string(debug.Stack())
+	if h.Report != nil {
+		h.Report(panicType, stack)
+		return
+	}
+
+	log := Logger(cmp.Or(h.Log, slog.Default()))
+	log.Error("panic.recovered", "in", h.Name, "panicType", panicType, "stack", stack)
 }
 
 // Run is like Call, for work without a result.

@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
@@ -390,31 +390,24 @@ func (c *Check) callHook(ctx context.Context, targets []Target) error {
 		return errStuck
 	}
 
-	done := make(chan error, 1)
-	go func() {
-		err := errCrashed
-		defer func() {
-			if panicked := recover(); panicked != nil {
-				c.Logger.Error("provider.hook_panicked",
-					"channel", targets[0].Job.Channel,
-					"hook", "Resolve",
-					"panicType", fmt.Sprintf("%T", panicked),
-					"stack", string(debug.Stack()),
-				)
-			}
-			running.Add(-1)
-			done <- err
-		}()
-
-		err = c.Hook(ctx, targets)
-	}()
-
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
+	report := func(panicType, stack string) {
+		c.Logger.Error("provider.hook_panicked",
+			"channel", targets[0].Job.Channel,
+			"hook", "Resolve",
+			"panicType", panicType,
+			"stack", stack,
+		)
 	}
+	call := guard.Go(guard.Hook{Name: "Resolve", Report: report}, func() (struct{}, error) {
+		defer running.Add(-1)
+		return struct{}{}, c.Hook(ctx, targets)
+	})
+
+	_, err := call.Wait(ctx)
+	if guard.Crash(err) != nil {
+		return errCrashed
+	}
+	return err
 }
 
 // logStoreFailure logs a database error, except during a shutdown.

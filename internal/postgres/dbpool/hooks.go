@@ -3,11 +3,15 @@ package dbpool
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
@@ -41,18 +45,12 @@ type prepareFunc = func(context.Context, *pgx.Conn) (bool, error)
 // GuardedPool is OwnPool for an application's pool. Panics in its hooks become errors, and its tracer's are only logged.
 func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog.Logger) (*pgxpool.Pool, error) {
 	cfg := pool.Config()
-	if hook := cfg.BeforeConnect; hook != nil {
-		cfg.BeforeConnect = func(ctx context.Context, c *pgx.ConnConfig) error {
-			return guard.Call(log, "BeforeConnect", func() error { return hook(ctx, c) })
-		}
-	}
+	cfg.BeforeConnect = guard.Func(log, "BeforeConnect", cfg.BeforeConnect)
+	cfg.AfterConnect = guard.Func(log, "AfterConnect", cfg.AfterConnect)
+	cfg.BeforeClose = guard.Func(log, "BeforeClose", cfg.BeforeClose)
+	guardConnection(cfg.ConnConfig, log)
 
-	if hook := cfg.AfterConnect; hook != nil {
-		cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
-			return guard.Call(log, "AfterConnect", func() error { return hook(ctx, conn) })
-		}
-	}
-
+	// The other hooks run for every statement, which is too often for guard.Func.
 	if hook := acquireHook(cfg); hook != nil {
 		cfg.PrepareConn = guardAcquire(hook, log)
 	}
@@ -71,17 +69,36 @@ func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog
 		}
 	}
 
-	if hook := cfg.BeforeClose; hook != nil {
-		cfg.BeforeClose = func(conn *pgx.Conn) {
-			guard.Run(log, "BeforeClose", func() { hook(conn) })
-		}
-	}
-
 	if next := cfg.ConnConfig.Tracer; next != nil {
 		cfg.ConnConfig.Tracer = &guardedTracer{next: next, log: log}
 	}
 
 	return openOwn(ctx, cfg, conns)
+}
+
+func guardConnection(cfg *pgx.ConnConfig, log *slog.Logger) {
+	guard.Fields(log, "ConnConfig", &cfg.Config)
+	guard.TLS(log, cfg.TLSConfig)
+	for _, fallback := range cfg.Fallbacks {
+		guard.TLS(log, fallback.TLSConfig)
+	}
+
+	// These two cannot return an error, and pgx would dereference the nil that follows a panic.
+	buildFrontend := cfg.BuildFrontend
+	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
+		if frontend := buildFrontend(r, w); frontend != nil {
+			return frontend
+		}
+		return pgproto3.NewFrontend(r, w)
+	}
+
+	buildHandler := cfg.BuildContextWatcherHandler
+	cfg.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
+		if handler := buildHandler(conn); handler != nil {
+			return handler
+		}
+		return &pgconn.DeadlineContextWatcherHandler{Conn: conn.Conn()}
+	}
 }
 
 // guardAcquire turns the hook's panics into errors. It also returns an error if the hook refuses a new connection, because

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 // SendTracker records whether a request may have been sent. That is true as soon as it has a connection, because the
@@ -47,6 +49,8 @@ func Reason(ctx context.Context, err error) error {
 	switch {
 	case errors.As(err, &certificate):
 		return certificateReason(certificate.Err)
+	case guard.Crash(err) != nil:
+		return guard.Crash(err)
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.As(err, &proxy):
@@ -112,6 +116,7 @@ func TLS(cfg *tls.Config) *tls.Config {
 	}
 
 	cfg = cfg.Clone()
+	guard.TLS(nil, cfg) // net/http shakes hands on its own goroutines
 	if cfg.MinVersion == 0 {
 		cfg.MinVersion = tls.VersionTLS12
 	}

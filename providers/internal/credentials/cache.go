@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
 const (
@@ -81,23 +82,21 @@ func (c *Cache[T]) refresh(ctx context.Context) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 
-	var value T
 	var expiry time.Time
-	done := make(chan error, 1)
-	go func() {
-		var err error
+	call := guard.Go(guard.Hook{Name: "the request for credentials"}, func() (value T, err error) {
 		value, expiry, err = c.Fetch(ctx)
-		done <- err
-	}()
+		return value, err
+	})
 
 	var zero T
-	select {
-	case err := <-done:
-		if err != nil {
-			return zero, err
-		}
-	case <-ctx.Done():
+	value, err := call.Wait(ctx)
+	switch {
+	case guard.Crash(err) != nil:
+		return zero, notifyq.NotSent(guard.Crash(err))
+	case err != nil && ctx.Err() != nil:
 		return zero, notifyq.Unavailable(errors.New("the request for credentials timed out"))
+	case err != nil:
+		return zero, err
 	}
 
 	c.mu.Lock()

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"sync"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
@@ -53,7 +55,14 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	req = req.WithContext(ctx)
 	req.Close = true // the next refresh is far off
 
-	response, err := transport.RoundTrip(req)
+	// The AWS SDK makes the request, and reads the response, on a goroutine of its own.
+	response, err := guard.Go(transportHook, func() (*http.Response, error) {
+		response, err := transport.RoundTrip(req)
+		if err == nil && response.Body != nil {
+			response.Body = &guardedBody{next: response.Body, exchange: e}
+		}
+		return response, err
+	}).Result()
 	if err != nil {
 		e.record(0, err)
 		return response, err
@@ -62,6 +71,24 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	e.record(response.StatusCode, nil)
 	return response, nil
 }
+
+var transportHook = guard.Hook{Name: "Transport"}
+
+// guardedBody is the body of a response, which the application's transport may implement.
+type guardedBody struct {
+	next     io.ReadCloser
+	exchange *Exchange
+}
+
+func (b *guardedBody) Read(p []byte) (int, error) {
+	n, err := guard.Func(nil, transportHook.Name, b.next.Read)(p)
+	if guard.Crash(err) != nil {
+		b.exchange.record(0, err)
+	}
+	return n, err
+}
+
+func (b *guardedBody) Close() error { return guard.Func(nil, transportHook.Name, b.next.Close)() }
 
 func (e *Exchange) record(status int, err error) {
 	e.mu.Lock()
@@ -79,6 +106,8 @@ func (e *Exchange) Failure(code string) error {
 
 	reason := httpclient.Reason(e.ctx, e.err)
 	switch {
+	case guard.Crash(e.err) != nil:
+		return notifyq.NotSent(reason)
 	case httpclient.IsMisconfigured(e.err):
 		return notifyq.Misconfigured(fmt.Errorf("token server: %w", reason))
 	case reason != nil:
