@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -8,12 +9,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
@@ -291,4 +295,103 @@ func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
 		requireNoCanary(t, p)
 	}
 	require.Equal(t, 1, strings.Count(api.stdout(), `"setting":"DATABASE_READ_URL","reason":"no such file"`))
+}
+
+func TestSystemProcessesContinueAfterTheirUserIsDropped(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	execute := func(sql string) {
+		_, err := db.Fixture(t.Context(), sql)
+		require.NoError(t, err)
+	}
+
+	dir := t.TempDir()
+	issue := func(user string) (file string) {
+		execute("create role " + user + " login superuser password 'canary'")
+		t.Cleanup(func() {
+			// The test may have dropped it.
+			_, _ = db.Fixture(context.Background(), "drop owned by "+user+"; drop role "+user)
+		})
+
+		address, err := url.Parse(db.URL)
+		require.NoError(t, err)
+		address.User = url.UserPassword(user, "canary")
+		return mountSecret(t, dir, address.String())
+	}
+
+	file := issue("ann_" + db.Schema)
+	environ := []string{"DATABASE_URL_FILE=" + file, "DATABASE_SCHEMA=" + db.Schema}
+	api := launch(t, settings.RoleAPI, append(environ, "DATABASE_READ_URL_FILE="+file)...)
+	worker := launch(t, settings.RoleWorker, environ...)
+	client := newClient(t, db)
+
+	requireWorking := func(key string) {
+		body := `{"idempotencyKey":"` + key + `","recipient":"r","channel":"SMS","payload":1}`
+		until(t, "the API accepts a job", func() bool {
+			code, _, _ := exchange(t, http.MethodPost, "http://"+api.address+"/notifications", body, "Content-Type", "application/json")
+			return code == http.StatusCreated || code == http.StatusOK
+		})
+		until(t, "the worker sends the job", func() bool {
+			job, err := client.GetByKey(t.Context(), key)
+			return err == nil && job.Status == notifyq.StatusSent
+		})
+
+		for _, p := range []*running{api, worker} {
+			until(t, "it is ready", func() bool {
+				code, body := p.get("/readyz")
+				return code == http.StatusOK && !strings.Contains(body, "impaired")
+			})
+		}
+
+		code, _ := api.get("/notifications")
+		require.Equal(t, http.StatusOK, code)
+	}
+	requireWorking("before")
+
+	issue("bob_" + db.Schema)
+	execute("drop owned by ann_" + db.Schema + "; drop role ann_" + db.Schema)
+	dropped := time.Now()
+	requireWorking("after")
+	t.Log("recovered after", time.Since(dropped))
+
+	for _, p := range []*running{api, worker} {
+		require.Zero(t, p.end())
+		requireNoCanary(t, p)
+	}
+}
+
+func TestSystemPoolSwitchesEarlyOnlyToAUserThatCanLogIn(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	bob := "bob_" + db.Schema
+	_, err := db.Fixture(t.Context(), "create role "+bob+" login password 'secret'")
+	require.NoError(t, err)
+	t.Cleanup(func() { _, _ = db.Fixture(context.Background(), "drop role "+bob) })
+
+	dir := t.TempDir()
+	log := &buffer{}
+	source := databaseURL{setting: "DATABASE_URL", text: db.URL, file: mountSecret(t, dir, db.URL)}
+	pool, err := openPool(t.Context(), source, 1, "test", NewLogger(log, slog.LevelInfo))
+	require.NoError(t, err)
+	defer pool.Close()
+	require.NoError(t, pool.Ping(t.Context()))
+	require.False(t, dbpool.HasAcquireHook(pool), "requests still share statements")
+
+	address, err := url.Parse(db.URL)
+	require.NoError(t, err)
+	currentUser := func() (user string) {
+		assert.NoError(t, pool.QueryRow(t.Context(), "select current_user::text").Scan(&user))
+		return user
+	}
+
+	address.User = url.UserPassword("unknown", "secret")
+	mountSecret(t, dir, address.String())
+	until(t, "the file is read", func() bool {
+		return currentUser() != "" && strings.Contains(log.String(), "database.credentials_loaded")
+	})
+
+	address.User = url.UserPassword(bob, "secret")
+	mountSecret(t, dir, address.String())
+	until(t, "the pool switches", func() bool { return currentUser() == bob })
+	require.EqualValues(t, 2, pool.Stat().NewConnsCount())
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
 )
@@ -34,6 +35,24 @@ func replicaURL(s settings.Settings) databaseURL {
 	return databaseURL{setting: "DATABASE_READ_URL", text: s.DatabaseReadURL, file: s.DatabaseReadURLFile}
 }
 
+// changeDetector returns a function that reports whether the file has changed since its last call, or nil without a file.
+func (u databaseURL) changeDetector() func() bool {
+	if u.file == "" {
+		return nil
+	}
+
+	last := u.text
+	return func() bool {
+		text, err := secret.ReadFile(u.file)
+		if err != nil || text == last { // the next login logs the error
+			return false
+		}
+
+		last = text
+		return true
+	}
+}
+
 // openPool creates a pool without connecting. Its errors never include the URL.
 func openPool(ctx context.Context, url databaseURL, size int, name string, log *slog.Logger) (*pgxpool.Pool, error) {
 	cfg, err := dsn.Parse(url.text)
@@ -52,6 +71,8 @@ func openPool(ctx context.Context, url databaseURL, size int, name string, log *
 	if cfg.ConnConfig.RuntimeParams["application_name"] == "" {
 		cfg.ConnConfig.RuntimeParams["application_name"] = name // for pg_stat_activity
 	}
+
+	dbpool.FollowUser(cfg, url.changeDetector())
 
 	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 	if err != nil {

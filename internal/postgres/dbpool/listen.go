@@ -22,7 +22,8 @@ const listenerPingInterval = 3 * time.Second
 // Listen completes cfg and runs a listener with the pool's connection settings until ctx ends. wait returns when the
 // listener stops, or after one second if a pool hook blocks it.
 func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (listener *listen.Listener, wait func()) {
-	cfg.Connect = connectLike(own)
+	cfg.Connect = connectLike(own.Config())
+	cfg.Obsolete = isObsoleteListener
 	cfg.Needed = starvationCheck(own)
 	cfg.Random = rand.Float64
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, listenerPingInterval)
@@ -76,8 +77,7 @@ func starvationCheck(pool *pgxpool.Pool) func() bool {
 
 // connectLike opens connections with the pool's settings but outside the pool, which would ping, count and recycle
 // them. It runs AfterConnect too, because that hook may set the role.
-func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error) {
-	cfg := pool.Config()
+func connectLike(cfg *pgxpool.Config) func(ctx context.Context) (*pgx.Conn, error) {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		connConfig := cfg.ConnConfig.Copy()
 		if cfg.BeforeConnect != nil {

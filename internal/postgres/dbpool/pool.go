@@ -28,6 +28,7 @@ func openOwn(ctx context.Context, cfg *pgxpool.Config, conns int32) (*pgxpool.Po
 	cfg.MinIdleConns = 0
 	SetTimeouts(cfg.ConnConfig)
 	store.MonitorPool(cfg)
+	FollowUser(cfg, nil)
 	return pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 }
 
@@ -133,7 +134,7 @@ func checkSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, li
 // one of the pool's hooks, or an unknown database, role or parameter.
 func isFinal(err error) bool {
 	_, incompatible := errors.AsType[*schema.Error](err)
-	_, panicked := errors.AsType[*guard.PanicError](err)
+	panicked := guard.Crash(err) != nil
 	if incompatible || panicked || store.IsMismatch(err) || store.IsPooled(err) {
 		return true
 	}

@@ -36,6 +36,9 @@ type Config struct {
 	// Ping, if set, replaces the connection's own ping.
 	Ping func(ctx context.Context, conn *pgx.Conn) error
 
+	// Obsolete, if set, is called before each ping. It reports whether the connection must be replaced.
+	Obsolete func(ctx context.Context, conn *pgx.Conn) bool
+
 	// Wake maps each kind of work to the function that wakes its loop.
 	Wake map[string]func()
 
@@ -88,6 +91,9 @@ var errSelfTest = errors.New("the LISTEN connection receives no notifications")
 // errNeeded means that the loops need the connection. They take precedence, because listening only reduces latency.
 var errNeeded = errors.New("the server has no free connections, so the listener released its own")
 
+// errObsolete ends a session that has not failed.
+var errObsolete = errors.New("the LISTEN connection is obsolete")
+
 // New returns a Listener. Call Run to start it.
 func New(cfg Config) *Listener {
 	cfg.Times = cfg.Times.withDefaults()
@@ -117,6 +123,9 @@ func (l *Listener) Run(ctx context.Context) {
 
 		if ctx.Err() != nil {
 			return
+		}
+		if errors.Is(err, errObsolete) {
+			continue
 		}
 
 		if time.Since(start) > l.cfg.Times.Check {

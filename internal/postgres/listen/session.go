@@ -174,6 +174,10 @@ func (l *Listener) receiveThenPing(ctx context.Context, conn *pgx.Conn) error {
 func (l *Listener) ping(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.Times.Timeout)
 	defer cancel()
+
+	if l.cfg.Obsolete != nil && l.cfg.Obsolete(ctx, conn) {
+		return errObsolete
+	}
 	if l.cfg.Ping != nil {
 		return l.cfg.Ping(ctx, conn)
 	}
