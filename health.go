@@ -173,7 +173,7 @@ const (
 )
 
 // ProblemSuppressionKeyLost means that suppressions no longer apply, because the key of their hashes was deleted or replaced.
-// The check hashes the addresses of the oldest and the newest 100 entries again.
+// It is only a warning if the list is empty, because then only earlier unsubscribe links are affected.
 const ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
 
 // Problems of jobs that wait for their tenant's limits, and therefore do not count as lag; see [TenantLimits].

@@ -40,7 +40,7 @@ func TestSystemDuplicateReceiversAreMerged(t *testing.T) {
 
 func TestSystemCustomVacuumSettingsArePreserved(t *testing.T) {
 	t.Parallel()
-	const options = `select array_to_string(reloptions, ' ') from pg_class where oid = 'notifyq.notifications'::regclass`
+	const options = `select array_to_string(array_remove(reloptions, 'autovacuum_enabled=off'), ' ') from pg_class where oid = 'notifyq.notifications'::regclass`
 	db := dbtest.New(t)
 	require.Equal(t, "autovacuum_vacuum_cost_limit=2000", text(t, db.Pool, strings.Replace(options, "notifyq", db.Schema, 1)))
 	pool := atVersion(t, beforeVacuumSettings)

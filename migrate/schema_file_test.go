@@ -49,7 +49,7 @@ var encodedColumns = map[string]string{
 
 // The output of pg_dump depends on its version, and separates a table from its keys and indexes.
 const tableDefinitionsSQL = `
-select c.relname::text, c.relpersistence = 'u', c.reloptions,
+select c.relname::text, c.relpersistence = 'u', array_remove(c.reloptions, 'autovacuum_enabled=off'),
        (select json_agg(json_build_object('name', quote_ident(a.attname), 'definition', concat_ws(' ',
                    replace(format_type(a.atttypid, a.atttypmod), 'timestamp with time zone', 'timestamptz'),
                    (select 'COLLATE ' || quote_ident(collname) from pg_collation where oid = a.attcollation and collname <> 'default'),

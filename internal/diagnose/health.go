@@ -45,6 +45,7 @@ func (s *snapshot) report() Health {
 		s.refusalProblems(),
 		s.resultProblems(),
 		s.reputationProblems(),
+		s.lostSecretProblems(),
 		s.optOutProblems(),
 		s.warningProblems(),
 		s.redriveProblems(),
@@ -76,6 +77,26 @@ func (s *snapshot) workersKnown() bool { return !slices.Contains(s.unchecked, "w
 
 func (s *snapshot) hasLiveWorker() bool {
 	return slices.ContainsFunc(s.workers, func(worker store.KnownWorker) bool { return worker.Alive })
+}
+
+func (s *snapshot) lostSecretProblems() []Problem {
+	if !s.secret.Lost {
+		return nil
+	}
+
+	const lost = "The key in suppression_secret is missing or was replaced, so "
+	problem := Problem{
+		Code:   ProblemSuppressionKeyLost,
+		Level:  LevelWarning,
+		Text:   lost + "earlier unsubscribe links no longer work.",
+		Advice: Advice{Do: `Restore that table's row from a backup, and follow "Rows deleted with SQL" in docs/reference/alerts.md.`},
+	}
+	if s.secret.Suppressions {
+		problem.Level = LevelCritical
+		problem.Text = lost + "suppressed addresses can get messages."
+		problem.Do = "Pause the channels. " + problem.Do
+	}
+	return []Problem{problem}
 }
 
 func (s *snapshot) databaseProblems() []Problem {
@@ -525,16 +546,6 @@ func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
 // optOutProblems finds the faults that keep recipients' opt-outs from arriving.
 func (s *snapshot) optOutProblems() []Problem {
 	var problems []Problem
-	if s.secretLost {
-		problems = append(problems, Problem{
-			Code:  ProblemSuppressionKeyLost,
-			Level: LevelCritical,
-			Text:  "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.",
-			Advice: Advice{Do: "Pause the channels, and restore that table's row from a backup. " +
-				"Then follow \"Rows deleted with SQL\" in docs/reference/alerts.md."},
-		})
-	}
-
 	for _, r := range s.rejected {
 		problems = append(problems, Problem{
 			Code:   ProblemReportsRejected,

@@ -183,7 +183,7 @@ var problemCases = map[ProblemCode]struct {
 		LevelWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
 	},
 	ProblemSuppressionKeyLost: {
-		func(s *snapshot) { s.secretLost = true },
+		func(s *snapshot) { s.secret = store.SecretState{Lost: true, Suppressions: true} },
 		LevelCritical, operatorOnly, "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.", "",
 	},
 	ProblemKeysBlocked: {

@@ -112,7 +112,7 @@ type snapshot struct {
 
 	processes    []store.Process              // only in the operator's snapshot
 	missingFiles []templateaccess.MissingFile // likewise
-	secretLost   bool                         // likewise
+	secret       store.SecretState            // likewise
 	unreadable   []store.UnreadableEndpoint
 
 	// These are read only if a rule needs them.
@@ -269,7 +269,7 @@ func (r Reader) checkDeliveries(ctx context.Context, snap *snapshot) error {
 		return nil
 	}
 
-	snap.secretLost, err = r.Store.SecretLost(ctx, r.Pool)
+	snap.secret, err = r.Store.CheckSecret(ctx, r.Pool)
 	return err
 }
 

@@ -63,7 +63,7 @@ type Changes struct {
 	Expired      int
 	Redriven     int
 	Resumed      int
-	Dangling     int // deleted queue rows that blocked other jobs
+	Dangling     int // deleted rows that blocked other jobs
 
 	Isolated int // part of Expired; see store.Expired
 

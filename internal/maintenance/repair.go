@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -15,12 +16,16 @@ const (
 
 	// idlePartitions is how many partitions a step examines while no job is due.
 	idlePartitions = 100
+
+	// sampleRows is how many rows a step reads of a table in which no index finds the dangling ones.
+	sampleRows = 4000
 )
 
 // repair deletes the rows that a manual DELETE has left behind, if they block other jobs. See internal/store/repair.go.
 type repair struct {
 	Queue
 	afterPartition string
+	afterQueueRow  uuid.UUID
 	afterBooking   uuid.UUID
 }
 
@@ -30,27 +35,32 @@ func (q Queue) repairTask() Task {
 }
 
 func (r *repair) step(ctx context.Context) time.Duration {
-	if r.isBlocked(ctx) {
-		r.deleteQueueRows(ctx)
-	}
+	search := r.searchPartitions(ctx)
+
 	if r.RateLimits {
-		r.deleteBookings(ctx)
+		deleted := r.clean(ctx, r.Store.DeleteDanglingBookings, &r.afterBooking, search.Blocked)
+		r.logDeleted(deleted, "rate_limit_reservations")
+	}
+	if search.Blocked || search.BacklogLimits {
+		deleted := r.clean(ctx, r.Store.DeleteDangling, &r.afterQueueRow, search.Blocked)
+		r.logDeleted(deleted, "notification_queue")
 	}
 	return Idle
 }
 
-// isBlocked examines the next few partitions. If there are more and a job is due, it examines all of them.
-func (r *repair) isBlocked(ctx context.Context) bool {
-	var blocked, due bool
+// searchPartitions examines the next few partitions. If there are more and a job is due, it examines all of them.
+func (r *repair) searchPartitions(ctx context.Context) store.DanglingSearch {
+	var search store.DanglingSearch
+	var due bool
 	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, _ int) (_ int, err error) {
-		from := r.afterPartition
-		blocked, r.afterPartition, err = r.Store.FindDangling(ctx, r.Pool, from, idlePartitions)
+		search, err = r.Store.FindDangling(ctx, r.Pool, r.afterPartition, idlePartitions)
 		if err != nil {
 			return 0, err
 		}
 
-		sawAll := from == "" && r.afterPartition == ""
-		if blocked || sawAll {
+		sawAll := r.afterPartition == "" && search.Next == ""
+		r.afterPartition = search.Next
+		if search.Blocked || sawAll {
 			return 0, nil
 		}
 
@@ -58,75 +68,72 @@ func (r *repair) isBlocked(ctx context.Context) bool {
 		return 0, err
 	})
 	if !due {
-		return blocked
+		return search
 	}
 
 	var after string
-	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (_ int, err error) {
-		blocked, after, err = r.Store.FindDangling(ctx, r.Pool, after, limit)
+	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (int, error) {
+		batch, err := r.Store.FindDangling(ctx, r.Pool, after, limit)
 		if err != nil {
 			return 0, err
 		}
 
-		if blocked || after == "" {
+		search.Blocked = batch.Blocked
+		after = batch.Next
+		if search.Blocked || after == "" {
 			return 0, nil
 		}
 		return limit, nil
 	})
-	return blocked
+	return search
 }
 
-// deleteQueueRows reads the whole queue, because dangling rows can alternate with intact ones.
-func (r *repair) deleteQueueRows(ctx context.Context) {
+type deleteFunc func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (store.Pruned, error)
+
+// clean deletes the dangling rows among the next sampleRows after cursor. It reads the whole table if there are any, or if the
+// table is known to be damaged.
+func (r *repair) clean(ctx context.Context, remove deleteFunc, cursor *uuid.UUID, damaged bool) (deleted int) {
 	const maxLockTimeouts = 25 // other workers may be deleting the same rows
 
-	var after uuid.UUID
-	var deleted, lockTimeouts int
-	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (int, error) {
-		batch, err := r.Store.DeleteDangling(ctx, r.Pool, after, limit)
+	if damaged {
+		*cursor = uuid.Nil
+	}
+
+	lockTimeouts := 0
+	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, more int) (int, error) {
+		batch, err := remove(ctx, r.Pool, *cursor, sampleRows)
 		if store.IsBusy(err) && lockTimeouts < maxLockTimeouts {
 			lockTimeouts++
-			return limit, nil
+			return more, nil
 		}
-		if err != nil {
-			return 0, err
-		}
-
-		after = batch.Last
-		deleted += batch.Deleted
-		r.Changed(Changes{Dangling: batch.Deleted})
-		return batch.Read, nil
-	})
-
-	r.logDeleted(deleted, "notification_queue", "notifications")
-}
-
-// deleteBookings reads the next batch of reservations, because no index has the bookings. It continues while it finds any.
-func (r *repair) deleteBookings(ctx context.Context) {
-	deleted := 0
-	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (int, error) {
-		batch, err := r.Store.DeleteDanglingBookings(ctx, r.Pool, r.afterBooking, maxBatch)
 		if err != nil {
 			return 0, err
 		}
 
 		deleted += batch.Deleted
-		r.afterBooking = batch.Last
-		if batch.Read < maxBatch {
-			r.afterBooking = uuid.Nil
-		}
+		r.Changed(Changes{Dangling: batch.Deleted})
 
-		if batch.Deleted == 0 {
+		if deleted > 0 && !damaged {
+			damaged = true
+			*cursor = uuid.Nil
+			return more, nil
+		}
+		if batch.Read < sampleRows {
+			*cursor = uuid.Nil
 			return 0, nil
 		}
-		return limit, nil
-	})
 
-	r.logDeleted(deleted, "rate_limit_reservations", "notification_queue")
+		*cursor = batch.Last
+		if !damaged {
+			return 0, nil
+		}
+		return more, nil
+	})
+	return deleted
 }
 
-func (r *repair) logDeleted(rows int, table, missingFrom string) {
+func (r *repair) logDeleted(rows int, table string) {
 	if rows > 0 {
-		r.Logger.Warn("worker.dangling_rows_deleted", "table", table, "rows", rows, "missingFrom", missingFrom)
+		r.Logger.Warn("worker.dangling_rows_deleted", "table", table, "rows", rows, "reason", "their notifications were deleted outside notifyq")
 	}
 }

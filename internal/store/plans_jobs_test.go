@@ -162,7 +162,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"delete dangling bookings": {
 			sql:   p.store.sql(deleteDanglingBookingsSQL),
 			args:  []any{pgUUID(uuid.Nil), planBatch},
-			reads: []string{"rate_limit_reservations_pkey", "notification_queue_pkey", outcomeByID},
+			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID},
 			walks: true,
 		},
 		"sample suppressions": {sql: p.store.sql(sampleSuppressionsSQL), reads: []string{"suppressions_created"}},

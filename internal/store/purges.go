@@ -475,6 +475,9 @@ func (s *Store) purgeJobs(
 var finishPurgeSQL = register(`
 with reservations as (
     delete from @quota_reservations x where x.tenant = $1
+), dangling as (
+    delete from @notification_queue x
+     where x.tenant = $1 and x.tenant <> '' and not exists (select from @notifications n where n.id = x.id offset 0)
 ), backlogs as (
     delete from @tenant_backlogs x where x.tenant = $1
 ), holds as (

@@ -3,7 +3,7 @@ package store
 // The schema has no foreign keys, so a manual DELETE can leave a job with only some of its rows:
 //
 //   - A queue row without a notification is dangling. It counts against a claim's limit but is never claimed, so a few such
-//     rows block all jobs behind them. A booking without a queue row is dangling too, and delays its recipient's jobs.
+//     rows block all jobs behind them. The booking of a deleted job is dangling too, and delays its recipient's jobs.
 //   - A notification with neither a queue row nor an outcome has lost its state. It may have been sent, so it is never requeued.
 
 import (
@@ -17,9 +17,11 @@ import (
 
 // blocksOthersSQL matches a dangling queue row q that is due within {soon}, or that fills a limited backlog. Other dangling rows
 // stay, so that their jobs continue if the notifications are restored in time.
-const blocksOthersSQL = `case when q.next_attempt_at < statement_timestamp() + interval '{soon}'
-              or q.tenant <> '' and exists (select from @tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
+const blocksOthersSQL = `case when q.next_attempt_at < statement_timestamp() + interval '{soon}' or ` + hasBacklogLimitSQL + `
             then not exists (select from @notifications n where n.id = q.id offset 0) else false end`
+
+const hasBacklogLimitSQL = `q.tenant <> ''
+             and exists (select from @tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)`
 
 // A loose index scan. The first row of each partition is enough, because the jobs ahead of a dangling row are claimed as usual.
 var findDanglingSQL = register(`
@@ -36,19 +38,28 @@ with recursive walk (key, id, tenant, next_attempt_at, step) as (
           limit 1) f
      where w.step < $2::int
 )
-select coalesce(bool_or({blocks}), false), case when count(*) = $2::int then max(q.key) else '' end from walk q where q.step > 0`,
+select coalesce(bool_or({blocks}), false), coalesce(bool_or(`+hasBacklogLimitSQL+`), false),
+       case when count(*) = $2::int then max(q.key) else '' end
+  from walk q where q.step > 0`,
 	"{key}", partitionOf("q"),
 	"{blocks}", blocksOthersSQL,
 	"{soon}", "1 minute",
 )
 
-// FindDangling reports whether a dangling row blocks one of up to limit partitions. after is empty, or an earlier next. next is
-// empty after the last partition.
-func (s *Store) FindDangling(ctx context.Context, pool *pgxpool.Pool, after string, limit int) (found bool, next string, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(findDanglingSQL), after, limit).QueryRow(scanInto(&found, &next))
+// DanglingSearch is the result of FindDangling.
+type DanglingSearch struct {
+	Blocked       bool   // a partition begins with a dangling row that blocks others
+	BacklogLimits bool   // a partition has a backlog limit, so its later rows can block others too
+	Next          string // empty after the last partition
+}
+
+// FindDangling examines up to limit partitions. after is empty, or an earlier Next.
+func (s *Store) FindDangling(ctx context.Context, pool *pgxpool.Pool, after string, limit int) (DanglingSearch, error) {
+	var found DanglingSearch
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(findDanglingSQL), after, limit).QueryRow(scanInto(&found.Blocked, &found.BacklogLimits, &found.Next))
 	})
-	return found, next, err
+	return found, err
 }
 
 var hasDueJobsSQL = register(`
@@ -98,21 +109,29 @@ func (s *Store) DeleteDangling(ctx context.Context, pool *pgxpool.Pool, after uu
 	return deleteAfter(ctx, pool, s.sql(deleteDanglingSQL), after, limit)
 }
 
+// The jobs that were booked behind the dangling bookings become due, so that they are booked again.
 var deleteDanglingBookingsSQL = register(`
 with walk as materialized (
-    select r.job_id as id,
-           case when r.booked then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
-                               and not exists (select from @notification_outcomes o where o.id = r.job_id offset 0) end as dangling
+    select r.job_id as id, r.limit_key,
+           case when r.booked and r.reserved_at > statement_timestamp()
+                then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
+                  or not exists (select from @notifications n where n.id = r.job_id offset 0) end as dangling
       from @rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
-), mine as materialized (
-    select r.job_id
-      from walk
-     cross join lateral (select r.job_id from @rate_limit_reservations r where r.job_id = walk.id for update skip locked) r
-     where walk.dangling
+), behind as materialized (
+    select q.id
+      from (select distinct limit_key from walk where dangling) k
+     cross join lateral (select r.job_id from @rate_limit_reservations r
+                          where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and r.booked offset 0) r
+     cross join lateral (select n.id from @notifications n where n.id = r.job_id offset 0) n
+     cross join lateral (select q.id from @notification_queue q where q.id = n.id and q.status + 0 = {pending} for update skip locked) q
+), woken as (
+    update @notification_queue q set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from behind where q.id = any(array[behind.id])
 ), gone as (
-    delete from @rate_limit_reservations r using mine where r.job_id = any(array[mine.job_id])
+    delete from @rate_limit_reservations r
+     using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
-select count(*), (select count(*) from mine), max(id::text)::uuid from walk`)
+select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk`)
 
 // DeleteDanglingBookings is like DeleteDangling, for the reservations of rate limits.
 func (s *Store) DeleteDanglingBookings(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (Pruned, error) {

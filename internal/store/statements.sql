@@ -2259,24 +2259,31 @@ select id from back;
 
 -- name: store.deleteDanglingBookingsSQL
 with walk as materialized (
-    select r.job_id as id,
-           case when r.booked then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
-                               and not exists (select from "notifyq".notification_outcomes o where o.id = r.job_id offset 0) end as dangling
+    select r.job_id as id, r.limit_key,
+           case when r.booked and r.reserved_at > statement_timestamp()
+                then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
       from "notifyq".rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
-), mine as materialized (
-    select r.job_id
-      from walk
-     cross join lateral (select r.job_id from "notifyq".rate_limit_reservations r where r.job_id = walk.id for update skip locked) r
-     where walk.dangling
+), behind as materialized (
+    select q.id
+      from (select distinct limit_key from walk where dangling) k
+     cross join lateral (select r.job_id from "notifyq".rate_limit_reservations r
+                          where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and r.booked offset 0) r
+     cross join lateral (select n.id from "notifyq".notifications n where n.id = r.job_id offset 0) n
+     cross join lateral (select q.id from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 for update skip locked) q
+), woken as (
+    update "notifyq".notification_queue q set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from behind where q.id = any(array[behind.id])
 ), gone as (
-    delete from "notifyq".rate_limit_reservations r using mine where r.job_id = any(array[mine.job_id])
+    delete from "notifyq".rate_limit_reservations r
+     using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
-select count(*), (select count(*) from mine), max(id::text)::uuid from walk;
+select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk;
 
 -- name: store.deleteDanglingSQL
 with walk as materialized (
-    select q.id, case when q.next_attempt_at < statement_timestamp() + interval '10 minutes'
-              or q.tenant <> '' and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
+    select q.id, case when q.next_attempt_at < statement_timestamp() + interval '10 minutes' or q.tenant <> ''
+             and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
             then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end as blocks from "notifyq".notification_queue q where q.id > $1::uuid order by q.id limit $2
 ), mine as materialized (
     select q.id
@@ -3672,9 +3679,12 @@ with recursive walk (key, id, tenant, next_attempt_at, step) as (
           limit 1) f
      where w.step < $2::int
 )
-select coalesce(bool_or(case when q.next_attempt_at < statement_timestamp() + interval '1 minute'
-              or q.tenant <> '' and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
-            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end), false), case when count(*) = $2::int then max(q.key) else '' end from walk q where q.step > 0;
+select coalesce(bool_or(case when q.next_attempt_at < statement_timestamp() + interval '1 minute' or q.tenant <> ''
+             and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
+            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end), false), coalesce(bool_or(q.tenant <> ''
+             and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)), false),
+       case when count(*) = $2::int then max(q.key) else '' end
+  from walk q where q.step > 0;
 
 -- name: store.findDigestItemsSQL
 select b.position - 1, x.id, x.bytes
@@ -3821,6 +3831,9 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
 -- name: store.finishPurgeSQL
 with reservations as (
     delete from "notifyq".quota_reservations x where x.tenant = $1
+), dangling as (
+    delete from "notifyq".notification_queue x
+     where x.tenant = $1 and x.tenant <> '' and not exists (select from "notifyq".notifications n where n.id = x.id offset 0)
 ), backlogs as (
     delete from "notifyq".tenant_backlogs x where x.tenant = $1
 ), holds as (
@@ -4129,13 +4142,15 @@ select (select e.order_key from "notifyq".outbox_events e where e.order_key is n
 -- name: store.hasRecentEventsSQL
 select exists (select from (select e.tenant from "notifyq".outbox_events e order by e.id desc limit $2) e where e.tenant = $1);
 
--- name: store.hasUnkeyedHashesSQL
-select not exists (select from "notifyq".suppression_secret k where k.only_row)
-       and exists (select from "notifyq".suppressions s where s.address is null and coalesce(s.expires_at, 'infinity') > statement_timestamp());
+-- name: store.hasUnkeyedListSQL
+select not exists (select from "notifyq".suppression_secret k where k.only_row) and exists (select from "notifyq".suppressions s where coalesce(s.expires_at, 'infinity') > statement_timestamp());
 
 -- name: store.hashedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),
        set_config('enable_indexscan', 'off', true);
+
+-- name: store.hashesByAddressSQL
+select s.address_hash from "notifyq".suppressions s where s.address = any($1::text[]);
 
 -- name: store.heartbeatSQL
 listen notifyq;
@@ -5541,7 +5556,8 @@ select q.id from "notifyq".notification_queue q where q.cancel_reason is not nul
 select coalesce(current_setting('notifyq.transaction', true), '') = 'open';
 
 -- name: store.mayCheckSecretSQL
-select has_table_privilege('"notifyq".suppression_secret', 'select') and has_table_privilege('"notifyq".suppressions', 'select');
+select has_table_privilege('"notifyq".suppression_secret', 'select') and has_table_privilege('"notifyq".suppressions', 'select')
+   and has_table_privilege('"notifyq".worker_options', 'select');
 
 -- name: store.mayGrantKeysSQL
 select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc;
@@ -8675,8 +8691,8 @@ select coalesce(sum(pg_catalog.pg_total_relation_size(c.oid)), 0)::bigint
  where c.relname = any($1::text[]::name[]) and not (current_setting('citus.version', true) is not null)
    and c.relnamespace = (select n.relnamespace from pg_catalog.pg_class n where n.oid = '"notifyq".notifications'::regclass);
 
--- name: store.secretMarkedSQL
-select exists (select from "notifyq".worker_options w where w.name = $1::text);
+-- name: store.secretMarksSQL
+select w.name from "notifyq".worker_options w where starts_with(w.name, 'suppression_key ');
 
 -- name: store.secretSQL
 select k.secret from "notifyq".suppression_secret k where k.only_row;

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -71,34 +72,88 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 	return s.ReadSecret(ctx, q) // another transaction may have been first
 }
 
-// Nothing shows which secret made the hash of an erased address. A secret that is created after such entries is therefore
-// marked in worker_options. The mark names the secret, so it ends when the original is restored.
-var (
-	hasUnkeyedHashesSQL = register(`
-select not exists (select from @suppression_secret k where k.only_row)
-       and exists (select from @suppressions s where s.address is null and ` + unexpiredSQL + `)`)
-	markSecretSQL   = register(`insert into @worker_options (name) values ($1::text) on conflict do nothing`)
-	secretMarkedSQL = register(`select exists (select from @worker_options w where w.name = $1::text)`)
+// Neither a sent unsubscribe link nor an erased address's hash shows which secret made it. Two kinds of rows in worker_options
+// therefore have a secret's fingerprint. Restoring the original secret satisfies both.
+const (
+	linkSecretMark        = "suppression_key of links "    // the secret of the first link
+	replacementSecretMark = "suppression_key replacement " // a secret that was created after suppressions
 )
 
-func (k *Secret) mark() string { return "suppression_key_lost " + k.Format(0) }
+var (
+	secretMarksSQL    = register(`select w.name from @worker_options w where starts_with(w.name, 'suppression_key ')`)
+	markSecretSQL     = register(`insert into @worker_options (name) values ($1::text) on conflict do nothing`)
+	hasUnkeyedListSQL = register(`
+select not exists (select from @suppression_secret k where k.only_row) and exists (select from @suppressions s where ` + unexpiredSQL + `)`)
+)
+
+func (k *Secret) mark(kind string) string { return kind + k.Format(0) }
+
+func isLinkMark(mark string) bool { return strings.HasPrefix(mark, linkSecretMark) }
+
+// isReplacement reports whether the marks show that k is not the original secret.
+func (k *Secret) isReplacement(marks []string) bool {
+	if slices.Contains(marks, k.mark(replacementSecretMark)) {
+		return true
+	}
+	return slices.ContainsFunc(marks, isLinkMark) && !slices.Contains(marks, k.mark(linkSecretMark))
+}
 
 func (s *Store) createSecret(ctx context.Context, tx Querier) error {
 	var secret Secret
 	_, _ = rand.Read(secret[:]) // never fails
 
 	var replaces bool
-	if err := tx.QueryRow(ctx, s.sql(hasUnkeyedHashesSQL)).Scan(&replaces); err != nil {
+	if err := tx.QueryRow(ctx, s.sql(hasUnkeyedListSQL)).Scan(&replaces); err != nil {
 		return err
 	}
 	if replaces {
-		if _, err := tx.Exec(ctx, s.sql(markSecretSQL), secret.mark()); err != nil {
+		if _, err := tx.Exec(ctx, s.sql(markSecretSQL), secret.mark(replacementSecretMark)); err != nil {
 			return err
 		}
 	}
 
 	_, err := tx.Exec(ctx, s.sql(createSecretSQL), secret[:])
 	return err
+}
+
+// MarkLinkSecret records that unsubscribe links depend on secret, unless earlier links have been recorded.
+func (s *Store) MarkLinkSecret(ctx context.Context, pool *pgxpool.Pool, secret *Secret) error {
+	marks, err := collect(ctx, pool, s.sql(secretMarksSQL), nil, pgx.RowTo[string])
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(marks, isLinkMark) || secret.isReplacement(marks) {
+		return nil
+	}
+
+	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markSecretSQL), secret.mark(linkSecretMark)) })
+}
+
+// No index has the addresses.
+var hashesByAddressSQL = register(`select s.address_hash from @suppressions s where s.address = any($1::text[])`)
+
+// storedHashes returns the hashes under which addresses may be listed, also after the secret was lost.
+func (s *Store) storedHashes(ctx context.Context, q Querier, addresses []string) ([]int64, error) {
+	secret, err := s.ReadSecret(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+
+	marks, err := collect(ctx, q, s.sql(secretMarksSQL), nil, pgx.RowTo[string])
+	if err != nil {
+		return nil, err
+	}
+
+	var hashes []int64
+	if secret != (Secret{}) {
+		hashes = secret.hashes(addresses)
+		if !secret.isReplacement(marks) {
+			return hashes, nil
+		}
+	}
+
+	listed, err := collect(ctx, q, s.sql(hashesByAddressSQL), []any{addresses}, pgx.RowTo[int64])
+	return append(hashes, listed...), err
 }
 
 // ReadSecret is like Secret, but never writes.
@@ -110,7 +165,8 @@ func (s *Store) ReadSecret(ctx context.Context, q Querier) (Secret, error) {
 
 var (
 	mayCheckSecretSQL = register(`
-select has_table_privilege('@suppression_secret', 'select') and has_table_privilege('@suppressions', 'select')`)
+select has_table_privilege('@suppression_secret', 'select') and has_table_privilege('@suppressions', 'select')
+   and has_table_privilege('@worker_options', 'select')`)
 
 	// The oldest entries show a replaced secret. The newest show entries that were added before the original was restored.
 	sampleSuppressionsSQL = register(`
@@ -119,42 +175,43 @@ select `+suppressionFieldsSQL+`
  where `+unexpiredSQL, "{entries}", `select * from @suppressions s where s.channel <> ''`)
 )
 
-// SecretLost reports whether suppressions were hashed with another secret than the stored one. It is false if the role may not
-// read them.
-func (s *Store) SecretLost(ctx context.Context, pool *pgxpool.Pool) (bool, error) {
+// SecretState is the result of CheckSecret.
+type SecretState struct {
+	Lost         bool // it was deleted or replaced
+	Suppressions bool // the list has entries
+}
+
+// CheckSecret compares the secret with its marks, and with some suppressions. The result is zero if the role may not read them.
+func (s *Store) CheckSecret(ctx context.Context, pool *pgxpool.Pool) (SecretState, error) {
 	var allowed bool
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(mayCheckSecretSQL)).QueryRow(scanInto(&allowed))
 	})
 	if err != nil {
-		return false, err
+		return SecretState{}, err
 	}
 	if !allowed {
-		return false, nil
+		return SecretState{}, nil
 	}
 
-	// The secret is read last, because it can commit together with the first entry.
+	// The secret is read last, because it can commit together with the others.
 	var sample []Suppression
+	var marks []string
 	var secret Secret
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sampleSuppressionsSQL)).Query(collectInto(&sample, scanSuppression))
+		b.Queue(s.sql(secretMarksSQL)).Query(collectInto(&marks, pgx.RowTo[string]))
 		b.Queue(s.sql(secretSQL)).Query(secret.collect)
 	})
 	if err != nil {
-		return false, err
-	}
-	if len(sample) == 0 {
-		return false, nil
+		return SecretState{}, err
 	}
 
-	hasOtherHash := func(e Suppression) bool { return e.Address != "" && e.Hash != secret.Hash(e.Address) }
-	if secret == (Secret{}) || slices.ContainsFunc(sample, hasOtherHash) {
-		return true, nil
+	hasOtherSecret := func(e Suppression) bool {
+		return secret == (Secret{}) || (e.Address != "" && e.Hash != secret.Hash(e.Address))
 	}
-
-	var marked bool
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(secretMarkedSQL), secret.mark()).QueryRow(scanInto(&marked))
-	})
-	return marked, err
+	return SecretState{
+		Lost:         secret.isReplacement(marks) || slices.ContainsFunc(sample, hasOtherSecret),
+		Suppressions: len(sample) > 0,
+	}, nil
 }

@@ -709,14 +709,14 @@ delete from @outbox_events e where e.recipient_key = any($1::text[]) and ($2::te
 // EraseSuppressions deletes the bounces and suppression events of canonical addresses, and reduces their other entries to a
 // hash. With keepBounces, it reduces those to a hash too.
 func (s *Store) EraseSuppressions(ctx context.Context, q Querier, addresses []string, tenant *string, keepBounces bool) error {
-	secret, err := s.ReadSecret(ctx, q)
+	hashes, err := s.storedHashes(ctx, q, addresses)
 	if err != nil {
 		return err
 	}
-	if secret == (Secret{}) {
+	if len(hashes) == 0 {
 		return nil
 	}
-	return s.eraseHashes(ctx, q, secret.hashes(addresses), tenant, keepBounces)
+	return s.eraseHashes(ctx, q, hashes, tenant, keepBounces)
 }
 
 var suppressedByJobsSQL = register(`

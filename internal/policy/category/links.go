@@ -36,6 +36,13 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 		if err != nil {
 			return "", err
 		}
+
+		if key == nil {
+			if err := c.Store.MarkLinkSecret(ctx, c.Pool, &secret); err != nil {
+				return "", err
+			}
+		}
+
 		key = &linkKey{Key: optout.NewKey(secret), secret: secret, readAt: time.Now()}
 		c.linkKey.Store(key)
 	}

@@ -81,12 +81,23 @@ func TestDanglingRowsDoNotFillABacklog(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.limitTenant("acme", notifyq.TenantLimits{Backlog: 5})
-	b.scheduleMany(5, ownedBy("acme"), func(n *notifyq.Notification) { n.Delay = 24 * time.Hour })
-	b.exec(`delete from @notifications`)
+	ids := b.scheduleMany(5, ownedBy("acme"), func(n *notifyq.Notification) { n.Delay = 24 * time.Hour })
+	b.exec(`delete from @notifications where id <> $1`, ids[0])
 
 	b.run(accepting())
 	b.logs.await(t, "worker.dangling_rows_deleted")
 	b.await(b.schedule(ownedBy("acme")), notifyq.StatusSent)
+}
+
+func TestPurgeDeletesDanglingRows(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ids := b.scheduleMany(2, ownedBy("acme"), func(n *notifyq.Notification) { n.Sensitive = true })
+	b.exec(`delete from @notifications where id = $1`, ids[0])
+
+	require.NoError(t, errorOf(b.client.PurgeTenant(t.Context(), "acme", operator)))
+	require.NoError(t, b.continuePurge("acme"))
+	require.Zero(t, b.count("@notification_queue"))
 }
 
 func TestBookingsOfDeletedJobsDoNotDelayTheirRecipient(t *testing.T) {
@@ -95,22 +106,25 @@ func TestBookingsOfDeletedJobsDoNotDelayTheirRecipient(t *testing.T) {
 	cfg := b.config(accepting())
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
 	b.start(cfg)
+	b.await(b.schedule(), notifyq.StatusSent)
 
 	awaitBookings := func(n int) {
 		require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == n }, patience, poll)
 	}
-	b.await(b.schedule(), notifyq.StatusSent)
-	b.schedule()
-	awaitBookings(1)
-	deleted := b.scheduleMany(20)
-	awaitBookings(21)
+	for i, table := range []string{"notifications", "notification_queue"} {
+		deleted := b.scheduleMany(20)
+		awaitBookings(i + 20)
+		behind := b.schedule()
+		awaitBookings(i + 21)
 
-	b.deleteJobs(deleted...)
-	require.EqualValues(t, 20, b.logs.await(t, "worker.dangling_rows_deleted").attrs["rows"])
-
-	third := b.schedule()
-	awaitBookings(2)
-	require.WithinDuration(t, time.Now().Add(2*time.Hour), b.job(third).NextAttemptAt, 30*time.Minute)
+		b.exec(`delete from @`+table+` where id = any($1)`, deleted)
+		b.awaitJob(behind, func(j notifyq.Job) bool {
+			wait := time.Until(j.NextAttemptAt)
+			return wait > 30*time.Minute && wait < 3*time.Hour
+		})
+		awaitBookings(i + 1)
+		b.deleteJobs(deleted...)
+	}
 }
 
 func TestJobWithoutStateIsExplainedAndNeverRequeued(t *testing.T) {
@@ -222,4 +236,35 @@ func TestLostSuppressionKeyIsCriticalUntilItIsRepaired(t *testing.T) {
 			require.Len(t, b.findSuppressions(notifyq.SuppressionFilter{Address: "böb@example.test"}), 1)
 		})
 	}
+}
+
+func TestLostSuppressionKeyStopsNeitherErasureNorTheAlarm(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.currentIdleWorker()
+	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "ann@example.test"})
+	b.exec(`delete from @suppression_secret`)
+	require.NoError(t, errorOf(b.store.Secret(t.Context(), b.Pool)))
+
+	require.NoError(t, errorOf(b.client.EraseRecipient(t.Context(), "ann@example.test")))
+	require.Zero(t, b.count("@suppressions where address is not null"))
+	b.health(b.client, "critical suppression_key_lost")
+}
+
+func TestLostSuppressionKeyOfSentLinksIsAWarning(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.currentIdleWorker()
+	require.NoError(t, b.client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, operator))
+
+	cfg := b.config(accepting())
+	cfg.UnsubscribeURL = "https://shop.example/u"
+	worker := b.start(cfg)
+	b.await(b.schedule(func(n *notifyq.Notification) { n.Category = "news" }), notifyq.StatusSent)
+	require.NoError(t, worker.stop())
+	b.health(b.client)
+
+	b.exec(`delete from @suppression_secret`)
+	require.NoError(t, errorOf(b.store.Secret(t.Context(), b.Pool)))
+	b.health(b.client, "warning suppression_key_lost")
 }
