@@ -247,7 +247,7 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 		Store:         w.store,
 		Pool:          cfg.AdmitPool,
 		Canonical:     address.Canonical,
-		International: w.internationalNumber,
+		International: w.tryInternationalNumber,
 		Logger:        w.log,
 		WarnedAt:      new(atomic.Pointer[time.Time]),
 	}
@@ -350,11 +350,17 @@ func (w *Worker) convertNumber(channel, recipient string) string {
 
 // internationalNumber is Client.internationalNumber, if the worker has a client.
 func (w *Worker) internationalNumber(channel, recipient string) string {
+	number, _ := w.tryInternationalNumber(channel, recipient)
+	return number
+}
+
+// tryInternationalNumber returns false if the client's conversion panics.
+func (w *Worker) tryInternationalNumber(channel, recipient string) (number string, ok bool) {
 	if w.cfg.Client == nil {
-		return ""
+		return "", true
 	}
 	defer w.recoverHook(Channel(channel), "Recipients")
-	return w.cfg.Client.internationalNumber(channel, recipient)
+	return w.cfg.Client.internationalNumber(channel, recipient), true
 }
 
 // linkAddress returns the address that a job's unsubscribe link suppresses.

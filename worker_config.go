@@ -590,7 +590,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 		accounts = append(accounts, "*") // the function itself cannot be compared
 	}
 	if route.LookUp != nil {
-		accounts = append(accounts, store.TenantAccount) // workers of 0.6.0 register only this list
+		accounts = append(accounts, store.TenantAccount) // workers of 0.7.0 compare this list
 	}
 
 	all := []registration.Setting{

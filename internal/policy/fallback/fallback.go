@@ -146,6 +146,8 @@ func (c Check) applyOptOuts(ctx context.Context, pairs []fallbackPair) error {
 	for i := range stopped {
 		if stopped[i] {
 			fallbacks[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
+		} else if fallbacks[i].Action == presend.Pass && primaries[i].Action == presend.Wait {
+			fallbacks[i].Verdict = primaries[i].Verdict
 		}
 	}
 	return nil

@@ -33,9 +33,13 @@ type Check struct {
 	WarnedAt  *atomic.Pointer[time.Time] // when suppression.not_applied was last logged
 	Canonical func(channel, address string) string
 
-	// International returns the canonical international form of a national phone number, or "".
-	International func(channel, address string) string
+	// International returns the canonical international form of a national phone number, or "". It returns false if the
+	// application's conversion has panicked.
+	International func(channel, address string) (number string, ok bool)
 }
+
+// unconvertedWait is how long a job waits whose number could not be converted, and so may be suppressed.
+const unconvertedWait = 10 * time.Second
 
 // Applies implements presend.Check. A user's digest item is exempt, because its digest may go to another address.
 func (Check) Applies(job *store.Claimed) bool {
@@ -146,7 +150,8 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (batchLookup, er
 	return found, nil
 }
 
-// collectAddresses returns a list that has the jobs' canonical addresses, and no entries yet.
+// collectAddresses returns a list that has the jobs' canonical addresses, and no entries yet. It defers the jobs whose
+// addresses are incomplete.
 func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 	addresses := make([]string, 0, len(jobs))
 	spans := make([]addressSpan, len(jobs))
@@ -155,7 +160,12 @@ func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 
 		spans[i].start = len(addresses)
 		addresses = append(addresses, c.Canonical(j.Channel, j.Recipient))
-		if number := c.International(j.Channel, j.Recipient); number != "" {
+
+		number, ok := c.International(j.Channel, j.Recipient)
+		if !ok {
+			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: unconvertedWait}
+		}
+		if number != "" {
 			addresses = append(addresses, number)
 		}
 		if endpoint != "" {

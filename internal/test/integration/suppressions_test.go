@@ -296,3 +296,23 @@ func TestSuppressionFollowsTheCallersTransaction(t *testing.T) {
 	require.Equal(t, 1, b.count("@suppressions"))
 	require.Equal(t, 3, b.count("@operations where tenant = 'a'"))
 }
+
+func TestPanickingConversionBypassesNoSuppression(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.addSuppression(notifyq.Suppression{Channel: "SMS", Address: "+491710000007"})
+	national := b.schedule(onChannel("SMS"), func(n *notifyq.Notification) { n.Recipient = "01710000007" })
+	other := b.schedule(onChannel("SMS"), func(n *notifyq.Notification) { n.Recipient = "+491710000008" })
+
+	sms := accepting()
+	cfg := b.config(sms)
+	cfg.Providers["SMS"] = cfg.Providers["EMAIL"]
+	cfg.Client = b.newClient(b.Pool, notifyq.ClientConfig{
+		Recipients: map[notifyq.Channel]func(string) (string, error){"SMS": func(string) (string, error) { panic("broken") }},
+	})
+	b.start(cfg)
+
+	b.await(other, notifyq.StatusSent)
+	b.awaitJob(national, func(j notifyq.Job) bool { return j.Status == notifyq.StatusSent || j.NextAttemptAt.After(j.ScheduledAt) })
+	require.Zero(t, sms.times()[national])
+}
