@@ -45,10 +45,23 @@ type prepareFunc = func(context.Context, *pgx.Conn) (bool, error)
 // GuardedPool is OwnPool for an application's pool. Panics in its hooks become errors, and its tracer's are only logged.
 func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog.Logger) (*pgxpool.Pool, error) {
 	cfg := pool.Config()
-	cfg.BeforeConnect = guard.Func(log, "BeforeConnect", cfg.BeforeConnect)
 	cfg.AfterConnect = guard.Func(log, "AfterConnect", cfg.AfterConnect)
 	cfg.BeforeClose = guard.Func(log, "BeforeClose", cfg.BeforeClose)
-	guardConnection(cfg.ConnConfig, log)
+
+	if hook := cfg.BeforeConnect; hook != nil {
+		cfg.BeforeConnect = guard.Func(log, "BeforeConnect", func(ctx context.Context, conn *pgx.ConnConfig) error {
+			if err := hook(ctx, conn); err != nil {
+				return err
+			}
+
+			// The hook may set callbacks, and a TLS configuration that the application shares.
+			*conn = *conn.Copy()
+			guardConnection(conn, log)
+			return nil
+		})
+	} else {
+		guardConnection(cfg.ConnConfig, log)
+	}
 
 	// The other hooks run for every statement, which is too often for guard.Func.
 	if hook := acquireHook(cfg); hook != nil {

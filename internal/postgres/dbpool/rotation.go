@@ -53,12 +53,13 @@ func FollowUser(cfg *pgxpool.Config, changed func() bool) {
 		return nil
 	}
 
-	cfg.ConnConfig.OnPgError = func(conn *pgconn.PgConn, err *pgconn.PgError) bool {
-		denied := err.Code == insufficientPrivilege || err.Code == undefinedObject
-		if l := loginOf(conn); l != nil && denied {
-			l.rotation.noteDenial()
+	cfg.BeforeConnect = func(ctx context.Context, conn *pgx.ConnConfig) error {
+		if err := base.BeforeConnect(ctx, conn); err != nil {
+			return err
 		}
-		return base.ConnConfig.OnPgError == nil || base.ConnConfig.OnPgError(conn, err)
+
+		watchDenials(conn) // last, because the hook may replace the whole configuration
+		return nil
 	}
 
 	// PrepareConn would be simpler, but a pool with that hook shares no statements; see HasAcquireHook.
@@ -67,6 +68,17 @@ func FollowUser(cfg *pgxpool.Config, changed func() bool) {
 			_ = p.Conn.Close(ctx)
 		}
 		return p.Conn.IsClosed() || base.ShouldPing(ctx, p) // after a failed ping, pgx takes another connection
+	}
+}
+
+func watchDenials(cfg *pgx.ConnConfig) {
+	next := cfg.OnPgError
+	cfg.OnPgError = func(conn *pgconn.PgConn, err *pgconn.PgError) bool {
+		denied := err.Code == insufficientPrivilege || err.Code == undefinedObject
+		if l := loginOf(conn); l != nil && denied {
+			l.rotation.noteDenial()
+		}
+		return next == nil || next(conn, err)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
@@ -301,6 +302,14 @@ func poolCases() cases {
 
 	return cases{
 		"pool/BeforeConnect": connect(func(f *fixture, c *config) { crashOnce(f, &c.BeforeConnect) }),
+		"pool/DialFunc of BeforeConnect": connect(func(f *fixture, c *config) {
+			c.BeforeConnect = func(_ context.Context, conn *pgx.ConnConfig) error {
+				conn.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+					return crashing{f}.Dial(network, address)
+				}
+				return nil
+			}
+		}),
 		"pool/DialFunc": connect(func(f *fixture, c *config) {
 			c.ConnConfig.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
 				return crashing{f}.Dial(network, address)

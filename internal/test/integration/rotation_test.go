@@ -143,3 +143,31 @@ func TestSystemMissingGrantReplacesNoConnection(t *testing.T) {
 		})
 	}
 }
+
+func TestSystemPoolFollowsAHookThatReplacesTheConfiguration(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	v := &vault{b: b}
+	ann := v.issue("ann")
+
+	replace := func(cfg *pgxpool.Config) {
+		hook := cfg.BeforeConnect
+		parsed := cfg.ConnConfig.Copy()
+		cfg.BeforeConnect = func(ctx context.Context, conn *pgx.ConnConfig) error {
+			*conn = *parsed
+			return hook(ctx, conn)
+		}
+	}
+	own, err := dbpool.OwnPool(t.Context(), b.newPool(v.configure, replace), 1)
+	require.NoError(t, err)
+	defer own.Close()
+	require.NoError(t, own.Ping(t.Context()))
+
+	v.issue("bob")
+	b.exec("drop owned by " + ann + "; drop role " + ann)
+
+	require.Eventually(t, func() bool {
+		_, err := own.Exec(t.Context(), "select from "+b.Schema+".notifications")
+		return err == nil
+	}, patience, 100*time.Millisecond)
+}
