@@ -62,8 +62,22 @@ func MonitorPool(cfg *pgxpool.Config) {
 		return nil
 	}
 
-	onNotice := cfg.ConnConfig.OnNotice
-	cfg.ConnConfig.OnNotice = func(conn *pgconn.PgConn, n *pgconn.Notice) {
+	watchCommitWarnings(cfg.ConnConfig)
+	if beforeConnect := cfg.BeforeConnect; beforeConnect != nil {
+		cfg.BeforeConnect = func(ctx context.Context, conn *pgx.ConnConfig) error {
+			if err := beforeConnect(ctx, conn); err != nil {
+				return err
+			}
+
+			watchCommitWarnings(conn) // the hook may replace the whole configuration
+			return nil
+		}
+	}
+}
+
+func watchCommitWarnings(cfg *pgx.ConnConfig) {
+	onNotice := cfg.OnNotice
+	cfg.OnNotice = func(conn *pgconn.PgConn, n *pgconn.Notice) {
 		if n.Routine == "SyncRepWaitForLSN" {
 			conn.CustomData()[unconfirmedKey] = true
 		}

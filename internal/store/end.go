@@ -30,8 +30,8 @@ var outcomeColumns = []struct{ name, usual string }{
 	{"rendering", ""},
 }
 
-// ending describes how a statement ends jobs. Every statement that writes an outcome is built from one, except in the SQL
-// function cancel_jobs. For example, this cancels a job:
+// ending describes how a statement ends jobs. Every statement that writes an outcome is built from one, except for
+// endStatelessSQL and the SQL function cancel_jobs. For example, this cancels a job:
 //
 //	ending{rows: `where q.id = $1`, set: outcomeValues{"status": `{cancelled}`, "reason": `'erased'`}}
 type ending struct {
@@ -153,3 +153,18 @@ func (e ending) ctes() string {
 		"{on_conflict}", onConflict,
 	).Replace(template)
 }
+
+// endStatelessSQL has no queue row to end. It causes no request event, because the real outcome is unknown.
+//
+// A job moves between the two tables in one statement, so no snapshot finds an intact job in neither.
+var endStatelessSQL = register(`
+with lost as materialized (
+    select n.id, n.tenant, n.max_attempts
+      from unnest($1::uuid[]) x (id)
+      join @notifications n on n.id = any(array[x.id])
+     where not exists (select from @notification_outcomes o where o.id = x.id offset 0)
+       and not exists (select from @notification_queue q where q.id = x.id offset 0)
+)
+insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reason)
+select id, tenant, {cancelled}, statement_timestamp(), 0, max_attempts, 'erased' from lost
+on conflict do nothing`)

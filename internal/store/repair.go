@@ -158,19 +158,6 @@ const ReasonStateLost = "state_lost"
 // StateLost reports whether the job has neither a queue row nor an outcome. Such a job reads as pending, without a due time.
 func (j *Job) StateLost() bool { return j.Status == StatusPending && j.NextAttemptAt.IsZero() }
 
-// A job moves between the two tables in one statement, so no snapshot finds an intact job in neither.
-var endStatelessSQL = register(`
-with lost as materialized (
-    select n.id, n.tenant, n.max_attempts
-      from unnest($1::uuid[]) x (id)
-      join @notifications n on n.id = any(array[x.id])
-     where not exists (select from @notification_outcomes o where o.id = x.id offset 0)
-       and not exists (select from @notification_queue q where q.id = x.id offset 0)
-)
-insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reason)
-select id, tenant, {cancelled}, statement_timestamp(), 0, max_attempts, 'erased' from lost
-on conflict do nothing`)
-
 // EndStateless gives an outcome to those of the jobs that have lost their state, because only a finished job can be erased.
 func (s *Store) EndStateless(ctx context.Context, tx Querier, jobs []uuid.UUID) error {
 	_, err := tx.Exec(ctx, s.sql(endStatelessSQL), uuids(jobs))

@@ -1,10 +1,12 @@
 package store
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -65,4 +67,19 @@ func TestEveryNameInAStatementIsKnown(t *testing.T) {
 		sql = strings.ReplaceAll(sql, `'{}'`, "") // an empty array
 		require.False(t, strings.ContainsAny(sql, "{}@"), "%s: %s", name, sql)
 	}
+}
+
+func TestCommitWarningsSurviveAHookThatReplacesTheConfiguration(t *testing.T) {
+	t.Parallel()
+	cfg := newTestStore(t).Pool.Config()
+	replacement := cfg.ConnConfig.Copy()
+	replacement.OnNotice = nil
+	cfg.BeforeConnect = func(_ context.Context, conn *pgx.ConnConfig) error {
+		*conn = *replacement
+		return nil
+	}
+	MonitorPool(cfg)
+
+	require.NoError(t, cfg.BeforeConnect(t.Context(), cfg.ConnConfig))
+	require.NotNil(t, cfg.ConnConfig.OnNotice)
 }
