@@ -360,7 +360,7 @@ func TestSystemProcessesContinueAfterTheirUserIsDropped(t *testing.T) {
 	}
 }
 
-func TestSystemPoolSwitchesEarlyOnlyToAUserThatCanLogIn(t *testing.T) {
+func TestSystemPoolSwitchesEarlyOnlyToAUserThatCanWork(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	bob := "bob_" + db.Schema
@@ -368,9 +368,14 @@ func TestSystemPoolSwitchesEarlyOnlyToAUserThatCanLogIn(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = db.Fixture(context.Background(), "drop role "+bob) })
 
+	carl := "carl_" + db.Schema // unlike bob, he may use the schema
+	_, err = db.Fixture(t.Context(), "create role "+carl+" superuser login password 'secret'")
+	require.NoError(t, err)
+	t.Cleanup(func() { _, _ = db.Fixture(context.Background(), "drop role "+carl) })
+
 	dir := t.TempDir()
 	log := &buffer{}
-	source := databaseURL{setting: "DATABASE_URL", text: db.URL, file: mountSecret(t, dir, db.URL)}
+	source := databaseURL{setting: "DATABASE_URL", text: db.URL, file: mountSecret(t, dir, db.URL), schema: db.Schema}
 	pool, err := openPool(t.Context(), source, 1, "test", NewLogger(log, slog.LevelInfo))
 	require.NoError(t, err)
 	defer pool.Close()
@@ -384,14 +389,14 @@ func TestSystemPoolSwitchesEarlyOnlyToAUserThatCanLogIn(t *testing.T) {
 		return user
 	}
 
-	address.User = url.UserPassword("unknown", "secret")
-	mountSecret(t, dir, address.String())
-	until(t, "the file is read", func() bool {
-		return currentUser() != "" && strings.Contains(log.String(), "database.credentials_loaded")
-	})
+	for i, user := range []string{"unknown", bob, carl} {
+		address.User = url.UserPassword(user, "secret")
+		mountSecret(t, dir, address.String())
+		until(t, "the file is read", func() bool {
+			return currentUser() != "" && strings.Count(log.String(), "database.credentials_loaded") > i
+		})
+	}
 
-	address.User = url.UserPassword(bob, "secret")
-	mountSecret(t, dir, address.String())
-	until(t, "the pool switches", func() bool { return currentUser() == bob })
+	until(t, "the pool switches", func() bool { return currentUser() == carl })
 	require.EqualValues(t, 2, pool.Stat().NewConnsCount())
 }

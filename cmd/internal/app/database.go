@@ -25,14 +25,15 @@ type databaseURL struct {
 	setting string
 	text    string // as at startup
 	file    string // empty unless the text can be read again
+	schema  string
 }
 
 func primaryURL(s settings.Settings) databaseURL {
-	return databaseURL{setting: "DATABASE_URL", text: s.DatabaseURL, file: s.DatabaseURLFile}
+	return databaseURL{setting: "DATABASE_URL", text: s.DatabaseURL, file: s.DatabaseURLFile, schema: s.DatabaseSchema}
 }
 
 func replicaURL(s settings.Settings) databaseURL {
-	return databaseURL{setting: "DATABASE_READ_URL", text: s.DatabaseReadURL, file: s.DatabaseReadURLFile}
+	return databaseURL{setting: "DATABASE_READ_URL", text: s.DatabaseReadURL, file: s.DatabaseReadURLFile, schema: s.DatabaseSchema}
 }
 
 // changeDetector returns a function that reports whether the file has changed since its last call, or nil without a file.
@@ -72,7 +73,7 @@ func openPool(ctx context.Context, url databaseURL, size int, name string, log *
 		cfg.ConnConfig.RuntimeParams["application_name"] = name // for pg_stat_activity
 	}
 
-	dbpool.FollowUser(cfg, url.changeDetector())
+	dbpool.FollowUser(cfg, url.changeDetector(), url.schema)
 
 	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 	if err != nil {

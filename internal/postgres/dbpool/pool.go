@@ -28,7 +28,7 @@ func openOwn(ctx context.Context, cfg *pgxpool.Config, conns int32) (*pgxpool.Po
 	cfg.MinIdleConns = 0
 	SetTimeouts(cfg.ConnConfig)
 	store.MonitorPool(cfg)
-	FollowUser(cfg, nil)
+	FollowUser(cfg, nil, "")
 	return pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 const (
@@ -34,14 +35,14 @@ const (
 // running statement is interrupted. If the hook still names ann and her role exists, a grant is missing, and nothing is closed.
 //
 // changed, if set, reports whether the credentials have changed since its last call. The pool then switches before any denial,
-// provided that the new user can log in.
-func FollowUser(cfg *pgxpool.Config, changed func() bool) {
+// provided that the new user can log in and use the named schema.
+func FollowUser(cfg *pgxpool.Config, changed func() bool, schemaName string) {
 	if cfg.BeforeConnect == nil {
 		return
 	}
 
 	base := cfg.Copy()
-	r := &rotation{cfg: base, changed: changed}
+	r := &rotation{cfg: base, changed: changed, schema: schemaName}
 
 	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		if err := base.AfterConnect(ctx, conn); err != nil {
@@ -86,7 +87,8 @@ func watchDenials(cfg *pgx.ConnConfig) {
 type rotation struct {
 	cfg     *pgxpool.Config
 	changed func() bool
-	varies  bool // the hook names another user with each call; only the running check uses it
+	schema  string // empty in an application's process
+	varies  bool   // the hook names another user with each call; only the running check uses it
 
 	mu        sync.Mutex
 	denied    bool          // since the last check began
@@ -250,5 +252,10 @@ func (r *rotation) tryLogin(ctx context.Context) (user string) {
 	}
 	defer conn.Close(ctx)
 
+	if r.schema != "" {
+		if _, err := schema.Check(ctx, conn, r.schema); err != nil {
+			return "" // its grants may follow
+		}
+	}
 	return conn.Config().User
 }
