@@ -338,9 +338,12 @@ func TestWorkerRejectsInvalidConfig(t *testing.T) {
 		}
 	}
 	for field, edit := range map[string]func(*notifyq.WorkerConfig){
-		"Schema":            func(c *notifyq.WorkerConfig) { c.Schema = "no;pe" },
-		"ID":                func(c *notifyq.WorkerConfig) { c.ID = "a\nb" },
-		"Client":            func(c *notifyq.WorkerConfig) { c.Client = elsewhere },
+		"Schema": func(c *notifyq.WorkerConfig) { c.Schema = "no;pe" },
+		"ID":     func(c *notifyq.WorkerConfig) { c.ID = "a\nb" },
+		"Client": func(c *notifyq.WorkerConfig) {
+			c.Client = elsewhere
+			c.Schema = "notifyq"
+		},
 		"Concurrency":       func(c *notifyq.WorkerConfig) { c.Concurrency = 10_001 },
 		"BatchSize":         func(c *notifyq.WorkerConfig) { c.BatchSize = -1 },
 		"PollInterval":      func(c *notifyq.WorkerConfig) { c.PollInterval = time.Millisecond },
