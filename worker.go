@@ -319,7 +319,7 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	defer stopWatching()
 
 	if client := w.cfg.Client; client != nil {
-		removeWaker := client.jobWakers.add(e.Wake)
+		removeWaker := client.jobWakers.addPeer(e.Peer())
 		defer removeWaker()
 
 		removeRedriveWaker := client.redriveWakers.add(e.WakeRedrives)
@@ -506,10 +506,7 @@ func (w *Worker) listen(
 	ctx context.Context, ownPool *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry,
 ) (wait func()) {
 	e := w.engine.Load()
-	wake := map[string]func(){
-		store.KindJobs:     e.Wake,
-		store.KindRedrives: e.WakeRedrives,
-	}
+	wake := map[string]func(){store.KindRedrives: e.WakeRedrives}
 	if w.relay != nil || w.tenantRelay != nil {
 		wake[store.KindEvents] = w.wakeRelays
 	}
@@ -519,6 +516,7 @@ func (w *Worker) listen(
 		Logger:  w.log,
 		Send:    notify,
 		Wake:    wake,
+		Peers:   []*listen.Peer{e.Peer()},
 		Settled: entry.Hold,
 		Ping:    entry.Ping,
 		Times:   testmode.Get(&w.cfg).Listener,
