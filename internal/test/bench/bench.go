@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -75,7 +76,7 @@ func (o options) run(ctx context.Context) error {
 
 // start begins a run on a new PostgreSQL server.
 func (o options) start(ctx context.Context) (*bench, error) {
-	server, err := devdb.Start(ctx, devdb.Config{Fast: o.quick, Settings: map[string]string{"max_connections": "200"}})
+	server, err := devdb.Start(ctx, devdb.Config{Fast: o.quick, Settings: map[string]string{"max_connections": "400"}})
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func (o options) start(ctx context.Context) (*bench, error) {
 func (o options) selected() ([]measurement, error) {
 	all := measurements(o)
 	if o.only == "" {
-		return all, nil
+		return o.selectContenders(all)
 	}
 
 	var out []measurement
@@ -95,6 +96,32 @@ func (o options) selected() ([]measurement, error) {
 			return nil, fmt.Errorf("-only: unknown measurement %q; choose from %s", name, strings.Join(names(all), ", "))
 		}
 		out = append(out, all[i])
+	}
+	return o.selectContenders(out)
+}
+
+// selectContenders applies -contenders. It drops the targets, which may refer to other contenders.
+func (o options) selectContenders(all []measurement) ([]measurement, error) {
+	if o.contenders == "" {
+		return all, nil
+	}
+
+	pattern, err := regexp.Compile("^(?:" + o.contenders + ")$")
+	if err != nil {
+		return nil, fmt.Errorf("-contenders: %w", err)
+	}
+
+	var out []measurement
+	for _, m := range all {
+		m.targets = nil
+		m.contenders = slices.DeleteFunc(slices.Clone(m.contenders), func(c contender) bool { return !pattern.MatchString(c.name) })
+		if len(m.contenders) > 0 {
+			out = append(out, m)
+		}
+	}
+
+	if len(out) == 0 {
+		return nil, fmt.Errorf("-contenders: no contender's whole name matches %q", o.contenders)
 	}
 	return out, nil
 }

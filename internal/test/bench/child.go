@@ -11,6 +11,8 @@ import (
 	"os/exec"
 	"syscall"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // task describes the work of a child process. Separate processes keep one contender's heap, goroutines and
@@ -55,6 +57,14 @@ type task struct {
 
 	Feature string `json:",omitempty"` // the name of one that the mailing turns on
 
+	// Settings of replicas. For them, Jobs is the size of a burst.
+	Replicas int           `json:",omitempty"` // worker processes
+	Relays   bool          `json:",omitempty"` // they run relays instead, and the jobs are events
+	Quiet    bool          `json:",omitempty"` // one of them serves a channel of its own
+	Freezes  int           `json:",omitempty"` // how many times a worker is frozen
+	SendRate float64       `json:",omitempty"` // each worker's RatePerSecond
+	CallTime time.Duration `json:",omitempty"` // how long the provider takes
+
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
 	BatchSize   int `json:",omitempty"`
@@ -62,8 +72,9 @@ type task struct {
 	// Untuned uses the adaptive batch size, or River's default fetch settings.
 	Untuned bool `json:",omitempty"`
 
-	roundTrips *roundTrips // if set, counts those of the task's pool
-	build      string      // the binary that runs the task; empty: this one
+	roundTrips *roundTrips     // if set, counts those of the task's pool
+	tracer     pgx.QueryTracer // if set, traces the task's pool
+	build      string          // the binary that runs the task; empty: this one
 }
 
 // figures holds results by name. The name includes the unit.
@@ -95,6 +106,8 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq batches":     measureBatches,
 		"notifyq call":        callNotifyq,
 		"notifyq rollback":    measureRollback,
+		"notifyq replicas":    measureReplicas,
+		riverReplicas:         measureReplicas,
 		"river mailing":       withMailer(openRiverMailer, measureMailing),
 		"river orders":        withMailer(openRiverMailer, measureOrders),
 		"river call":          callRiver,

@@ -5,6 +5,7 @@
 //	go run .                    # all measurements
 //	go run . -quick             # a smoke test; ignore its figures
 //	go run . -only drain,tenants -rounds 5
+//	go run . -only replicas-cases -contenders 'burst|frozen'
 //	go run . -only newsletter -cpuprofile profiles
 //	go run . -json rounds.json  # saves every round
 //	go run ./history            # the pages that each call uses as the history grows
@@ -30,6 +31,22 @@
 //   - Each caller's transaction inserts an order and enqueues a 1 KB payload. notifyq then has a concurrency of 100.
 //   - The plain backlog has 200,000 small jobs. notifyq uses a concurrency of 64 and a batch size of 8,000, and River is tuned. These
 //     are the fastest known settings for each. notifyq writes an event for each job, and River does not. Both keep finished jobs.
+//
+// # Replicas
+//
+// In replicas and replicas-cases, each worker is a process with default settings. Another process calls ScheduleTx for five seconds, at
+// random times that are the same in every run. Embedded workers schedule the jobs themselves. Twenty jobs warm them up.
+//
+// CPU time covers all of these processes and their backends, including idle polling. Extra claims are those beyond the rate of two idle
+// seconds, and can be negative. Delays run from just before the commit to the provider call. There are no CPU profiles.
+//
+// Most cases have 30 workers and 20 jobs a second:
+//
+//   - The slow provider takes 2 s. The send rate is 14 a second for each worker. Accounts belong to ten tenants.
+//   - The quiet channel has one of the workers and every fifth job. Only its jobs' delays count.
+//   - The burst follows steady traffic, and has 10,000 jobs for a 20 ms provider. Its time includes ScheduleMany.
+//   - Of two workers, the one that made the last call is frozen with SIGSTOP, eight times. Only the next job's delay counts. This needs Unix.
+//   - For the ten relays, a job is an event from PublishTx.
 //
 // # What limits the results
 //

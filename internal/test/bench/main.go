@@ -31,12 +31,16 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 1 && args[0] == childArg {
 		return beChild(ctx)
 	}
+	if len(args) == 1 && args[0] == replicaArg {
+		return beReplica(ctx)
+	}
 
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run one small round as a smoke test")
 	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds; each round measures every contender once")
 	flags.StringVar(&o.only, "only", "", "comma-separated measurements to run: "+strings.Join(names(measurements(options{})), ", "))
+	flags.StringVar(&o.contenders, "contenders", "", "run only the contenders whose whole name matches this `regexp`, without targets")
 	flags.StringVar(&o.json, "json", "", "also write the results of every round to this `file`")
 	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each contender's timed part, in its last round, to this `directory`")
 	flags.StringVar(&o.beside, "beside", "", "compare with `program`, another build of this command (see .ci/bench-compare);\n"+

@@ -39,12 +39,13 @@ type target struct {
 
 // options holds the command-line flags.
 type options struct {
-	quick    bool
-	rounds   int
-	only     string
-	json     string
-	profiles string // directory for CPU profiles
-	beside   string // path of another build
+	quick      bool
+	rounds     int
+	only       string
+	contenders string // a regular expression
+	json       string
+	profiles   string // directory for CPU profiles
+	beside     string // path of another build
 }
 
 // n returns full, or quick in a smoke test.
@@ -73,7 +74,7 @@ func names(all []measurement) []string {
 // measurements returns all measurements in the order in which they run.
 func measurements(o options) []measurement {
 	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), accountDrains(o), schedules(o), lives(o),
-		smtpCampaigns(o), []measurement{realisticDrain(o), lists(o), inboxes(o)})
+		replicaCosts(o), smtpCampaigns(o), []measurement{realisticDrain(o), lists(o), inboxes(o)})
 }
 
 // drainer returns a constructor for contenders that drain the given number of jobs.

@@ -69,6 +69,11 @@ func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 
 	pids, _ := pgx.CollectRows(rows, pgx.RowTo[int32])
 	for _, pid := range pids {
+		if exact := scheduledTime(pid); exact > 0 {
+			used[int(pid)] = exact
+			continue
+		}
+
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
 			continue
@@ -83,6 +88,19 @@ func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 	}
 
 	return used
+}
+
+// scheduledTime returns a backend's exact CPU time, or 0 if the kernel does not report it. Clock ticks are too coarse for
+// many backends that each do little.
+func scheduledTime(pid int32) time.Duration {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid))
+	if err != nil {
+		return 0
+	}
+
+	first, _, _ := strings.Cut(string(stat), " ")
+	nanoseconds, _ := strconv.ParseInt(first, 10, 64)
+	return time.Duration(nanoseconds)
 }
 
 // quickVariable is set for the children of a smoke test.

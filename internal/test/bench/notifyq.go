@@ -51,6 +51,7 @@ func openPool(ctx context.Context, t task) (*pgxpool.Pool, error) {
 	}
 
 	cfg.MaxConns = 20
+	cfg.ConnConfig.Tracer = t.tracer
 	apply(featureOf(t).pool, cfg)
 
 	if t.roundTrips != nil {

@@ -119,6 +119,7 @@ type shop struct {
 	committed func() // may be nil
 	watch     *stopwatch
 	enqueuing atomic.Int64 // nanoseconds spent in enqueue for the timed jobs
+	ordering  atomic.Int64 // the same for their whole transactions
 }
 
 func (s *shop) open(ctx context.Context) error {
@@ -128,6 +129,7 @@ func (s *shop) open(ctx context.Context) error {
 
 // order runs the i-th transaction. A timed job's clock starts just before the commit.
 func (s *shop) order(ctx context.Context, i int, timed bool) error {
+	opened := time.Now()
 	err := pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "insert into orders (email) values ($1)", "user"+strconv.Itoa(i)+"@example.test"); err != nil {
 			return err
@@ -142,6 +144,9 @@ func (s *shop) order(ctx context.Context, i int, timed bool) error {
 		}
 		return err
 	})
+	if timed {
+		s.ordering.Add(int64(time.Since(opened)))
+	}
 	if err == nil && s.committed != nil {
 		s.committed()
 	}
@@ -214,6 +219,7 @@ func (s *shop) trade(ctx context.Context, t task) (figures, error) {
 
 	out := s.watch.figures()
 	out["enqueue ms"] = milliseconds(time.Duration(s.enqueuing.Load())) / out["jobs"]
+	out["transaction ms"] = milliseconds(time.Duration(s.ordering.Load())) / out["jobs"]
 	return out, m.stop(ctx, int(jobs.Load()), out)
 }
 
@@ -230,6 +236,7 @@ func (s *shop) warmUp(ctx context.Context, t task) error {
 	err := errors.Join(each(ctx, t, func(ctx context.Context, i int) error { return s.order(ctx, i, true) }), s.watch.wait(ctx))
 	s.watch.reset()
 	s.enqueuing.Store(0)
+	s.ordering.Store(0)
 	return err
 }
 
