@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const (
@@ -283,7 +285,7 @@ func TestEmbeddedWorkerAnswersItsOwnProcess(t *testing.T) {
 
 func TestNoWakeUpIsLost(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(40) {
+	for seed := range uint64(level.Size(5, 500)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inFleet(t, 1, 1_000_000, func(t *testing.T, f *fleet) {
 				random := rand.New(rand.NewPCG(seed, 0))
