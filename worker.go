@@ -245,16 +245,6 @@ func (w *Worker) listening() bool {
 	return l != nil && l.Listening()
 }
 
-// wakeRelays wakes the relays that run inside the worker.
-func (w *Worker) wakeRelays() {
-	if w.relay != nil {
-		w.relay.wake()
-	}
-	if w.tenantRelay != nil {
-		w.tenantRelay.wake()
-	}
-}
-
 // detectEngine decides whether claims use the ctid fast path. If the query fails, the first claim repeats it.
 func (w *Worker) detectEngine(ctx context.Context, ownPool *pgxpool.Pool) {
 	switch w.cfg.DatabaseHints {
@@ -408,7 +398,7 @@ func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (s
 // eventsWritten wakes the relays, in this process if they run here.
 func (w *Worker) eventsWritten(notifyRelays func()) {
 	if w.tenantRelay != nil {
-		w.tenantRelay.Relay.wake() // only if it has started
+		w.tenantRelay.wake() // only if it has started
 	}
 
 	if w.relay != nil {
@@ -507,8 +497,13 @@ func (w *Worker) listen(
 ) (wait func()) {
 	e := w.engine.Load()
 	wake := map[string]func(){store.KindRedrives: e.WakeRedrives}
-	if w.relay != nil || w.tenantRelay != nil {
-		wake[store.KindEvents] = w.wakeRelays
+	peers := []*listen.Peer{e.Peer()}
+	if w.relay != nil {
+		peers = append(peers, w.relay.peer)
+	}
+	if w.tenantRelay != nil {
+		peers = append(peers, w.tenantRelay.peer)
+		wake[store.KindEvents] = w.tenantRelay.checkForEndpoints
 	}
 
 	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{
@@ -516,7 +511,7 @@ func (w *Worker) listen(
 		Logger:  w.log,
 		Send:    notify,
 		Wake:    wake,
-		Peers:   []*listen.Peer{e.Peer()},
+		Peers:   peers,
 		Settled: entry.Hold,
 		Ping:    entry.Ping,
 		Times:   testmode.Get(&w.cfg).Listener,
