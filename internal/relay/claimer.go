@@ -34,6 +34,7 @@ type claimer struct {
 	announced atomic.Bool   // a wake-up has arrived since the last claim began
 	headStart time.Duration // how much earlier than its pace this claim may scan
 	foundAll  bool          // the last claim left no due event
+	quiet     bool          // it found at most one event
 	scanLags  bool          // the events that it may have missed will not be found soon
 	lagging   atomic.Bool   // scanLags, or claims fail
 }
@@ -137,6 +138,7 @@ func (c *claimer) step(ctx context.Context) bool {
 		c.relay.log.Info("relay.poll_recovered")
 	}
 
+	c.quiet = !result.moreDue && len(result.events) <= 1
 	if result.moreDue || probe {
 		c.foundAll = false
 	}

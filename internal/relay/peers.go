@@ -25,6 +25,7 @@ func (r *Relay) HasRoom() bool {
 }
 
 // beginClaim precedes each claim. A relay that answers for its peers may scan early, because they do not scan at all.
+// So may one whose events arrive one by one, because it may be answering for a producer in its own process.
 func (c *claimer) beginClaim() {
 	peer := c.relay.cfg.Peer
 	peer.Claiming()
@@ -32,7 +33,7 @@ func (c *claimer) beginClaim() {
 	c.foundAll = true
 	c.scanLags = false
 	c.headStart = 0
-	if c.announced.Swap(false) && peer.OnCall() {
+	if c.announced.Swap(false) && (c.quiet || peer.OnCall()) {
 		c.headStart = maxSearchWait
 	}
 }
