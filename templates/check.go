@@ -242,8 +242,9 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 // checkLinks may quote the links, because they come from a sample. If the sample itself has the link, the template may be right,
 // and a strict check must pass.
 func (c *checker) checkLinks(f *file, m members) {
-	inTemplate := m.relativeLinks(c.sampleTexts...)
-	for _, link := range m.relativeLinks() {
+	page := stringOf(m["html"])
+	inTemplate := relativeLinks(page, c.sampleTexts...)
+	for _, link := range relativeLinks(page) {
 		if slices.Contains(inTemplate, link) {
 			c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
 		} else {

@@ -95,6 +95,7 @@ type job struct {
 	page     executor
 	out      *output     // of the part that started last
 	lastHTML printedHTML // in this run of the file
+	lastPage quotedPage
 
 	// What the templates have read.
 	usedUser   bool
@@ -244,6 +245,20 @@ type printedHTML struct {
 	text string
 }
 
+// quotedPage is a finished part "html" and its JSON string.
+type quotedPage struct {
+	text   string
+	quoted []byte
+}
+
+// pageOf returns the HTML of a message. That is usually the page that was rendered last, which needs no decoding.
+func (j *job) pageOf(m members) string {
+	if bytes.Equal(m["html"], j.lastPage.quoted) {
+		return j.lastPage.text
+	}
+	return stringOf(m["html"])
+}
+
 // executeOnce is out.execute, but spares the part "html" a second run after TextFromHTML.
 func (j *job) executeOnce(out *output, part executor, v *view) (string, error) {
 	if last := j.lastHTML; last.part == part && last.view == v && len(last.text) <= *out.bytesLeft {
@@ -382,7 +397,9 @@ func (j *job) setPart(d *draft, f *file, part, s string) error {
 		}
 		d.members = extra.with(d.members)
 	case part == "html":
-		d.members[part] = quote(finishHTML(s))
+		page := finishHTML(s)
+		d.members[part] = quote(page)
+		j.lastPage = quotedPage{text: page, quoted: d.members[part]}
 	case part == "subject" && len(s) > maxSubjectBytes:
 		j.noteShortened(size.Excess{Field: part, Rule: fmt.Sprintf("must be at most %d bytes", maxSubjectBytes)})
 		d.members[part] = quote(shorten(s, maxSubjectBytes))

@@ -141,15 +141,15 @@ func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem,
 const relativeLinkRule = "which leads nowhere in a mail; start it with https://"
 
 // relativeLinks omits the links that start with one of the given texts.
-func (m members) relativeLinks(except ...string) []string {
-	return maillink.Relative(stringOf(m["html"]), append(slices.Clip(except), noLink, unfilledLink)...)
+func relativeLinks(page string, except ...string) []string {
+	return maillink.Relative(page, append(slices.Clip(except), noLink, unfilledLink)...)
 }
 
-func (m members) hasRelativeLink() bool { return len(m.relativeLinks()) > 0 }
+func (j *job) hasRelativeLink(m members) bool { return len(relativeLinks(j.pageOf(m))) > 0 }
 
 // linkWarning returns the warning for a job that has a relative link at scheduling, or "". It quotes no link, which may be secret.
 func (j *job) linkWarning(f *file, v *view, alone, digest members) string {
-	if !alone.hasRelativeLink() && !digest.hasRelativeLink() {
+	if !j.hasRelativeLink(alone) && !j.hasRelativeLink(digest) {
 		return ""
 	}
 
@@ -160,7 +160,7 @@ func (j *job) linkWarning(f *file, v *view, alone, digest members) string {
 		d, err := j.runFile(f, f.parts, v, lengths{})
 		*j = original // the trial must leave no note
 
-		if err == nil && alone.hasRelativeLink() && !d.hasRelativeLink() {
+		if err == nil && j.hasRelativeLink(alone) && !j.hasRelativeLink(d.members) {
 			return ""
 		}
 	}

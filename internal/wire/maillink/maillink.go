@@ -15,6 +15,9 @@ const spaces = " \t\n\f\r"
 // attributes are those with one URL that mail clients open or load.
 var attributes = []string{"href", "src", "background"}
 
+// usualStarts begin most of the links that work in a mail.
+var usualStarts = []string{"https:", "http:", "mailto:", "tel:", "cid:", "data:", "#"}
+
 var (
 	hasScheme = lazyregexp.New(`^[a-zA-Z][a-zA-Z0-9+.-]*:`)
 
@@ -51,10 +54,17 @@ func mayHaveRelative(page string, placeholders []string) bool {
 		}
 		page = after
 
-		before = strings.TrimRight(before, spaces)
+		before = strings.TrimSpace(before)
 		endsWith := func(name string) bool { return strings.EqualFold(before[max(len(before)-len(name), 0):], name) }
-		value := strings.TrimLeft(after, spaces+`"'`)
-		if slices.ContainsFunc(attributes, endsWith) && !strings.HasPrefix(value, "https://") && !hasAnyPrefix(value, placeholders) {
+		if !slices.ContainsFunc(attributes, endsWith) {
+			continue
+		}
+
+		value := strings.TrimLeft(after, spaces)
+		if value != "" && (value[0] == '"' || value[0] == '\'') {
+			value = value[1:]
+		}
+		if !hasAnyPrefix(value, usualStarts) && !hasAnyPrefix(value, placeholders) {
 			return true
 		}
 	}

@@ -19,3 +19,13 @@ func FuzzRelative(f *testing.F) {
 		}
 	})
 }
+
+func TestUsualLinksNeedNoTokenizer(t *testing.T) {
+	const page = `<a href="https://example.com"><a href = 'mailto:a@example.com'><a href=#top><img src="cid:logo">`
+	require.Zero(t, testing.AllocsPerRun(10, func() { maillink.Relative(page) }))
+}
+
+func TestALinkThatStartsWithAQuoteIsRelative(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, []string{`'#top'`}, maillink.Relative(`<a href="'#top'">`))
+}
