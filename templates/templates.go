@@ -278,6 +278,7 @@ type itemOptions struct {
 	policyZone   string
 	untranslated bool
 	chosen       bool
+	checkOnly    bool
 	warn         func(string) // gets a likely mistake; it may be nil
 }
 
@@ -294,7 +295,7 @@ func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
 		n.Digest = &notifyq.Digest{}
 	}
 
-	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen}
+	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen, checkOnly: i.CheckOnly}
 	return s.render(n, options, false)
 }
 
@@ -346,6 +347,10 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 
 	if result.warning != "" && options.warn != nil && !parsed.kept.hasAny("html") {
 		options.warn(result.warning)
+	}
+
+	if options.checkOnly {
+		return nil, nil
 	}
 	return rendered.payload(), nil
 }

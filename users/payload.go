@@ -445,6 +445,7 @@ func (p *payloadBuilder) unsharedPayload(extra []byte, u *User) []byte {
 	return p.payloadFromShape(payloadShape{extra: extra, template: p.lastTemplate}, u)
 }
 
+// renderPayload returns a message only for the inbox. It just checks the others, which a worker renders.
 func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
 	if channel == Inbox {
 		return p.renderInbox(payload, u, false)
@@ -457,6 +458,7 @@ func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.
 		InDigest:  digest != nil,
 		Sensitive: p.notice.Sensitive,
 		Tenant:    p.tenant,
+		CheckOnly: true,
 	})
 
 	return rendered, withFieldName("Template", err)

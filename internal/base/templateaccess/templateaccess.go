@@ -91,6 +91,7 @@ type Item struct {
 	InDigest     bool
 	Chosen       bool // it is an error if the message could not join a digest that its user has chosen
 	Untranslated bool // it gets the default language, but still its reader's formats
+	CheckOnly    bool // the caller needs only the error, so the message is not encoded
 	Payload      []byte
 }
 
