@@ -94,8 +94,10 @@ func (s *session) envelope() []command {
 		mail += " ENVID=" + s.msg.Key
 	}
 
-	commands := []command{{stage: stageMAIL, line: mail, expect: expect250}}
-	for i, to := range s.msg.Recipients() {
+	recipients := s.msg.Recipients()
+	commands := make([]command, 0, len(recipients)+2)
+	commands = append(commands, command{stage: stageMAIL, line: mail, expect: expect250})
+	for i, to := range recipients {
 		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: expect25z}
 		if i > 0 {
 			rcpt.field = s.msg.Field(to)

@@ -17,18 +17,25 @@ func writeFolded(b *bytes.Buffer, name, value string) {
 		return
 	}
 
-	b.WriteString(name + ":")
+	writeStrings(b, name, ":")
 	column := len(name) + 1
 	for i, word := range strings.Split(value, " ") {
 		if i > 0 && word != "" && column+1+len(word) > lineLength {
 			b.WriteString("\r\n")
 			column = 0
 		}
-		b.WriteString(" " + word)
+		writeStrings(b, " ", word)
 		column += 1 + len(word)
 	}
 
 	b.WriteString("\r\n")
+}
+
+// writeStrings saves the allocation that joining the strings would need.
+func writeStrings(b *bytes.Buffer, list ...string) {
+	for _, s := range list {
+		b.WriteString(s)
+	}
 }
 
 func addressList(list ...message.Address) string {

@@ -40,7 +40,7 @@ func Append(buf []byte, id string, m email.Message) []byte {
 	b.WriteString("Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n")
 
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
-		b.WriteString(name + ": " + m.Headers[name] + "\r\n")
+		writeStrings(b, name, ": ", m.Headers[name], "\r\n")
 	}
 
 	writeBody := bodyPart(m)
@@ -106,19 +106,19 @@ func combineParts(subtype string, first part, rest []part) part {
 
 	return func(b *bytes.Buffer) {
 		boundary := rand.Text()
-		b.WriteString("Content-Type: multipart/" + subtype + ";\r\n boundary=" + boundary + "\r\n")
+		writeStrings(b, "Content-Type: multipart/", subtype, ";\r\n boundary=", boundary, "\r\n")
 
 		for _, write := range append([]part{first}, rest...) {
-			b.WriteString("\r\n--" + boundary + "\r\n")
+			writeStrings(b, "\r\n--", boundary, "\r\n")
 			write(b)
 		}
-		b.WriteString("\r\n--" + boundary + "--\r\n")
+		writeStrings(b, "\r\n--", boundary, "--\r\n")
 	}
 }
 
 func textPart(mediaType, content string) part {
 	return func(b *bytes.Buffer) {
-		b.WriteString("Content-Type: " + mediaType + "; charset=UTF-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
+		writeStrings(b, "Content-Type: ", mediaType, "; charset=UTF-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
 		b.Write(appendQuotedPrintable(b.AvailableBuffer(), content))
 	}
 }
@@ -202,9 +202,9 @@ func filePart(disposition string, attachment message.Attachment, msg *email.Mess
 			header = mime.FormatMediaType(disposition, map[string]string{"filename": attachment.Name})
 		}
 
-		b.WriteString("Content-Disposition: " + header + "\r\n")
+		writeStrings(b, "Content-Disposition: ", header, "\r\n")
 		if attachment.ContentID != "" {
-			b.WriteString("Content-ID: <" + attachment.ContentID + ">\r\n")
+			writeStrings(b, "Content-ID: <", attachment.ContentID, ">\r\n")
 		}
 
 		name := `; name="` + encoded + `"`
@@ -215,7 +215,7 @@ func filePart(disposition string, attachment message.Attachment, msg *email.Mess
 		case base != "message/rfc822" || msg.Legacy:
 			base64Part(attachment.Type+name, attachment, msg)(b)
 		case is7Bit(attachment.Content):
-			b.WriteString("Content-Type: " + attachment.Type + name + "\r\nContent-Transfer-Encoding: 7bit\r\n\r\n")
+			writeStrings(b, "Content-Type: ", attachment.Type, name, "\r\nContent-Transfer-Encoding: 7bit\r\n\r\n")
 			b.Write(attachment.Content)
 		default:
 			base64Part("application/octet-stream"+name, attachment, msg)(b)
@@ -237,7 +237,7 @@ func is7Bit(content []byte) bool {
 
 func base64Part(mediaType string, attachment message.Attachment, msg *email.Message) part {
 	return func(b *bytes.Buffer) {
-		b.WriteString("Content-Type: " + mediaType + "\r\nContent-Transfer-Encoding: base64\r\n\r\n")
+		writeStrings(b, "Content-Type: ", mediaType, "\r\nContent-Transfer-Encoding: base64\r\n\r\n")
 		if encoded := msg.Encoded(attachment); encoded != nil {
 			for line := range slices.Chunk(encoded, lineLength) {
 				b.Write(line)
