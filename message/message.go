@@ -66,7 +66,7 @@ func parseString(field string, value []byte) (string, error) {
 		return "", invalid(field, "must be a string")
 	}
 	if utf8.Valid(value) {
-		return string(strictjson.Unquote(value)), nil
+		return strictjson.UnquoteString(value), nil
 	}
 
 	var s string

@@ -214,7 +214,7 @@ func stringOf(value []byte) string {
 	if len(value) == 0 || value[0] != '"' {
 		return ""
 	}
-	return string(strictjson.Unquote(value))
+	return strictjson.UnquoteString(value)
 }
 
 // with returns m and the members of other, which take precedence. Objects that both have, such as headers, are merged.

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"math/bits"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -75,7 +77,7 @@ func Unquote(quoted []byte) []byte {
 	switch {
 	case bytes.IndexByte(content, '\\') < 0:
 		return content
-	case bytes.Contains(content, []byte(`\ud`)), bytes.Contains(content, []byte(`\uD`)):
+	case mayHaveSurrogate(content):
 		var s string
 		_ = json.Unmarshal(quoted, &s) // unlike appendUnescaped, it handles lone surrogates
 		return []byte(s)
@@ -84,32 +86,72 @@ func Unquote(quoted []byte) []byte {
 	}
 }
 
+// UnquoteString is like [Unquote], but saves the copy that a conversion would make.
+func UnquoteString(quoted []byte) string {
+	rest := quoted[1 : len(quoted)-1]
+	if mayHaveSurrogate(rest) {
+		return string(Unquote(quoted))
+	}
+
+	var text strings.Builder
+	text.Grow(len(rest))
+	for {
+		at := bytes.IndexByte(rest, '\\')
+		if at < 0 {
+			text.Write(rest)
+			return text.String()
+		}
+
+		r, size := unescape(rest[at:])
+		text.Write(rest[:at])
+		text.WriteRune(r)
+		rest = rest[at+size:]
+	}
+}
+
+// mayHaveSurrogate searches only once if there is no \u, as in most HTML.
+func mayHaveSurrogate(content []byte) bool {
+	first := bytes.Index(content, []byte(`\u`))
+	if first < 0 {
+		return false
+	}
+	return bytes.Contains(content[first:], []byte(`\ud`)) || bytes.Contains(content[first:], []byte(`\uD`))
+}
+
 // Quote returns the same JSON string as encoding/json without HTML escaping, but reads eight bytes at a time. It writes each
 // invalid byte as \ufffd, which encoding/json leaves unescaped from Go 1.27 on.
 func Quote(s string) []byte {
 	out := append(make([]byte, 0, len(s)+len(s)/16+8), '"')
 	copied := 0
 	for i := 0; i < len(s); {
-		// Skip blocks of eight bytes that need no escape, and then read the next block by character.
-		for i+8 < len(s) && specialBytes(binary.LittleEndian.Uint64([]byte(s[i:i+8]))) == 0 {
-			i += 8
+		if s[i] < utf8.RuneSelf {
+			i += plainPrefix(s[i:])
 		}
 
-		for end := min(i+8, len(s)); i < end; {
-			r, size := utf8.DecodeRuneInString(s[i:])
-			invalid := r == utf8.RuneError && size == 1
-			if invalid || needsEscape(r) {
-				out = append(out, s[copied:i]...)
-				out = appendEscape(out, r)
-				copied = i + size
-			}
-
-			i += size
+		r, size := utf8.DecodeRuneInString(s[i:])
+		invalid := r == utf8.RuneError && size == 1
+		if invalid || needsEscape(r) {
+			out = append(out, s[copied:i]...)
+			out = appendEscape(out, r)
+			copied = i + size
 		}
+
+		i += size
 	}
 
 	out = append(out, s[copied:]...)
 	return append(out, '"')
+}
+
+// plainPrefix counts leading ASCII bytes that need no escape. It leaves up to eight at the end of s, and at least one.
+func plainPrefix(s string) int {
+	n := 0
+	for ; n+8 < len(s); n += 8 {
+		if special := specialBytes(binary.LittleEndian.Uint64([]byte(s[n : n+8]))); special != 0 {
+			return n + bits.TrailingZeros64(special)/8
+		}
+	}
+	return n
 }
 
 func needsEscape(r rune) bool {

@@ -33,6 +33,23 @@ func FuzzMembers(f *testing.F) {
 	})
 }
 
+func FuzzUnquoteString(f *testing.F) {
+	for _, seed := range []string{``, `plain`, `<a href=\"\/\">\né\\`, `\u00e9\ud83d\ude00`, `\u003c\uD83D`, `\\ud`} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, content string) {
+		quoted := []byte(`"` + content + `"`)
+		if !json.Valid(quoted) || !utf8.Valid(quoted) {
+			return
+		}
+
+		var want string
+		require.NoError(t, json.Unmarshal(quoted, &want))
+		require.Equal(t, want, UnquoteString(quoted))
+		require.Equal(t, want, string(Unquote(quoted)))
+	})
+}
+
 func FuzzQuote(f *testing.F) {
 	for _, seed := range []string{"", "a long text with <b>\"quotes\"</b> and \\", "\x00\x1f\x7f\b\f\n\r\t", "1234567é\u2028\u2029\ufffd\xff日本\xe6"} {
 		f.Add(seed)
