@@ -182,8 +182,9 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 		return nil, nil, err
 	}
 
-	limits := j.limitsOf(f, whole.with(kept))
-	excesses := j.measure(limits, whole.with(kept))
+	complete := whole.with(kept)
+	limits := j.limitsOf(f, complete)
+	excesses := j.measure(limits, complete)
 	if len(excesses) == 0 {
 		return j.straightenIfFits(f, limits, whole.members, kept), nil, nil
 	}

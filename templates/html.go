@@ -82,7 +82,7 @@ func escapeHTML(allDefs trees, funcs template.FuncMap, allowed schemes) (executo
 	}
 
 	for _, tree := range allDefs {
-		walk(tree.Root, fuseTextCalls)
+		walk(tree.Root, fuseCalls)
 		shareLoops(tree.Root)
 	}
 
@@ -93,21 +93,25 @@ func escapeHTML(allDefs trees, funcs template.FuncMap, allowed schemes) (executo
 	}), nil
 }
 
-// fuseTextCalls replaces the three calls that print a value between elements with one, because calls by reflection are slow.
-func fuseTextCalls(node parse.Node) {
+// fusedNames has the function that replaces _present, _locate and one of html/template's.
+var fusedNames = map[string]string{
+	"_html_template_htmlescaper": "_text",
+	"_html_template_urlfilter":   "_url",
+}
+
+// fuseCalls replaces three of the calls that print a text or a URL with one, because calls by reflection are slow.
+func fuseCalls(node parse.Node) {
 	action, ok := node.(*parse.ActionNode)
 	if !ok {
 		return
 	}
 
 	pipe := action.Pipe
-	at := len(pipe.Cmds) - 3
-	printsText := at > 0 &&
-		functionOf(pipe, at) == "_present" &&
-		functionOf(pipe, at+1) == "_locate" &&
-		functionOf(pipe, at+2) == "_html_template_htmlescaper"
-	if printsText {
-		pipe.Cmds = append(pipe.Cmds[:at], callNode("_text", pipe.Cmds[at].Args[1]))
+	for at := 1; at+2 < len(pipe.Cmds); at++ {
+		fused := fusedNames[functionOf(pipe, at+2)]
+		if fused != "" && functionOf(pipe, at) == "_present" && functionOf(pipe, at+1) == "_locate" {
+			pipe.Cmds = slices.Replace(pipe.Cmds, at, at+3, callNode(fused, pipe.Cmds[at].Args[1]))
+		}
 	}
 }
 

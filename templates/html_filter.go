@@ -152,14 +152,28 @@ var (
 // stricter ones apply, and tests fail.
 func (s schemes) filters() template.FuncMap {
 	const notAllowed = "is not a URL with an allowed scheme"
+	urlFilter := newFilter("#", notAllowed, s.filterURL)
+
 	return template.FuncMap{
-		"_html_template_urlfilter":      newFilter("#", notAllowed, s.filterURL),
+		"_url":                          fusedFilter(urlFilter),
+		"_html_template_urlfilter":      urlFilter,
 		"_html_template_srcsetescaper":  newFilter("#", notAllowed, s.filterSrcset),
 		"_html_template_cssvaluefilter": newFilter("", "is not a simple CSS value or a colour", cssValue),
 		"_html_template_nospaceescaper": newFilter("", "", unquotedValue),
 
 		// Without a name, a value that follows would belong to the previous attribute.
 		"_html_template_htmlnamefilter": newFilter("data-removed", "is not a harmless attribute name", attributeName),
+	}
+}
+
+// fusedFilter returns a function that does the work of _present, _locate and filter. See fuseCalls.
+func fusedFilter(filter func(any) string) func(string, any) (string, error) {
+	return func(source string, value any) (string, error) {
+		value, err := requirePresent(source, value)
+		if err != nil {
+			return "", err
+		}
+		return filter(locate(source, value)), nil
 	}
 }
 
@@ -222,9 +236,9 @@ func newFilter(harmless, fault string, check func(value any, text string) (strin
 		v := asLocated(value)
 
 		var found job // it only collects notes
-		if text := string(found.takeNotes([]byte(v.text))); text != v.text {
-			value = text
-			v.text = text
+		if strings.Contains(v.text, noteMark) {
+			v.text = string(found.takeNotes([]byte(v.text)))
+			value = v.text
 		}
 
 		out, ok := check(value, v.text)

@@ -23,6 +23,9 @@ type note struct {
 // noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.
 var noteMark = new(big.Int).SetBytes([]byte(rand.Text())).String()
 
+// noteMarkBytes saves an allocation for each text and value that a template prints.
+var noteMarkBytes = []byte(noteMark)
+
 // String returns n as a function prints it.
 func (n note) String() string {
 	kind := "w"
@@ -50,12 +53,12 @@ func (j *job) refusal() error {
 
 // takeNotes returns p without its notes, which it adds to the job.
 func (j *job) takeNotes(p []byte) []byte {
-	if !bytes.Contains(p, []byte(noteMark)) {
+	if !bytes.Contains(p, noteMarkBytes) {
 		return p
 	}
 
 	var rest []byte
-	for i, piece := range bytes.Split(p, []byte(noteMark)) {
+	for i, piece := range bytes.Split(p, noteMarkBytes) {
 		betweenMarks := i%2 == 1
 		if betweenMarks {
 			if n, ok := parseNote(piece); ok {
