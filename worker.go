@@ -245,6 +245,16 @@ func (w *Worker) listening() bool {
 	return l != nil && l.Listening()
 }
 
+// wakeRelays wakes the relays that run inside the worker.
+func (w *Worker) wakeRelays() {
+	if w.relay != nil {
+		w.relay.wake()
+	}
+	if w.tenantRelay != nil {
+		w.tenantRelay.wake()
+	}
+}
+
 // detectEngine decides whether claims use the ctid fast path. If the query fails, the first claim repeats it.
 func (w *Worker) detectEngine(ctx context.Context, ownPool *pgxpool.Pool) {
 	switch w.cfg.DatabaseHints {
@@ -309,7 +319,7 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	defer stopWatching()
 
 	if client := w.cfg.Client; client != nil {
-		removeWaker := client.jobWakers.addPeer(e.Peer())
+		removeWaker := client.jobWakers.add(e.Wake)
 		defer removeWaker()
 
 		removeRedriveWaker := client.redriveWakers.add(e.WakeRedrives)
@@ -398,7 +408,7 @@ func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (s
 // eventsWritten wakes the relays, in this process if they run here.
 func (w *Worker) eventsWritten(notifyRelays func()) {
 	if w.tenantRelay != nil {
-		w.tenantRelay.wake() // only if it has started
+		w.tenantRelay.Relay.wake() // only if it has started
 	}
 
 	if w.relay != nil {
@@ -496,14 +506,12 @@ func (w *Worker) listen(
 	ctx context.Context, ownPool *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry,
 ) (wait func()) {
 	e := w.engine.Load()
-	wake := map[string]func(){store.KindRedrives: e.WakeRedrives}
-	peers := []*listen.Peer{e.Peer()}
-	if w.relay != nil {
-		peers = append(peers, w.relay.peer)
+	wake := map[string]func(){
+		store.KindJobs:     e.Wake,
+		store.KindRedrives: e.WakeRedrives,
 	}
-	if w.tenantRelay != nil {
-		peers = append(peers, w.tenantRelay.peer)
-		wake[store.KindEvents] = w.tenantRelay.checkForEndpoints
+	if w.relay != nil || w.tenantRelay != nil {
+		wake[store.KindEvents] = w.wakeRelays
 	}
 
 	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{
@@ -511,7 +519,6 @@ func (w *Worker) listen(
 		Logger:  w.log,
 		Send:    notify,
 		Wake:    wake,
-		Peers:   peers,
 		Settled: entry.Hold,
 		Ping:    entry.Ping,
 		Times:   testmode.Get(&w.cfg).Listener,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -37,13 +36,8 @@ type claimer struct {
 	arrivedJobs   int       // the jobs that this round's claim found, if it came back short
 	claimedAt     time.Time // when that claim began
 	fullScan      timing.FullLook
-	sawBeginning  bool // the last claim was a full scan
-	quiet         bool // it found at most one job, and the last full scan was quick
-	slowFullScan  bool
-	announced     bool // a wake-up has caused the current poll
 	nextTick      time.Time
 	failures      int
-	failing       atomic.Bool // failures is positive
 	retryAfter    time.Time
 	skipLockUntil time.Time // until then, claims do not take the channel's lock
 	dbTime        time.Time // the time of the last claim, by the database's clock
@@ -102,11 +96,9 @@ func (c *claimer) loop(ctx context.Context) {
 			c.alarm.Set(t)
 			continue
 		case <-c.woken:
-			poll.wake(time.Now(), c.engine.peer.OnCall())
+			poll.advance(time.Now())
 			continue
 		case <-poll.timer.C:
-			c.announced = poll.woken
-			c.engine.peer.Claiming()
 			c.engine.jobs.requestClaim()
 			poll.notePoll(timing.Jitter(c.engine.cfg.PollInterval, c.engine.cfg.Random()))
 		case <-c.alarm.Ring():
@@ -125,14 +117,10 @@ func (c *claimer) loop(ctx context.Context) {
 			wake.Reset(time.Until(at))
 		}
 
-		c.engine.peer.Claimed(c.failures == 0 && c.engine.jobs.foundAll(time.Now()))
-
-		// A lone job that was announced is no sign of a stream, and an empty claim costs most of a full one.
-		lone := c.arrivedJobs == 1 && c.announced && c.sawBeginning
-		if c.arrivedJobs > 0 && !lone {
+		if c.arrivedJobs > 0 {
 			poll.expectMore(c.claimedAt, c.arrivedJobs)
+			c.arrivedJobs = 0
 		}
-		c.arrivedJobs = 0
 	}
 }
 
@@ -141,16 +129,6 @@ type poller struct {
 	timer *time.Timer
 	at    time.Time // when the timer fires
 	pace  timing.Pace
-	woken bool // since the last poll
-}
-
-// wake advances the next poll for a wake-up.
-func (p *poller) wake(now time.Time, ignorePace bool) {
-	p.woken = true
-	if ignorePace {
-		p.pace = timing.Pace{}
-	}
-	p.advance(now)
 }
 
 // advance moves the next poll to t, or as close to it as the pace allows.
@@ -176,7 +154,6 @@ func (p *poller) expectMore(claimed time.Time, jobs int) {
 
 func (p *poller) notePoll(next time.Duration) {
 	now := time.Now()
-	p.woken = false
 	p.pace.Take(now)
 	p.at = now.Add(next)
 	p.timer.Reset(next)
@@ -244,9 +221,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 // claimDue plans and makes one claim, and passes its jobs through the pre-send checks to their channels.
 func (c *claimer) claimDue(ctx context.Context) error {
 	now := time.Now()
-
-	// While jobs arrive one by one, a quick full scan saves the later claim that would look behind the cursor.
-	fullScan := c.fullScan.Due(now, c.cameBackShort) || (c.announced && c.quiet)
+	fullScan := c.fullScan.Due(now, c.cameBackShort)
 	plans := c.engine.jobs.plan(now, fullScan)
 	if len(plans) == 0 {
 		return nil
@@ -254,7 +229,6 @@ func (c *claimer) claimDue(ctx context.Context) error {
 
 	jobs, lock, err := c.claim(ctx, plans, fullScan)
 	if err != nil {
-		c.quiet = false
 		c.engine.jobs.claimFailed(plans)
 		return err
 	}
@@ -272,8 +246,6 @@ func (c *claimer) claimDue(ctx context.Context) error {
 	surplus, filled := c.engine.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
 
-	c.sawBeginning = fullScan
-	c.quiet = !filled && len(jobs) <= 1 && !c.slowFullScan
 	c.cameBackShort = !filled
 	if c.cameBackShort && len(jobs) > 0 {
 		c.arrivedJobs = len(jobs)
@@ -311,14 +283,12 @@ func (c *claimer) scanPartitions(ctx context.Context, scan partitionScan) error 
 func (c *claimer) noteSuccess() {
 	if c.failures > 0 {
 		c.failures = 0
-		c.failing.Store(false)
 		c.engine.log.Info("worker.poll_recovered")
 	}
 }
 
 func (c *claimer) noteFailure(err error) {
 	c.failures++
-	c.failing.Store(true)
 	wait := timing.Backoff(c.failures, c.engine.cfg.Random())
 	c.retryAfter = time.Now().Add(wait)
 	c.alarm.Set(c.retryAfter)

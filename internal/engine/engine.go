@@ -21,7 +21,6 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
-	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -136,7 +135,6 @@ type Engine struct {
 	cfg               Config
 	log               *slog.Logger
 	jobs              *claimedJobs
-	peer              *listen.Peer
 	claimer           *claimer
 	starter           *starter
 	recorder          *recorder
@@ -195,7 +193,6 @@ func New(cfg Config) *Engine {
 		background:        semaphore.NewWeighted(1),
 	}
 
-	e.peer = newPeer(e)
 	e.claimer = newClaimer(e)
 	e.starter = newStarter(e)
 	e.recorder = newRecorder(e)

@@ -90,7 +90,6 @@ type inFlight struct {
 	moreDue     bool      // the last claim reached its limit
 	claimedAt   time.Time // when the last claim ended
 	abandoned   int       // abandoned sends that have not returned
-	failedAt    time.Time // when a send last failed
 
 	pauses        int // the number of pauses since the publisher was last available
 	firstPauseAt  time.Time
@@ -143,7 +142,7 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	free := f.freeSlots()
+	free := f.size - len(f.events) - max(f.abandoned-f.size, 0)
 	if now.Before(f.pausedUntil) || free <= 0 || f.bytes >= maxBodyBytes {
 		return 0, 0, f.pausedUntil
 	}
@@ -171,8 +170,6 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	f.claimWanted = false
 	return min(free, limit), maxBodyBytes - f.bytes, time.Time{}
 }
-
-func (f *inFlight) freeSlots() int { return f.size - len(f.events) - max(f.abandoned-f.size, 0) }
 
 // add registers newly claimed events.
 func (f *inFlight) add(events []*Event, more bool) {
@@ -277,9 +274,13 @@ func (f *inFlight) remove(events []*Event) {
 		delete(f.events, e)
 		f.bytes -= e.size
 	}
+
+	claim := f.claimWanted || f.moreDue
 	f.mu.Unlock()
 
-	signal(f.kick) // to claim, or to tell the peers that there is room
+	if claim {
+		signal(f.kick)
+	}
 }
 
 // idle is closed when the recorder has the outcomes of all claimed events.

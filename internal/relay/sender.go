@@ -97,8 +97,6 @@ func (r *Relay) takeEndpointSlot(event *Event) (ep *endpoint, ok bool) {
 	}
 
 	slot, wait := ep.takeSlot(event, time.Now())
-	r.endpoints.watch(ep)
-
 	switch slot {
 	case slotGranted:
 		r.inFlight.setEndpoint(event, ep)
@@ -179,10 +177,6 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		return
 	}
 
-	if result.Class != Accepted && result.Class != Permanent {
-		r.inFlight.noteFailedSend(time.Now())
-	}
-
 	if result.Class == Skipped {
 		o := releaseOutcome(event, result.RetryAfter, "skipped")
 		o.result = result
@@ -196,7 +190,6 @@ func (r *Relay) recordResult(event *Event, result Result) {
 	}
 	if ep != nil {
 		ep.recordResult(event, result, time.Now())
-		r.endpoints.watch(ep)
 	} else if !r.cfg.Tenants {
 		r.failing.recordResult(event, result.Class, time.Now())
 	}

@@ -451,10 +451,8 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	}
 
 	for rows.Next() {
-		// A claim of a few jobs must not allocate a whole batch.
-		const few = 4
-		if len(jobs) == few {
-			jobs = slices.Grow(jobs, limit-few)
+		if jobs == nil {
+			jobs = make([]Claimed, 0, limit)
 		}
 
 		row = Claimed{}
