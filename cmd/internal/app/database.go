@@ -45,7 +45,10 @@ func (u databaseURL) changeDetector() func() bool {
 	last := u.text
 	return func() bool {
 		text, err := secret.ReadFile(u.file)
-		if err != nil || text == last { // the next login logs the error
+		if err != nil {
+			return false // the next login logs it
+		}
+		if text == last {
 			return false
 		}
 
