@@ -313,6 +313,8 @@ func TestPanickingConversionBypassesNoSuppression(t *testing.T) {
 	b.start(cfg)
 
 	b.await(other, notifyq.StatusSent)
-	b.awaitJob(national, func(j notifyq.Job) bool { return j.Status == notifyq.StatusSent || j.NextAttemptAt.After(j.ScheduledAt) })
+	b.awaitJob(national, func(j notifyq.Job) bool {
+		return j.Status == notifyq.StatusSent || j.NextAttemptAt.After(j.ScheduledAt)
+	})
 	require.Zero(t, sms.times()[national])
 }
