@@ -164,6 +164,10 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			args:  []any{pgUUID(uuid.Nil), planBatch},
 			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID},
 			walks: true,
+
+			// It reads every future booking of an affected recipient. The tables have one booking per 100 jobs.
+			bounds: map[string]string{"rate_limit_reservations_key": "limit_key = "},
+			most:   p.filled / 100,
 		},
 		"sample suppressions": {sql: p.store.sql(sampleSuppressionsSQL), reads: []string{"suppressions_created"}},
 		"end stateless": {
