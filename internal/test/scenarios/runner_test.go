@@ -54,6 +54,7 @@ type runner struct {
 	fleet         *fleet                  // nil between runs
 	purged        string                  // a tenant that the ledger has forgotten
 	backup        []string                // the rows of each table
+	damage        *damage                 // nil unless the script has deleted rows
 
 	// These require mu.
 	draining bool // providers accept everything
@@ -94,6 +95,9 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 		if err := r.do(ctx, st); err != nil {
 			return nil, fmt.Errorf("%v: %w", st, err)
 		}
+	}
+	if r.damage != nil {
+		return r.checkDamage(ctx)
 	}
 	if err := r.drain(ctx); err != nil {
 		return nil, fmt.Errorf("drain: %w", err)
@@ -473,6 +477,12 @@ func (h sqlErrors) WithAttrs([]slog.Attr) slog.Handler { return h }
 func (h sqlErrors) Handle(_ context.Context, record slog.Record) error {
 	h.r.mu.Lock()
 	defer h.r.mu.Unlock()
+
+	repaired := record.Message == "worker.dangling_rows_deleted" || record.Message == "worker.waitlist_lost"
+	if repaired && h.r.damage == nil {
+		h.r.logged = append(h.r.logged, record.Message+", although no row was deleted")
+	}
+
 	for attr := range record.Attrs {
 		text := attr.Value.String()
 		timedOut := slices.ContainsFunc([]string{"55P03", "57014", "25P03"}, func(code string) bool { return strings.Contains(text, code) })

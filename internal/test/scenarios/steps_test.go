@@ -29,6 +29,8 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"backup":  (*runner).backUp,
 	"relay":   (*runner).relay,
 
+	"delete-rows": (*runner).deleteRows,
+
 	"cancel":        (*runner).cancel,
 	"cancel-by-key": (*runner).cancelByKey,
 	"cancel-group":  (*runner).cancelGroup,
