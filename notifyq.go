@@ -152,7 +152,7 @@ const (
 	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery; ErrorCode may name quiet hours
 	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
 	ReasonNotAllowed   = "not_allowed"   // FAILED: by WorkerConfig.AllowedRecipients or AllowedRecipientsByChannel
-	ReasonStateLost    = "state_lost"    // FAILED: the job is a fallback, and its primary has CauseStateLost
+	ReasonStateLost    = "state_lost"    // FAILED: the job is a fallback, and a row of its primary was deleted with SQL
 	ReasonExhausted    = "exhausted"     // DEAD_LETTERED: the last attempt failed
 	ReasonLeaseExpired = "lease_expired" // DEAD_LETTERED: the leases of the last attempts expired without a result
 	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown, and AmbiguousPark or MaxUnansweredCalls forbids a retry

@@ -268,7 +268,7 @@ func describeGroupPaused(state *jobState) Cause {
 	if !state.groupPaused() {
 		return Cause{
 			Text:   "The job's group is being resumed. A worker will make the job due.",
-			Advice: Advice{Do: "If the job keeps waiting although workers run, pause and resume the group again."},
+			Advice: Advice{Do: "If the job keeps waiting although workers run, resume the group again."},
 		}
 	}
 
@@ -581,7 +581,7 @@ func describeFailed(state *jobState) Cause {
 	}
 	if state.Job.Reason == store.ReasonStateLost {
 		return Cause{
-			Text:   "The fallback failed, because its primary's queue row or outcome was deleted outside notifyq.",
+			Text:   "The fallback failed, because a row of its primary was deleted outside notifyq.",
 			Advice: describeStateLost(state).Advice,
 		}
 	}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
@@ -155,11 +157,26 @@ func (s *starter) admitOnce(
 		return reserve, deferrals
 	}
 
-	deferred, err = s.engine.cfg.Store.Admit(ctx, s.engine.cfg.AdmitPool, locks, readings, jobIDs(jobs), &usage, decide)
-	if err != nil {
-		return nil, nil, err
+	cfg := &s.engine.cfg
+	for {
+		deferred, err = cfg.Store.Admit(ctx, cfg.AdmitPool, locks, readings, jobIDs(jobs), &usage, decide)
+		if err == nil {
+			return decisions, deferred, nil
+		}
+
+		var dangling *store.DanglingBookingsError
+		if !errors.As(err, &dangling) {
+			return nil, nil, err
+		}
+
+		deleted, err := cfg.Store.DeleteBookingsOf(ctx, cfg.AdmitPool, dangling)
+		if err != nil {
+			return nil, nil, err
+		}
+
+		maintenance.LogDangling(s.engine.log, "rate_limit_reservations", deleted)
+		s.engine.jobs.requestClaim()
 	}
-	return decisions, deferred, nil
 }
 
 // applyDecisions sets the rate limit slots of admitted jobs, and adds their use of category limits to usage. It returns

@@ -2,6 +2,7 @@ package maintenance
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/google/uuid"
@@ -25,8 +26,8 @@ const (
 type repair struct {
 	Queue
 	afterPartition string
-	afterQueueRow  uuid.UUID
 	afterBooking   uuid.UUID
+	nextScan       time.Time // see scan
 }
 
 func (q Queue) repairTask() Task {
@@ -37,15 +38,62 @@ func (q Queue) repairTask() Task {
 func (r *repair) step(ctx context.Context) time.Duration {
 	search := r.searchPartitions(ctx)
 
+	mayScan := time.Now().After(r.nextScan)
+	if mayScan && search.BacklogLimits && !search.Blocked {
+		search.Blocked = r.searchBacklogs(ctx)
+	}
+
 	if r.RateLimits {
 		deleted := r.clean(ctx, r.Store.DeleteDanglingBookings, &r.afterBooking, search.Blocked)
-		r.logDeleted(deleted, "rate_limit_reservations")
+		LogDangling(r.Logger, "rate_limit_reservations", deleted)
 	}
-	if search.Blocked || search.BacklogLimits {
-		deleted := r.clean(ctx, r.Store.DeleteDangling, &r.afterQueueRow, search.Blocked)
-		r.logDeleted(deleted, "notification_queue")
+	if search.Blocked {
+		deleted := r.clean(ctx, r.Store.DeleteDangling, new(uuid.UUID), true)
+		LogDangling(r.Logger, "notification_queue", deleted)
+	}
+
+	if mayScan && search.PolicyWaits {
+		r.endLostWaitlists(ctx)
 	}
 	return Idle
+}
+
+// scan is runBatches for a statement whose cost grows with the queue. One that takes over a second postpones the next scans.
+func (r *repair) scan(ctx context.Context, statement func(ctx context.Context, limit int) (int, error)) {
+	r.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (int, error) {
+		began := time.Now()
+		rows, err := statement(ctx, limit)
+		if took := time.Since(began); took > time.Second {
+			r.nextScan = time.Now().Add(min(20*took, 10*time.Minute))
+		}
+		return rows, err
+	})
+}
+
+func (r *repair) searchBacklogs(ctx context.Context) (found bool) {
+	r.scan(ctx, func(ctx context.Context, _ int) (_ int, err error) {
+		found, err = r.Store.FindDanglingInBacklogs(ctx, r.Pool)
+		return 0, err
+	})
+	return found
+}
+
+func (r *repair) endLostWaitlists(ctx context.Context) {
+	var total int
+	r.scan(ctx, func(ctx context.Context, limit int) (int, error) {
+		jobs, err := r.Store.EndLostWaitlists(ctx, r.Pool, limit)
+		if err != nil {
+			return 0, err
+		}
+
+		total += jobs
+		r.Changed(Changes{Resumed: jobs})
+		return jobs, nil
+	})
+
+	if total > 0 {
+		r.Logger.Warn("worker.waitlist_lost", "jobs", total, "reason", "rows of category_usage were deleted outside notifyq")
+	}
 }
 
 // searchPartitions examines the next few partitions. If there are more and a job is due, it examines all of them.
@@ -132,8 +180,9 @@ func (r *repair) clean(ctx context.Context, remove deleteFunc, cursor *uuid.UUID
 	return deleted
 }
 
-func (r *repair) logDeleted(rows int, table string) {
+// LogDangling warns that dangling rows were deleted, if there were any.
+func LogDangling(log *slog.Logger, table string, rows int) {
 	if rows > 0 {
-		r.Logger.Warn("worker.dangling_rows_deleted", "table", table, "rows", rows, "reason", "their notifications were deleted outside notifyq")
+		log.Warn("worker.dangling_rows_deleted", "table", table, "rows", rows, "reason", "their notifications were deleted outside notifyq")
 	}
 }

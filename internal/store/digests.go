@@ -113,6 +113,11 @@ func (s *Store) LockDigestRecipients(
 	args := append(readingArgs(readings), uuids([]uuid.UUID{}))
 	b.Queue(s.sql(reservationsSQL), args...).Query(func(rows pgx.Rows) (err error) {
 		now, reserved, err = collectReservations(rows)
+		if errors.As(err, new(*DanglingBookingsError)) {
+			// They must not delay the digest. Its admission deletes them, and applies the limits.
+			reserved = slices.DeleteFunc(reserved, func(r Reservation) bool { return r.Booked })
+			return nil
+		}
 		return err
 	})
 

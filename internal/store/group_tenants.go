@@ -232,6 +232,8 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		steps = []statement{lockTenantsSQL, cancelTenantsSQL}
 	case pauseEnded:
 		steps = []statement{resumeTenantsSQL}
+	case action == ResumeGroup:
+		steps = []statement{resumeLostPausesSQL}
 	}
 	for _, step := range steps {
 		if _, err := collectWithForcedPlan(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {

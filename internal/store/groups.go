@@ -118,6 +118,13 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 		}
 	}
 
+	if action == ResumeGroup {
+		args := []any{[]string{group.Tenant}, group.Name}
+		if _, err := collectWithForcedPlan(ctx, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string]); err != nil {
+			return Swept{}, err
+		}
+	}
+
 	_, err := q.Exec(ctx, s.sql(groupOperationSQL), string(action), group.Tenant, group.Name, by.Actor, by.Reason)
 	if err != nil {
 		return Swept{}, err

@@ -141,8 +141,31 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"find dangling": {
 			sql:   p.store.sql(findDanglingSQL),
 			args:  []any{"", planBatch},
-			reads: []string{"notification_queue_flow", "tenant_limits_pkey", jobByID},
+			reads: []string{"notification_queue_flow", "notification_queue_policy", "tenant_limits_pkey", jobByID},
 			walks: true,
+		},
+		"find dangling in backlogs": {
+			sql:   p.store.sql(findDanglingInBacklogsSQL),
+			reads: []string{"notification_queue_tenant", "tenant_limits_pkey", jobByID},
+			walks: true,
+		},
+		"end lost waitlists": {
+			sql:   p.store.sql(endLostWaitlistsSQL),
+			args:  []any{planBatch},
+			reads: []string{"notification_queue_policy", "notification_queue_pkey", "category_usage_pkey", jobByID},
+			walks: true,
+		},
+		"resume lost pauses": {
+			sql:   p.store.sql(resumeLostPausesSQL),
+			args:  []any{[]string{""}, "spring"},
+			reads: []string{"notification_queue_due", "notifications_group", "groups_pkey"},
+			walks: true,
+		},
+		"delete the bookings of keys": {
+			sql:   p.store.sql(deleteBookingsOfKeysSQL),
+			args:  []any{uuids([]uuid.UUID{uuid.Max})},
+			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID},
+			most:  p.filled / 100, // all bookings are this recipient's
 		},
 		"has due jobs": {
 			sql:   p.store.sql(hasDueJobsSQL),
@@ -294,7 +317,7 @@ func (p *planTables) limitPlans() map[string]planned {
 	const key = "rate_limit_reservations_key"
 	window := map[string]string{key: "(limit_key = k.limit_key) AND (reserved_at > (statement_timestamp() - "}
 	read := []string{key, "rate_limit_reservations_pkey"}
-	all := []string{key, "rate_limit_reservations_pkey", "rate_limit_reservations_urgent"}
+	all := []string{key, "rate_limit_reservations_pkey", "rate_limit_reservations_urgent", "notification_queue_pkey", jobByID}
 	jobs, one := uuids(p.ids()), aReading(hotKey)
 	return map[string]planned{
 		"read": {sql: p.store.sql(reservationsSQL), args: append(readingArgs(readings), jobs), reads: all, bounds: window},

@@ -69,6 +69,8 @@ var lockKeysSQL = register(`select count(pg_advisory_xact_lock(k)), ` + noTimeou
 // the last slot free. The first row is the clock. Each part scans
 // rate_limit_reservations_key from an end of its range and stops at its limit, whatever the recipient has booked.
 // Admissions and HIGH jobs' bookings are read separately, so that other bookings cannot hide them.
+//
+// A row with only a key means that the recipient's first or last booking is dangling; see repair.go.
 var reservationsSQL = register(`
 select null::uuid, null::uuid, '', statement_timestamp(), false, false
 union all
@@ -116,7 +118,18 @@ select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
        limit k.last)) r
 union all
 select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
-  from @rate_limit_reservations r where r.job_id = any($8::uuid[])`,
+  from @rate_limit_reservations r where r.job_id = any($8::uuid[])
+union all
+select null, k.limit_key, '', statement_timestamp(), false, false
+  from unnest($1::uuid[], $2::text[]) as k(limit_key, channel)
+ cross join lateral (
+     ({bookings} order by r.limit_key, r.reserved_at limit 1)
+     union all
+     ({bookings} order by r.limit_key desc, r.reserved_at desc limit 1)
+     offset 0) r
+ where `+isDanglingBookingSQL,
+	"{bookings}", `select r.job_id, r.reserved_at, r.booked from @rate_limit_reservations r
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and {counted} and r.booked`,
 	"{counted}", `(k.channel in ('', r.channel) or `+coversSQL("k.channel", "r.channel")+`)`)
 
 var reserveSQL = register(`
@@ -255,6 +268,7 @@ func readingArgs(all []Reading) []any {
 func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err error) {
 	defer rows.Close()
 
+	var dangling []uuid.UUID
 	for rows.Next() {
 		var job, key pgtype.UUID
 		var r Reservation
@@ -262,8 +276,12 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 			return now, nil, err
 		}
 
-		if !job.Valid { // the row with the clock
+		if !key.Valid { // the row with the clock
 			now = r.At
+			continue
+		}
+		if !job.Valid {
+			dangling = append(dangling, key.Bytes)
 			continue
 		}
 		if r.At.Equal(farFuture) || r.At.Equal(farPast) {
@@ -275,6 +293,9 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 		out = append(out, r)
 	}
 
+	if dangling != nil {
+		return now, out, &DanglingBookingsError{keys: dangling}
+	}
 	return now, out, rows.Err()
 }
 

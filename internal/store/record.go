@@ -526,6 +526,6 @@ var waitingColumns = columns[Waiting]{
 	{"id", "uuid", perItem(func(w *Waiting) pgtype.UUID { return pgUUID(w.ID) })},
 	{"token", "uuid", perItem(func(w *Waiting) pgtype.UUID { return pgUUID(w.Token) })},
 	{"waits_for", "text", perItem(func(w *Waiting) pgtype.Text { return text(w.For) })},
-	{"ends_at", "timestamptz", perItem(func(w *Waiting) pgtype.Timestamptz { return optionalTime(w.Until) })},
+	{"ends_at", "timestamptz", perItem(func(w *Waiting) pgtype.Timestamptz { return optionalTime(avoidWaitlistEnd(w.Until)) })},
 	{"delay", "bigint", perItem(func(w *Waiting) pgtype.Int8 { return pgInt8(micros(w.Delay)) })},
 }

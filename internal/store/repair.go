@@ -38,7 +38,8 @@ with recursive walk (key, id, tenant, next_attempt_at, step) as (
           limit 1) f
      where w.step < $2::int
 )
-select coalesce(bool_or({blocks}), false), coalesce(bool_or(`+hasBacklogLimitSQL+`), false),
+select coalesce(bool_or({blocks}), false), exists (select from @tenant_limits l where l.tenant >= '' and l.backlog > 0),
+       (select true from @notification_queue q where `+waitsForCategorySQL+` order by q.waits_for limit 1) is not null,
        case when count(*) = $2::int then max(q.key) else '' end
   from walk q where q.step > 0`,
 	"{key}", partitionOf("q"),
@@ -49,7 +50,8 @@ select coalesce(bool_or({blocks}), false), coalesce(bool_or(`+hasBacklogLimitSQL
 // DanglingSearch is the result of FindDangling.
 type DanglingSearch struct {
 	Blocked       bool   // a partition begins with a dangling row that blocks others
-	BacklogLimits bool   // a partition has a backlog limit, so its later rows can block others too
+	BacklogLimits bool   // FindDanglingInBacklogs may find more
+	PolicyWaits   bool   // EndLostWaitlists may find jobs
 	Next          string // empty after the last partition
 }
 
@@ -57,7 +59,34 @@ type DanglingSearch struct {
 func (s *Store) FindDangling(ctx context.Context, pool *pgxpool.Pool, after string, limit int) (DanglingSearch, error) {
 	var found DanglingSearch
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(findDanglingSQL), after, limit).QueryRow(scanInto(&found.Blocked, &found.BacklogLimits, &found.Next))
+		b.Queue(s.sql(findDanglingSQL), after, limit).QueryRow(scanInto(&found.Blocked, &found.BacklogLimits, &found.PolicyWaits, &found.Next))
+	})
+	return found, err
+}
+
+// A backlog that is less than half full refuses little, so it is only counted. Of a fuller one, about 2,000 random rows are looked up.
+var findDanglingInBacklogsSQL = register(`
+with recursive walk (tenant) as (
+    select '' collate "C"
+    union all
+    select (select q.tenant from @notification_queue q where q.tenant <> '' and q.tenant > w.tenant order by q.tenant limit 1)
+      from walk w where w.tenant is not null
+)
+select exists (
+    select from walk w
+     cross join lateral (
+         select min(l.backlog) - coalesce(max(l.backlog_reserve), 0) as room from @tenant_limits l
+          where l.tenant = any(array[w.tenant, '']) and l.backlog > 0) l
+     cross join lateral (select count(*) as jobs {backlog} and l.room is not null) c
+     cross join lateral (select q.id {backlog} and 2 * c.jobs >= l.room and random() * c.jobs < 2000 offset 0) q
+     where not exists (select from @notifications n where n.id = q.id offset 0))`,
+	"{backlog}", `from @notification_queue q where q.tenant = w.tenant and q.tenant <> ''`,
+)
+
+// FindDanglingInBacklogs reports whether dangling rows take up room in a tenant's limited backlog.
+func (s *Store) FindDanglingInBacklogs(ctx context.Context, pool *pgxpool.Pool) (found bool, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(findDanglingInBacklogsSQL)).QueryRow(scanInto(&found))
 	})
 	return found, err
 }
@@ -109,14 +138,15 @@ func (s *Store) DeleteDangling(ctx context.Context, pool *pgxpool.Pool, after uu
 	return deleteAfter(ctx, pool, s.sql(deleteDanglingSQL), after, limit)
 }
 
-// The jobs that were booked behind the dangling bookings become due, so that they are booked again.
-var deleteDanglingBookingsSQL = register(`
-with walk as materialized (
-    select r.job_id as id, r.limit_key,
-           case when r.booked and r.reserved_at > statement_timestamp()
+const isDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
-                  or not exists (select from @notifications n where n.id = r.job_id offset 0) end as dangling
-      from @rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
+                  or not exists (select from @notifications n where n.id = r.job_id offset 0) end`
+
+// The jobs that were booked behind the dangling bookings become due, so that they are booked again.
+const deleteBookingsTemplate = `
+with walk as materialized (
+    select r.job_id as id, r.limit_key, ` + isDanglingBookingSQL + ` as dangling
+      from @rate_limit_reservations r where {range}
 ), behind as materialized (
     select q.id
       from (select distinct limit_key from walk where dangling) k
@@ -131,7 +161,27 @@ with walk as materialized (
     delete from @rate_limit_reservations r
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
-select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk`)
+select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk`
+
+var (
+	deleteDanglingBookingsSQL = register(deleteBookingsTemplate, "{range}", `r.job_id > $1::uuid order by r.job_id limit $2`)
+	deleteBookingsOfKeysSQL   = register(deleteBookingsTemplate, "{range}", `r.limit_key = any($1::uuid[]) and r.reserved_at > statement_timestamp()`)
+)
+
+// DanglingBookingsError means that Admit decided nothing, because these recipients have bookings of deleted jobs.
+type DanglingBookingsError struct {
+	keys []uuid.UUID
+}
+
+func (*DanglingBookingsError) Error() string { return "a recipient has bookings of deleted jobs" }
+
+// DeleteBookingsOf deletes the dangling bookings that stopped an admission.
+func (s *Store) DeleteBookingsOf(ctx context.Context, pool *pgxpool.Pool, found *DanglingBookingsError) (deleted int, err error) {
+	err = poolRecord(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(deleteBookingsOfKeysSQL), uuids(found.keys)).QueryRow(scanInto(nil, &deleted, nil))
+	})
+	return deleted, err
+}
 
 // DeleteDanglingBookings is like DeleteDangling, for the reservations of rate limits.
 func (s *Store) DeleteDanglingBookings(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (Pruned, error) {
@@ -152,7 +202,79 @@ func deleteAfter(ctx context.Context, pool *pgxpool.Pool, sql string, after uuid
 	return pruned, nil
 }
 
-// ReasonStateLost is the reason of a fallback whose primary has lost its state.
+// Only a waitlist's row releases its jobs before its end. One job of each end shows whether that row exists. The loose index scan
+// skips the jobs that wait for quiet hours.
+var endLostWaitlistsSQL = register(`
+with recursive walk (waits_for) as (
+    select '' collate "C"
+    union all
+    select (select q.waits_for from @notification_queue q
+             where `+waitsForCategorySQL+` and q.waits_for > w.waits_for order by q.waits_for limit 1)
+      from walk w where w.waits_for is not null
+), waitlisted as materialized (
+    select q.id, q.next_attempt_at
+      from walk w
+     cross join lateral (
+         select q.id, q.next_attempt_at from @notification_queue q
+          where `+waitsForCategorySQL+` and q.waits_for = w.waits_for and `+isWaitlistEndSQL+` offset 0) q
+     where split_part(w.waits_for, ' ', 3) = 'limit' and q.next_attempt_at > statement_timestamp() + interval '1 minute'
+), lost as materialized (
+    select unnest(q.ids) as id, q.next_attempt_at
+      from (select next_attempt_at, array_agg(id) as ids, (array_agg(id))[1 + floor(random() * count(*))] as id from waitlisted group by 1) q
+     where {lost}
+), mine as materialized (
+    select q.id
+      from lost
+     cross join lateral (
+         select q.id from @notification_queue q
+          where q.id = lost.id and (q.next_attempt_at = lost.next_attempt_at) is true and {lost} for update skip locked) q
+     limit $1
+), woken as (
+    update @notification_queue q set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp()
+      from mine where q.id = any(array[mine.id])
+)
+select count(*) from mine`,
+	"{lost}", `(select not exists (select from @category_usage u
+                                where u.job_id = `+waitlistKeySQL+` and u.keep_until = q.next_attempt_at offset 0)
+              from @notifications n where n.id = q.id)`,
+)
+
+// EndLostWaitlists makes up to limit jobs due whose waitlists were deleted, and returns their number. Their limits still apply.
+func (s *Store) EndLostWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) (jobs int, err error) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(endLostWaitlistsSQL), limit).QueryRow(scanInto(&jobs))
+	})
+	return jobs, err
+}
+
+// A pause's jobs stay held after its row was deleted, because only an operator may release them. No index finds them by group, so
+// a resumption sweeps the group if any job at all is held.
+var resumeLostPausesSQL = register(`
+with recursive walk (channel) as (
+    select '' collate "C"
+    union all
+    select (select q.channel from @notification_queue q where q.status = {pending} and q.channel > w.channel order by q.channel limit 1)
+      from walk w where w.channel is not null
+)
+insert into @groups as g (tenant, name, sweep_after)
+select t.tenant, $2::text, '{start}'::uuid
+  from unnest($1::text[]) as t(tenant)
+ cross join lateral (select from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant
+                      order by n.group_name, n.id limit 1) n
+ where not exists (select from @groups g where g.tenant = any(array[t.tenant, chr(10)]) and g.name = $2
+                                           and (g.paused_at is not null or g.sweep_after is not null) offset 0)
+   and exists (
+       select from walk w
+        cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)
+        cross join lateral (
+            select from @notification_queue q
+             where q.status = {pending} and q.channel = w.channel and q.priority = p.priority and q.next_attempt_at >= 'infinity'
+             order by q.next_attempt_at limit 1) held)
+on conflict (tenant, name) do update set sweep_after = excluded.sweep_after where g.paused_at is null and g.sweep_after is null`,
+	"{start}", uuid.Nil.String(),
+)
+
+// ReasonStateLost is the reason of a fallback whose primary has lost its state or its notification.
 const ReasonStateLost = "state_lost"
 
 // StateLost reports whether the job has neither a queue row nor an outcome. Such a job reads as pending, without a due time.

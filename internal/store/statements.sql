@@ -2207,6 +2207,18 @@ select pg_catalog.pg_stat_get_dead_tuples('"notifyq".notification_queue'::regcla
                 union all select xmin from pg_catalog.pg_replication_slots
                 union all select transaction from pg_catalog.pg_prepared_xacts where database = current_database()) as held(xmin));
 
+-- name: store.decideClaimedFallbacksSQL
+with claimed as materialized (
+    select x.id, exists (
+               select from "notifyq".notifications f
+                where f.id = x.id and f.fallback_state is distinct from 'started'
+                  and not exists (select from "notifyq".notifications p where p.id = f.fallback_for offset 0) offset 0) as lost
+      from unnest($1::uuid[]) x (id)
+)
+select * from "notifyq".decide_fallbacks(array(select id from claimed where not lost), $2::text)
+union all
+select id, 'lost', null, false from claimed where lost;
+
 -- name: store.decideFallbacksSQL
 select * from "notifyq".decide_fallbacks($1::uuid[], $2::text);
 
@@ -2257,10 +2269,31 @@ with shared_clock as materialized (select statement_timestamp() as now), back as
 )
 select id from back;
 
+-- name: store.deleteBookingsOfKeysSQL
+with walk as materialized (
+    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp()
+                then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
+      from "notifyq".rate_limit_reservations r where r.limit_key = any($1::uuid[]) and r.reserved_at > statement_timestamp()
+), behind as materialized (
+    select q.id
+      from (select distinct limit_key from walk where dangling) k
+     cross join lateral (select r.job_id from "notifyq".rate_limit_reservations r
+                          where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and r.booked offset 0) r
+     cross join lateral (select n.id from "notifyq".notifications n where n.id = r.job_id offset 0) n
+     cross join lateral (select q.id from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 for update skip locked) q
+), woken as (
+    update "notifyq".notification_queue q set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from behind where q.id = any(array[behind.id])
+), gone as (
+    delete from "notifyq".rate_limit_reservations r
+     using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
+)
+select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk;
+
 -- name: store.deleteDanglingBookingsSQL
 with walk as materialized (
-    select r.job_id as id, r.limit_key,
-           case when r.booked and r.reserved_at > statement_timestamp()
+    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
       from "notifyq".rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
@@ -2835,6 +2868,43 @@ with shared_clock as materialized (select statement_timestamp() as now), gone as
     delete from "notifyq".rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and r.booked
 )
 select count(*) from gone;
+
+-- name: store.endLostWaitlistsSQL
+with recursive walk (waits_for) as (
+    select '' collate "C"
+    union all
+    select (select q.waits_for from "notifyq".notification_queue q
+             where q.waits_for like 'category %' and q.waits_for > w.waits_for order by q.waits_for limit 1)
+      from walk w where w.waits_for is not null
+), waitlisted as materialized (
+    select q.id, q.next_attempt_at
+      from walk w
+     cross join lateral (
+         select q.id, q.next_attempt_at from "notifyq".notification_queue q
+          where q.waits_for like 'category %' and q.waits_for = w.waits_for and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 offset 0) q
+     where split_part(w.waits_for, ' ', 3) = 'limit' and q.next_attempt_at > statement_timestamp() + interval '1 minute'
+), lost as materialized (
+    select unnest(q.ids) as id, q.next_attempt_at
+      from (select next_attempt_at, array_agg(id) as ids, (array_agg(id))[1 + floor(random() * count(*))] as id from waitlisted group by 1) q
+     where (select not exists (select from "notifyq".category_usage u
+                                where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
+                                                           coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
+              from "notifyq".notifications n where n.id = q.id)
+), mine as materialized (
+    select q.id
+      from lost
+     cross join lateral (
+         select q.id from "notifyq".notification_queue q
+          where q.id = lost.id and (q.next_attempt_at = lost.next_attempt_at) is true and (select not exists (select from "notifyq".category_usage u
+                                where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
+                                                           coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
+              from "notifyq".notifications n where n.id = q.id) for update skip locked) q
+     limit $1
+), woken as (
+    update "notifyq".notification_queue q set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp()
+      from mine where q.id = any(array[mine.id])
+)
+select count(*) from mine;
 
 -- name: store.endPauseInAllTenantsSQL
 update "notifyq".groups set paused_at = null, changed_at = statement_timestamp(), held_from = paused_at, held_until = statement_timestamp()
@@ -3665,6 +3735,22 @@ with page as materialized (
 )
 select (select count(*) from page), (select min(id::text)::uuid from page), array(select page.id from page where page.copied order by page.id desc);
 
+-- name: store.findDanglingInBacklogsSQL
+with recursive walk (tenant) as (
+    select '' collate "C"
+    union all
+    select (select q.tenant from "notifyq".notification_queue q where q.tenant <> '' and q.tenant > w.tenant order by q.tenant limit 1)
+      from walk w where w.tenant is not null
+)
+select exists (
+    select from walk w
+     cross join lateral (
+         select min(l.backlog) - coalesce(max(l.backlog_reserve), 0) as room from "notifyq".tenant_limits l
+          where l.tenant = any(array[w.tenant, '']) and l.backlog > 0) l
+     cross join lateral (select count(*) as jobs from "notifyq".notification_queue q where q.tenant = w.tenant and q.tenant <> '' and l.room is not null) c
+     cross join lateral (select q.id from "notifyq".notification_queue q where q.tenant = w.tenant and q.tenant <> '' and 2 * c.jobs >= l.room and random() * c.jobs < 2000 offset 0) q
+     where not exists (select from "notifyq".notifications n where n.id = q.id offset 0));
+
 -- name: store.findDanglingSQL
 with recursive walk (key, id, tenant, next_attempt_at, step) as (
     select $1::text collate "C", null::uuid, '' collate "C", null::timestamptz, 0
@@ -3681,8 +3767,8 @@ with recursive walk (key, id, tenant, next_attempt_at, step) as (
 )
 select coalesce(bool_or(case when q.next_attempt_at < statement_timestamp() + interval '1 minute' or q.tenant <> ''
              and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
-            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end), false), coalesce(bool_or(q.tenant <> ''
-             and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)), false),
+            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end), false), exists (select from "notifyq".tenant_limits l where l.tenant >= '' and l.backlog > 0),
+       (select true from "notifyq".notification_queue q where q.waits_for like 'category %' order by q.waits_for limit 1) is not null,
        case when count(*) = $2::int then max(q.key) else '' end
   from walk q where q.step > 0;
 
@@ -8249,7 +8335,20 @@ select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
        limit k.last)) r
 union all
 select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
-  from "notifyq".rate_limit_reservations r where r.job_id = any($8::uuid[]);
+  from "notifyq".rate_limit_reservations r where r.job_id = any($8::uuid[])
+union all
+select null, k.limit_key, '', statement_timestamp(), false, false
+  from unnest($1::uuid[], $2::text[]) as k(limit_key, channel)
+ cross join lateral (
+     (select r.job_id, r.reserved_at, r.booked from "notifyq".rate_limit_reservations r
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key, r.reserved_at limit 1)
+     union all
+     (select r.job_id, r.reserved_at, r.booked from "notifyq".rate_limit_reservations r
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key desc, r.reserved_at desc limit 1)
+     offset 0) r
+ where case when r.booked and r.reserved_at > statement_timestamp()
+                then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end;
 
 -- name: store.reserveProviderStartsSQL
 with reserved as (
@@ -8480,6 +8579,29 @@ update "notifyq".notification_queue q
        resume_on = case when left(q.resume_on, 1) <> '*' then '' end
   from waiting w where q.id = any(array[w.id])
 returning q.id;
+
+-- name: store.resumeLostPausesSQL
+with recursive walk (channel) as (
+    select '' collate "C"
+    union all
+    select (select q.channel from "notifyq".notification_queue q where q.status = 0 and q.channel > w.channel order by q.channel limit 1)
+      from walk w where w.channel is not null
+)
+insert into "notifyq".groups as g (tenant, name, sweep_after)
+select t.tenant, $2::text, '00000000-0000-0000-0000-000000000000'::uuid
+  from unnest($1::text[]) as t(tenant)
+ cross join lateral (select from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant
+                      order by n.group_name, n.id limit 1) n
+ where not exists (select from "notifyq".groups g where g.tenant = any(array[t.tenant, chr(10)]) and g.name = $2
+                                           and (g.paused_at is not null or g.sweep_after is not null) offset 0)
+   and exists (
+       select from walk w
+        cross join unnest(array[1, 2, 3]::smallint[]) as p(priority)
+        cross join lateral (
+            select from "notifyq".notification_queue q
+             where q.status = 0 and q.channel = w.channel and q.priority = p.priority and q.next_attempt_at >= 'infinity'
+             order by q.next_attempt_at limit 1) held)
+on conflict (tenant, name) do update set sweep_after = excluded.sweep_after where g.paused_at is null and g.sweep_after is null;
 
 -- name: store.resumeProbeEventSQL
 with chosen as materialized (

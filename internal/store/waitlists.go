@@ -59,10 +59,19 @@ func IsWaitlistEnd(due time.Time) bool {
 	return time.Duration(due.Nanosecond()) == waitlistEndFraction
 }
 
-// nextCheckSQL is the due time of job q, or the next opening of its limit if the job is on a waitlist. It must agree with
-// IsWaitlistEnd, which spares other jobs the lookups.
+const isWaitlistEndSQL = `extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983`
+
+// avoidWaitlistEnd keeps an ordinary wait from looking like a waitlist whose row was deleted.
+func avoidWaitlistEnd(due time.Time) time.Time {
+	if IsWaitlistEnd(due.Truncate(time.Microsecond)) {
+		return due.Add(time.Microsecond)
+	}
+	return due
+}
+
+// nextCheckSQL is the due time of job q, or the next opening of its limit if the job is on a waitlist.
 const nextCheckSQL = `coalesce(
-    case when starts_with(q.waits_for, '` + WaitsForCategory + `') and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 then (
+    case when starts_with(q.waits_for, '` + WaitsForCategory + `') and ` + isWaitlistEndSQL + ` then (
         select greatest(u.used_at, (select f.next_attempt_at from @notification_queue f
                                      where f.id = u.claim_token and f.next_attempt_at <> u.keep_until
                                        and starts_with(f.waits_for || '', '` + WaitsForCategory + `')))

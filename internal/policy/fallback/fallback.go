@@ -106,7 +106,7 @@ func Stop(v store.FallbackVerdict, now time.Time) presend.Verdict {
 		return presend.Verdict{
 			Action: presend.Fail,
 			Reason: store.ReasonStateLost,
-			Error:  "the primary job's queue row or outcome was deleted, so it is unknown whether this fallback is needed",
+			Error:  "a row of the primary job was deleted, so it is unknown whether this fallback is needed",
 		}
 	case v.Until.After(now):
 		return waitVerdict(v.Until.Sub(now))

@@ -55,9 +55,7 @@ func TestDanglingRowsAreFoundAtOnceAmongManyTenants(t *testing.T) {
 	b.exec(`delete from @notifications where id = any($1)`, b.scheduleMany(100, ownedBy("zeta")))
 	later := b.schedule(ownedBy("zeta"))
 
-	cfg := b.config(accepting())
-	cfg.RecoveryInterval = time.Hour
-	b.start(cfg)
+	b.start(repairOnce(b.config(accepting())))
 
 	b.await(later, notifyq.StatusSent)
 	require.Equal(t, 800, b.count("@notification_queue"))
@@ -77,14 +75,29 @@ func TestDanglingRowsAreNoCandidatesForAProbe(t *testing.T) {
 	b.deleteJobs(ids...)
 }
 
+// repairOnce makes a worker repair only when it starts.
+func repairOnce(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
+	cfg.RecoveryInterval = time.Hour
+	return cfg
+}
+
+// beforeSecondRepair is shorter than the longest interval of the repair.
+const beforeSecondRepair = 20 * time.Second
+
 func TestDanglingRowsDoNotFillABacklog(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	b.limitTenant("acme", notifyq.TenantLimits{Backlog: 5})
-	ids := b.scheduleMany(5, ownedBy("acme"), func(n *notifyq.Notification) { n.Delay = 24 * time.Hour })
-	b.exec(`delete from @notifications where id <> $1`, ids[0])
+	tomorrow := func(n *notifyq.Notification) { n.Delay = 24 * time.Hour }
+	for range 5 {
+		b.scheduleMany(1000, tomorrow)
+	}
 
-	b.run(accepting())
+	b.limitTenant("acme", notifyq.TenantLimits{Backlog: 5})
+	ids := b.scheduleMany(5, ownedBy("acme"), tomorrow)
+	b.exec(`delete from @notifications where id = $1`, ids[2])
+
+	b.start(repairOnce(b.config(accepting())))
+	require.Eventually(t, func() bool { return b.count("@notification_queue where id = $1", ids[2]) == 0 }, beforeSecondRepair, poll)
 	b.logs.await(t, "worker.dangling_rows_deleted")
 	b.await(b.schedule(ownedBy("acme")), notifyq.StatusSent)
 }
@@ -127,6 +140,42 @@ func TestBookingsOfDeletedJobsDoNotDelayTheirRecipient(t *testing.T) {
 	}
 }
 
+func TestBookingsOfDeletedJobsDoNotExpireANewJob(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := repairOnce(b.config(accepting()))
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+	b.start(cfg)
+	b.await(b.schedule(), notifyq.StatusSent)
+
+	deleted := b.scheduleMany(20)
+	require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == 20 }, patience, poll)
+	b.exec(`delete from @notifications where id = any($1)`, deleted)
+
+	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(3 * time.Hour) })
+	job := b.awaitJob(id, func(j notifyq.Job) bool { return time.Until(j.NextAttemptAt) > time.Minute })
+	require.WithinDuration(t, time.Now().Add(time.Hour), job.NextAttemptAt, 10*time.Minute)
+	require.EqualValues(t, 20, b.logs.await(t, "worker.dangling_rows_deleted").attrs["rows"])
+	b.deleteJobs(deleted...)
+}
+
+func TestJobsOfADeletedWaitlistAreCheckedAgain(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.scheduleMany(60, asNews)
+	b.run(accepting())
+	b.awaitWaitlisted(27)
+	require.NotContains(t, b.logs.written(), "worker.waitlist_lost")
+
+	b.exec(`delete from @category_usage`)
+	b.logs.await(t, "worker.waitlist_lost")
+
+	const stranded = `@notification_queue where next_attempt_at ` + afterOpening +
+		` and next_attempt_at not in (select keep_until from ` + waitlists + `)`
+	require.Eventually(t, func() bool { return b.count(stranded) == 0 }, patience, poll)
+}
+
 func TestJobWithoutStateIsExplainedAndNeverRequeued(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
@@ -155,36 +204,40 @@ func TestJobWithoutStateIsExplainedAndNeverRequeued(t *testing.T) {
 func TestFallbackOfAJobWithoutStateFails(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	primary, fallback := b.scheduleWithFallback()
-	b.exec(`delete from @notification_queue where id = $1`, primary)
-	b.reachDeadline(fallback)
-
 	b.start(b.fallbackConfig(accepting().Deliver))
-	job := b.await(fallback, notifyq.StatusFailed)
-	require.Equal(t, notifyq.ReasonStateLost, job.Reason)
-	require.Zero(t, job.AttemptCount)
 
-	_, cause := b.causes(fallback, notifyq.CauseFailed)
-	require.Contains(t, cause.Text, "was deleted")
-	b.deleteJobs(primary)
+	for _, table := range []string{"notification_queue", "notifications"} {
+		primary, fallback := b.scheduleWithFallback(func(n *notifyq.Notification) { n.Delay = time.Hour })
+		b.exec(`delete from @`+table+` where id = $1`, primary)
+		b.reachDeadline(fallback)
+
+		job := b.await(fallback, notifyq.StatusFailed)
+		require.Equal(t, notifyq.ReasonStateLost, job.Reason)
+		require.Zero(t, job.AttemptCount)
+
+		_, cause := b.causes(fallback, notifyq.CauseFailed)
+		require.Contains(t, cause.Text, "was deleted")
+		b.deleteJobs(primary)
+	}
 }
 
 func TestResumingReleasesTheJobsOfADeletedPause(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	group := b.client.Group("spring")
-	require.NoError(t, group.Pause(t.Context(), operator))
-	id := b.schedule(func(n *notifyq.Notification) { n.Group = "spring" })
 	b.run(accepting())
-	b.awaitJob(id, func(j notifyq.Job) bool { return j.NextAttemptAt.Year() == 9999 })
 
-	b.exec(`delete from @groups`)
-	_, cause := b.causes(id, notifyq.CauseGroupPaused)
-	require.Contains(t, cause.Do, "pause and resume")
+	for _, group := range []notifyq.Group{b.client.Group("spring"), b.client.Group("spring").InAllTenants()} {
+		require.NoError(t, group.Pause(t.Context(), operator))
+		id := b.schedule(func(n *notifyq.Notification) { n.Group = "spring" })
+		b.awaitJob(id, func(j notifyq.Job) bool { return j.NextAttemptAt.Year() == 9999 })
 
-	require.NoError(t, group.Pause(t.Context(), operator))
-	require.NoError(t, group.Resume(t.Context(), operator))
-	b.await(id, notifyq.StatusSent)
+		b.exec(`delete from @groups`)
+		_, cause := b.causes(id, notifyq.CauseGroupPaused)
+		require.Contains(t, cause.Do, "resume the group")
+
+		require.NoError(t, group.Resume(t.Context(), operator))
+		b.await(id, notifyq.StatusSent)
+	}
 }
 
 // hashListAgain runs the runbook's statements.
