@@ -31,7 +31,8 @@ type Pruned struct {
 //
 // A request's jobs stay while they are needed for its outcome. A primary or an item stays while its carrier, the fallback
 // or digest, is in the queue or can be redriven, and while the event for either is still to be written. A carrier is deleted with the last of
-// its requests or later. Those have lower IDs, so they are in the same batch or an earlier one.
+// its requests or later. Those have lower IDs, so they are in the same batch or an earlier one. The fallbacks for a user's other
+// devices count as carriers too.
 //
 // An archive reads the jobs in a later statement. This one's snapshot could predate the lock and expose data that was erased
 // in between. Erasure locks the same rows.
@@ -46,12 +47,13 @@ with walk as materialized (
 ), ended as materialized (
     select o.id, o.status, o.redrive_count, o.reason, n.fallback_for, n.digest_size
       from walk join @notification_outcomes o on o.id = any(array[walk.id])
-      left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size
+      left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
+                                case when n.fallback_id is not null then n.shared_fallbacks end as siblings
                            from @notifications n where n.id = walk.id and walk.old offset 0) n on true
      where walk.old and o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
-       and not exists (select from @notification_queue q where q.id = n.carrier offset 0)
+       and not exists (select from @notification_queue q where q.id = any(n.carrier || n.siblings) offset 0)
        and not exists (select from @notification_outcomes c
-                        where c.id = n.carrier and c.status + 0 in ({failed}, {dead_lettered})
+                        where c.id = any(n.carrier || n.siblings) and c.status + 0 in ({failed}, {dead_lettered})
                           and c.finished_at >= statement_timestamp() - $2::bigint * interval '1 microsecond' offset 0)
        and not exists (select from @finished_jobs f where f.job_id = any(array[o.id, n.carrier]) offset 0)
        for update of o skip locked
