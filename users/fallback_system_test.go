@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -210,4 +211,37 @@ func TestSystemNoDeviceIsRedrivenAfterTheFallbackHasStarted(t *testing.T) {
 		require.ErrorContains(t, err, "only until its fallback starts")
 		require.Contains(t, a.explain(id), a.job(jobs[0]).FallbackID.String()+", took its place")
 	}
+}
+
+func TestSystemRetentionKeepsThePrimaryOfEveryDevicesFallback(t *testing.T) {
+	t.Parallel()
+	a := withDevices(t, users.Via{Channel: email, Fallback: push}, "ok2")
+	a.worker.RateLimits = []notifyq.RateLimit{{Max: 1, Window: 24 * time.Hour, Channel: push}}
+	a.notify(news("earlier", "ann"))
+	a.run(0)
+
+	// The new device's fallback is sent, while the other waits for its limit.
+	a.addDevice("ann", "ok")
+	a.notify(news("a", "ann"))
+	a.run(0)
+	a.run(3 * time.Hour)
+
+	pruned, err := store.New(a.db.Schema, store.Guards{}).PruneJobs(t.Context(), a.db.Pool, uuid.Nil, -time.Hour, 100)
+	require.NoError(t, err)
+	require.Positive(t, pruned.Deleted)
+	require.Equal(t, []string{"ok2 [a]"}, a.run(25*time.Hour))
+}
+
+func TestSystemFallbackOfADeletedDeviceJobFails(t *testing.T) {
+	t.Parallel()
+	a := withDevices(t, users.Via{Channel: push, Fallback: sms, FallbackAfter: 10 * time.Minute}, "ok", "dead")
+	first := a.job(a.notify(news("a", "ann")).Jobs[0])
+	for _, table := range []string{"notifications", "notification_queue"} {
+		_, err := a.db.Pool.Exec(t.Context(), "delete from "+a.db.Schema+"."+table+" where id = $1", first.ID)
+		require.NoError(t, err)
+	}
+
+	a.run(0)
+	a.run(time.Hour)
+	require.Equal(t, notifyq.ReasonStateLost, a.job(first.FallbackID).Reason)
 }

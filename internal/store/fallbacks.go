@@ -127,20 +127,18 @@ const (
 	fallbackStarting = "starting"
 )
 
-var decideFallbacksSQL = register(`select * from @decide_fallbacks($1::uuid[], $2::text)`)
-
 // decide_fallbacks would call a fallback unused if its primary's notification was deleted, although nothing may have been sent.
-var decideClaimedFallbacksSQL = register(`
-with claimed as materialized (
+var decideFallbacksSQL = register(`
+with fallbacks as materialized (
     select x.id, exists (
                select from @notifications f
                 where f.id = x.id and f.fallback_state is distinct from 'started'
                   and not exists (select from @notifications p where p.id = f.fallback_for offset 0) offset 0) as lost
       from unnest($1::uuid[]) x (id)
 )
-select * from @decide_fallbacks(array(select id from claimed where not lost), $2::text)
+select * from @decide_fallbacks(array(select id from fallbacks where not lost), $2::text)
 union all
-select id, 'lost', null, false from claimed where lost`)
+select id, 'lost', null, false from fallbacks where lost`)
 
 // FallbackVerdict is the decision on a claimed fallback. The zero value makes it wait briefly.
 type FallbackVerdict struct {
@@ -238,7 +236,7 @@ func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, primary Primary, e
 func (s *Store) queueFallbackVerdicts(
 	b *pgx.Batch, claimed []uuid.UUID, occasion string, verdicts map[uuid.UUID]FallbackVerdict,
 ) {
-	queueForEachRow(b, s.sql(decideClaimedFallbacksSQL), []any{uuids(claimed), occasion}, func(row pgx.CollectableRow) error {
+	queueForEachRow(b, s.sql(decideFallbacksSQL), []any{uuids(claimed), occasion}, func(row pgx.CollectableRow) error {
 		var id uuid.UUID
 		var verdict string
 		var v FallbackVerdict

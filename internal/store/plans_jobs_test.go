@@ -158,13 +158,13 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"resume lost pauses": {
 			sql:   p.store.sql(resumeLostPausesSQL),
 			args:  []any{[]string{""}, "spring"},
-			reads: []string{"notification_queue_due", "notifications_group", "groups_pkey"},
+			reads: []string{"notification_queue_due", "notifications_group", "groups_pkey", jobByID},
 			walks: true,
 		},
 		"delete the bookings of keys": {
 			sql:   p.store.sql(deleteBookingsOfKeysSQL),
 			args:  []any{uuids([]uuid.UUID{uuid.Max})},
-			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID},
+			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID, outcomeByID},
 			most:  p.filled / 100, // all bookings are this recipient's
 		},
 		"has due jobs": {
@@ -185,7 +185,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"delete dangling bookings": {
 			sql:   p.store.sql(deleteDanglingBookingsSQL),
 			args:  []any{pgUUID(uuid.Nil), planBatch},
-			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID},
+			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID, outcomeByID},
 			walks: true,
 
 			// It reads every future booking of an affected recipient. The tables have one booking per 100 jobs.

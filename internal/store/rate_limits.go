@@ -70,7 +70,7 @@ var lockKeysSQL = register(`select count(pg_advisory_xact_lock(k)), ` + noTimeou
 // rate_limit_reservations_key from an end of its range and stops at its limit, whatever the recipient has booked.
 // Admissions and HIGH jobs' bookings are read separately, so that other bookings cannot hide them.
 //
-// A row with only a key means that the recipient's first or last booking is dangling; see repair.go.
+// A row with only a key means that one of the recipient's first bookings, or the last one, is dangling; see repair.go.
 var reservationsSQL = register(`
 select null::uuid, null::uuid, '', statement_timestamp(), false, false
 union all
@@ -123,7 +123,7 @@ union all
 select null, k.limit_key, '', statement_timestamp(), false, false
   from unnest($1::uuid[], $2::text[]) as k(limit_key, channel)
  cross join lateral (
-     ({bookings} order by r.limit_key, r.reserved_at limit 1)
+     ({bookings} order by r.limit_key, r.reserved_at limit 50)
      union all
      ({bookings} order by r.limit_key desc, r.reserved_at desc limit 1)
      offset 0) r

@@ -142,7 +142,8 @@ const isDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_t
                 then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from @notifications n where n.id = r.job_id offset 0) end`
 
-// The jobs that were booked behind the dangling bookings become due, so that they are booked again.
+// The jobs that were booked behind the dangling bookings become due, so that they are booked again. A worker without limits
+// can leave the booking of a job that it has sent, which is deleted too but not counted.
 const deleteBookingsTemplate = `
 with walk as materialized (
     select r.job_id as id, r.limit_key, ` + isDanglingBookingSQL + ` as dangling
@@ -161,7 +162,9 @@ with walk as materialized (
     delete from @rate_limit_reservations r
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
-select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk`
+select count(*), count(*) filter (where dangling and not exists (select from @notification_outcomes o where o.id = walk.id offset 0)),
+       max(id::text)::uuid
+  from walk`
 
 var (
 	deleteDanglingBookingsSQL = register(deleteBookingsTemplate, "{range}", `r.job_id > $1::uuid order by r.job_id limit $2`)
@@ -216,7 +219,8 @@ with recursive walk (waits_for) as (
       from walk w
      cross join lateral (
          select q.id, q.next_attempt_at from @notification_queue q
-          where `+waitsForCategorySQL+` and q.waits_for = w.waits_for and `+isWaitlistEndSQL+` offset 0) q
+          where `+waitsForCategorySQL+` and q.waits_for = w.waits_for and `+isWaitlistEndSQL+`
+            and coalesce(q.expires_at, 'infinity') > statement_timestamp() offset 0) q
      where split_part(w.waits_for, ' ', 3) = 'limit' and q.next_attempt_at > statement_timestamp() + interval '1 minute'
 ), lost as materialized (
     select unnest(q.ids) as id, q.next_attempt_at
@@ -247,31 +251,34 @@ func (s *Store) EndLostWaitlists(ctx context.Context, pool *pgxpool.Pool, limit 
 	return jobs, err
 }
 
-// A pause's jobs stay held after its row was deleted, because only an operator may release them. No index finds them by group, so
-// a resumption sweeps the group if any job at all is held.
+// A pause's jobs stay held after its row was deleted, because only an operator may release them. They are found among the held jobs
+// in the group's range of IDs. Without any, a resumption writes and locks nothing.
 var resumeLostPausesSQL = register(`
 with recursive walk (channel) as (
     select '' collate "C"
     union all
     select (select q.channel from @notification_queue q where q.status = {pending} and q.channel > w.channel order by q.channel limit 1)
       from walk w where w.channel is not null
+), unpaused as materialized (
+    select array_agg(t.tenant) as tenants, min(oldest.id::text collate "C")::uuid as oldest, max(newest.id::text collate "C")::uuid as newest
+      from unnest($1::text[]) as t(tenant)
+     cross join lateral ({members} order by n.group_name, n.id limit 1) oldest
+     cross join lateral ({members} order by n.group_name desc, n.id desc limit 1) newest
+     where not exists (select from @groups g where g.tenant = any(array[t.tenant, chr(10)]) and g.name = $2
+                                               and (g.paused_at is not null or g.sweep_after is not null) offset 0)
 )
 insert into @groups as g (tenant, name, sweep_after)
-select t.tenant, $2::text, '{start}'::uuid
-  from unnest($1::text[]) as t(tenant)
- cross join lateral (select from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant
-                      order by n.group_name, n.id limit 1) n
- where not exists (select from @groups g where g.tenant = any(array[t.tenant, chr(10)]) and g.name = $2
-                                           and (g.paused_at is not null or g.sweep_after is not null) offset 0)
-   and exists (
-       select from walk w
-        cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)
-        cross join lateral (
-            select from @notification_queue q
-             where q.status = {pending} and q.channel = w.channel and q.priority = p.priority and q.next_attempt_at >= 'infinity'
-             order by q.next_attempt_at limit 1) held)
+select held.tenant, $2::text, '{start}'::uuid
+  from unpaused u, walk w, unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority), lateral (
+      select q.tenant from @notification_queue q
+       where q.status = {pending} and q.channel = w.channel and q.priority = p.priority and q.next_attempt_at >= 'infinity'
+         and u.tenants is not null and (q.id between u.oldest and u.newest and q.tenant = any(u.tenants)) is true
+         and (select n.group_name from @notifications n where n.id = q.id) = $2
+       order by q.next_attempt_at offset 0) held
+ group by held.tenant
 on conflict (tenant, name) do update set sweep_after = excluded.sweep_after where g.paused_at is null and g.sweep_after is null`,
 	"{start}", uuid.Nil.String(),
+	"{members}", `select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant`,
 )
 
 // ReasonStateLost is the reason of a fallback whose primary has lost its state or its notification.

@@ -2207,20 +2207,17 @@ select pg_catalog.pg_stat_get_dead_tuples('"notifyq".notification_queue'::regcla
                 union all select xmin from pg_catalog.pg_replication_slots
                 union all select transaction from pg_catalog.pg_prepared_xacts where database = current_database()) as held(xmin));
 
--- name: store.decideClaimedFallbacksSQL
-with claimed as materialized (
+-- name: store.decideFallbacksSQL
+with fallbacks as materialized (
     select x.id, exists (
                select from "notifyq".notifications f
                 where f.id = x.id and f.fallback_state is distinct from 'started'
                   and not exists (select from "notifyq".notifications p where p.id = f.fallback_for offset 0) offset 0) as lost
       from unnest($1::uuid[]) x (id)
 )
-select * from "notifyq".decide_fallbacks(array(select id from claimed where not lost), $2::text)
+select * from "notifyq".decide_fallbacks(array(select id from fallbacks where not lost), $2::text)
 union all
-select id, 'lost', null, false from claimed where lost;
-
--- name: store.decideFallbacksSQL
-select * from "notifyq".decide_fallbacks($1::uuid[], $2::text);
+select id, 'lost', null, false from fallbacks where lost;
 
 -- name: store.deferSQL
 with back as (
@@ -2289,7 +2286,9 @@ with walk as materialized (
     delete from "notifyq".rate_limit_reservations r
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
-select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk;
+select count(*), count(*) filter (where dangling and not exists (select from "notifyq".notification_outcomes o where o.id = walk.id offset 0)),
+       max(id::text)::uuid
+  from walk;
 
 -- name: store.deleteDanglingBookingsSQL
 with walk as materialized (
@@ -2311,7 +2310,9 @@ with walk as materialized (
     delete from "notifyq".rate_limit_reservations r
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
-select count(*), count(*) filter (where dangling), max(id::text)::uuid from walk;
+select count(*), count(*) filter (where dangling and not exists (select from "notifyq".notification_outcomes o where o.id = walk.id offset 0)),
+       max(id::text)::uuid
+  from walk;
 
 -- name: store.deleteDanglingSQL
 with walk as materialized (
@@ -2881,7 +2882,8 @@ with recursive walk (waits_for) as (
       from walk w
      cross join lateral (
          select q.id, q.next_attempt_at from "notifyq".notification_queue q
-          where q.waits_for like 'category %' and q.waits_for = w.waits_for and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 offset 0) q
+          where q.waits_for like 'category %' and q.waits_for = w.waits_for and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983
+            and coalesce(q.expires_at, 'infinity') > statement_timestamp() offset 0) q
      where split_part(w.waits_for, ' ', 3) = 'limit' and q.next_attempt_at > statement_timestamp() + interval '1 minute'
 ), lost as materialized (
     select unnest(q.ids) as id, q.next_attempt_at
@@ -8341,7 +8343,7 @@ select null, k.limit_key, '', statement_timestamp(), false, false
   from unnest($1::uuid[], $2::text[]) as k(limit_key, channel)
  cross join lateral (
      (select r.job_id, r.reserved_at, r.booked from "notifyq".rate_limit_reservations r
-       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key, r.reserved_at limit 1)
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key, r.reserved_at limit 50)
      union all
      (select r.job_id, r.reserved_at, r.booked from "notifyq".rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key desc, r.reserved_at desc limit 1)
@@ -8586,21 +8588,23 @@ with recursive walk (channel) as (
     union all
     select (select q.channel from "notifyq".notification_queue q where q.status = 0 and q.channel > w.channel order by q.channel limit 1)
       from walk w where w.channel is not null
+), unpaused as materialized (
+    select array_agg(t.tenant) as tenants, min(oldest.id::text collate "C")::uuid as oldest, max(newest.id::text collate "C")::uuid as newest
+      from unnest($1::text[]) as t(tenant)
+     cross join lateral (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant order by n.group_name, n.id limit 1) oldest
+     cross join lateral (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant order by n.group_name desc, n.id desc limit 1) newest
+     where not exists (select from "notifyq".groups g where g.tenant = any(array[t.tenant, chr(10)]) and g.name = $2
+                                               and (g.paused_at is not null or g.sweep_after is not null) offset 0)
 )
 insert into "notifyq".groups as g (tenant, name, sweep_after)
-select t.tenant, $2::text, '00000000-0000-0000-0000-000000000000'::uuid
-  from unnest($1::text[]) as t(tenant)
- cross join lateral (select from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant
-                      order by n.group_name, n.id limit 1) n
- where not exists (select from "notifyq".groups g where g.tenant = any(array[t.tenant, chr(10)]) and g.name = $2
-                                           and (g.paused_at is not null or g.sweep_after is not null) offset 0)
-   and exists (
-       select from walk w
-        cross join unnest(array[1, 2, 3]::smallint[]) as p(priority)
-        cross join lateral (
-            select from "notifyq".notification_queue q
-             where q.status = 0 and q.channel = w.channel and q.priority = p.priority and q.next_attempt_at >= 'infinity'
-             order by q.next_attempt_at limit 1) held)
+select held.tenant, $2::text, '00000000-0000-0000-0000-000000000000'::uuid
+  from unpaused u, walk w, unnest(array[1, 2, 3]::smallint[]) as p(priority), lateral (
+      select q.tenant from "notifyq".notification_queue q
+       where q.status = 0 and q.channel = w.channel and q.priority = p.priority and q.next_attempt_at >= 'infinity'
+         and u.tenants is not null and (q.id between u.oldest and u.newest and q.tenant = any(u.tenants)) is true
+         and (select n.group_name from "notifyq".notifications n where n.id = q.id) = $2
+       order by q.next_attempt_at offset 0) held
+ group by held.tenant
 on conflict (tenant, name) do update set sweep_after = excluded.sweep_after where g.paused_at is null and g.sweep_after is null;
 
 -- name: store.resumeProbeEventSQL
@@ -9619,12 +9623,13 @@ with walk as materialized (
 ), ended as materialized (
     select o.id, o.status, o.redrive_count, o.reason, n.fallback_for, n.digest_size
       from walk join "notifyq".notification_outcomes o on o.id = any(array[walk.id])
-      left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size
+      left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
+                                case when n.fallback_id is not null then n.shared_fallbacks end as siblings
                            from "notifyq".notifications n where n.id = walk.id and walk.old offset 0) n on true
      where walk.old and o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
-       and not exists (select from "notifyq".notification_queue q where q.id = n.carrier offset 0)
+       and not exists (select from "notifyq".notification_queue q where q.id = any(n.carrier || n.siblings) offset 0)
        and not exists (select from "notifyq".notification_outcomes c
-                        where c.id = n.carrier and c.status + 0 in (3, 4)
+                        where c.id = any(n.carrier || n.siblings) and c.status + 0 in (3, 4)
                           and c.finished_at >= statement_timestamp() - $2::bigint * interval '1 microsecond' offset 0)
        and not exists (select from "notifyq".finished_jobs f where f.job_id = any(array[o.id, n.carrier]) offset 0)
        for update of o skip locked

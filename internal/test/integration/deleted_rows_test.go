@@ -148,15 +148,47 @@ func TestBookingsOfDeletedJobsDoNotExpireANewJob(t *testing.T) {
 	b.start(cfg)
 	b.await(b.schedule(), notifyq.StatusSent)
 
-	deleted := b.scheduleMany(20)
-	require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == 20 }, patience, poll)
+	b.scheduleMany(22)
+	require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == 22 }, patience, poll)
+	deleted := one[[]uuid.UUID](b, `select array(select job_id from @rate_limit_reservations where booked order by reserved_at offset 1 limit 20)`)
 	b.exec(`delete from @notifications where id = any($1)`, deleted)
 
-	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(3 * time.Hour) })
+	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(6 * time.Hour) })
 	job := b.awaitJob(id, func(j notifyq.Job) bool { return time.Until(j.NextAttemptAt) > time.Minute })
-	require.WithinDuration(t, time.Now().Add(time.Hour), job.NextAttemptAt, 10*time.Minute)
+	require.Less(t, time.Until(job.NextAttemptAt), 4*time.Hour)
 	require.EqualValues(t, 20, b.logs.await(t, "worker.dangling_rows_deleted").attrs["rows"])
 	b.deleteJobs(deleted...)
+}
+
+func TestBookingOfASentJobIsNotCountedAsDangling(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.run(accepting())
+	sent := b.await(b.schedule(), notifyq.StatusSent).ID
+	b.exec(`insert into @rate_limit_reservations values ($1, $1, now() + interval '1 hour', 'EMAIL', true)`, sent)
+
+	pruned, err := b.store.DeleteDanglingBookings(t.Context(), b.Pool, uuid.Nil, 10)
+	require.NoError(t, err)
+	require.Zero(t, pruned.Deleted)
+	require.Zero(t, b.count("@rate_limit_reservations"))
+}
+
+func TestExpiredJobsDoNotMissADeletedWaitlist(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.scheduleAll(expiringNews(60))
+	worker := b.run(accepting())
+	b.awaitWaitlisted(27)
+	require.NoError(t, worker.stop())
+
+	// A waitlist closes as soon as all its jobs are past their expiry.
+	b.exec(`with q as (update @notification_queue set expires_at = now()) update @notifications set expires_at = now()`)
+	b.exec(`delete from ` + waitlists)
+
+	jobs, err := b.store.EndLostWaitlists(t.Context(), b.Pool, 100)
+	require.NoError(t, err)
+	require.Zero(t, jobs)
 }
 
 func TestJobsOfADeletedWaitlistAreCheckedAgain(t *testing.T) {
@@ -234,6 +266,11 @@ func TestResumingReleasesTheJobsOfADeletedPause(t *testing.T) {
 		b.exec(`delete from @groups`)
 		_, cause := b.causes(id, notifyq.CauseGroupPaused)
 		require.Contains(t, cause.Do, "resume the group")
+
+		// A needless resumption takes no lock, even if its group's jobs surround a held one.
+		b.schedule(memberOf("other"))
+		require.NoError(t, b.client.Group("other").Resume(t.Context(), operator))
+		require.Zero(t, b.count("@groups"))
 
 		require.NoError(t, group.Resume(t.Context(), operator))
 		b.await(id, notifyq.StatusSent)
