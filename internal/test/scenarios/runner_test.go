@@ -418,7 +418,12 @@ func (r *runner) drain(ctx context.Context) error {
 		if inverses[s.verb] == "" || s.verb == "suppress" || s.verb == "connect" || s.verb == "policy" && !s.has("quiet") && !s.has("max") { // these hold nothing
 			continue
 		}
-		if err := verbs[inverses[s.verb]](r, ctx, inverse(s)); err != nil {
+
+		err := verbs[inverses[s.verb]](r, ctx, inverse(s))
+		if r.damage != nil {
+			err = ignore(err, notifyq.ErrNotFound) // the setting's row may have been deleted
+		}
+		if err != nil {
 			return err
 		}
 	}
