@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -413,16 +414,46 @@ type wakers struct {
 
 	mu    sync.Mutex
 	funcs map[int]func()
+	peers []*listen.Peer
 	next  int
 }
 
 func (c *Client) newWakers(kind string) *wakers {
-	return &wakers{
-		funcs: make(map[int]func()),
-		others: listen.NewNotifier(kind, c.log, func(ctx context.Context, kind string) error {
-			return c.background.Do("NOTIFY", func() error { return c.store.Notify(ctx, c.pool, kind) })
-		}),
+	w := &wakers{funcs: make(map[int]func())}
+	w.others = listen.NewNotifier(kind, c.log, func(ctx context.Context, kind string) error {
+		return c.background.Do("NOTIFY", func() error { return c.store.Notify(ctx, c.pool, kind, w.markers()...) })
+	})
+	return w
+}
+
+// addPeer is like add, for a loop that can spare its peers the wake-up.
+func (w *wakers) addPeer(p *listen.Peer) (remove func()) {
+	removeFunc := w.add(p.Wake)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.peers = append(w.peers, p)
+	return func() {
+		w.mu.Lock()
+		w.peers = slices.DeleteFunc(w.peers, func(other *listen.Peer) bool { return other == p })
+		w.mu.Unlock()
+
+		removeFunc()
 	}
+}
+
+func (w *wakers) markers() []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	var markers []string
+	for _, p := range w.peers {
+		if marker := p.Marker(); marker != "" {
+			markers = append(markers, marker)
+		}
+	}
+	return markers
 }
 
 func (w *wakers) add(f func()) (remove func()) {

@@ -116,6 +116,7 @@ type Relay struct {
 	topics               *topics.Filter // a pointer keeps Relay comparable
 	pool                 *pgxpool.Pool
 	store                *store.Store
+	peer                 *listen.Peer
 	log                  *slog.Logger
 	engine               atomic.Pointer[relay.Relay]     // nil before Run
 	listener             atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
@@ -151,14 +152,30 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	s := newStore(cfg.Schema)
 	s.DetailedEvents = cfg.EventDetails
 
-	return &Relay{
+	r := &Relay{
 		cfg:                  cfg,
 		topics:               &filter,
 		pool:                 pool,
 		store:                s,
 		log:                  cfg.Logger.With("relayId", cfg.ID),
 		usesEndpointSchedule: schedule,
-	}, nil
+	}
+	r.peer = listen.NewPeer(store.KindEvents, "outbox "+filter.String(), relayLoop{r})
+	return r, nil
+}
+
+// relayLoop implements listen.Loop. A worker may listen before its relays have started.
+type relayLoop struct{ relay *Relay }
+
+func (l relayLoop) Wake() {
+	if e := l.relay.engine.Load(); e != nil {
+		e.Announce()
+	}
+}
+
+func (l relayLoop) HasRoom() bool {
+	e := l.relay.engine.Load()
+	return e != nil && e.HasRoom()
 }
 
 // defaultMaxEventDelay caps the backoff for events without a retry schedule.
@@ -248,7 +265,7 @@ func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) rela
 	r.engine.Store(e)
 
 	if r.cfg.Client != nil {
-		removeWaker := r.cfg.Client.relayWakers.add(e.Wake)
+		removeWaker := r.cfg.Client.relayWakers.addPeer(r.peer)
 		defer removeWaker()
 	}
 	if !r.cfg.PollOnly {
@@ -326,7 +343,7 @@ func (r *Relay) listen(ctx context.Context, ownPool *pgxpool.Pool) (wait func())
 		Store:  r.store,
 		Logger: r.log,
 		Send:   dbpool.Notifier(e.BackgroundCall, r.store, ownPool),
-		Wake:   map[string]func(){store.KindEvents: e.Wake},
+		Peers:  []*listen.Peer{r.peer},
 	})
 
 	r.listener.Store(l)
@@ -380,6 +397,7 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		MaxAttempts:     r.cfg.MaxAttempts,
 		Topics:          *r.topics,
 		WakeOthers:      func(ctx context.Context) { r.wakeOthers(ctx, ownPool) },
+		Peer:            r.peer,
 		Publish:         r.publish,
 		Delay:           r.retryDelay,
 		CancelCause:     ErrLeaseLost,
@@ -678,6 +696,7 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	}
 
 	t.embedded = true
+	t.peer = listen.NewPeer(store.KindEvents, "tenants", relayLoop{t.Relay})
 	t.store.UseDeliveries()
 	return t, nil
 }
@@ -701,9 +720,8 @@ func (t *tenantRelay) settings() []registration.Setting {
 	return append(all, registration.Of(t.webhooks.Sender)...)
 }
 
-// wake makes the relay poll or, if it has not started, check for endpoints.
-func (t *tenantRelay) wake() {
-	t.Relay.wake()
+// checkForEndpoints makes a relay that has not started look for the first endpoint.
+func (t *tenantRelay) checkForEndpoints() {
 	select {
 	case t.woken <- struct{}{}:
 	default:

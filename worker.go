@@ -245,16 +245,6 @@ func (w *Worker) listening() bool {
 	return l != nil && l.Listening()
 }
 
-// wakeRelays wakes the relays that run inside the worker.
-func (w *Worker) wakeRelays() {
-	if w.relay != nil {
-		w.relay.wake()
-	}
-	if w.tenantRelay != nil {
-		w.tenantRelay.wake()
-	}
-}
-
 // detectEngine decides whether claims use the ctid fast path. If the query fails, the first claim repeats it.
 func (w *Worker) detectEngine(ctx context.Context, ownPool *pgxpool.Pool) {
 	switch w.cfg.DatabaseHints {
@@ -319,7 +309,7 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	defer stopWatching()
 
 	if client := w.cfg.Client; client != nil {
-		removeWaker := client.jobWakers.add(e.Wake)
+		removeWaker := client.jobWakers.addPeer(e.Peer())
 		defer removeWaker()
 
 		removeRedriveWaker := client.redriveWakers.add(e.WakeRedrives)
@@ -408,7 +398,7 @@ func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (s
 // eventsWritten wakes the relays, in this process if they run here.
 func (w *Worker) eventsWritten(notifyRelays func()) {
 	if w.tenantRelay != nil {
-		w.tenantRelay.Relay.wake() // only if it has started
+		w.tenantRelay.wake() // only if it has started
 	}
 
 	if w.relay != nil {
@@ -506,12 +496,14 @@ func (w *Worker) listen(
 	ctx context.Context, ownPool *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry,
 ) (wait func()) {
 	e := w.engine.Load()
-	wake := map[string]func(){
-		store.KindJobs:     e.Wake,
-		store.KindRedrives: e.WakeRedrives,
+	wake := map[string]func(){store.KindRedrives: e.WakeRedrives}
+	peers := []*listen.Peer{e.Peer()}
+	if w.relay != nil {
+		peers = append(peers, w.relay.peer)
 	}
-	if w.relay != nil || w.tenantRelay != nil {
-		wake[store.KindEvents] = w.wakeRelays
+	if w.tenantRelay != nil {
+		peers = append(peers, w.tenantRelay.peer)
+		wake[store.KindEvents] = w.tenantRelay.checkForEndpoints
 	}
 
 	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{
@@ -519,6 +511,7 @@ func (w *Worker) listen(
 		Logger:  w.log,
 		Send:    notify,
 		Wake:    wake,
+		Peers:   peers,
 		Settled: entry.Hold,
 		Ping:    entry.Ping,
 		Times:   testmode.Get(&w.cfg).Listener,

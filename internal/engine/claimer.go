@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -32,16 +33,22 @@ type claimer struct {
 	resolving  sync.WaitGroup // see startHookCalls
 	lookupWork sync.WaitGroup // see runLookups
 
-	cameBackShort bool      // the last claim returned fewer jobs than it asked for
-	arrivedJobs   int       // the jobs that this round's claim found, if it came back short
-	claimedAt     time.Time // when that claim began
-	fullScan      timing.FullLook
-	nextTick      time.Time
-	failures      int
-	retryAfter    time.Time
-	skipLockUntil time.Time // until then, claims do not take the channel's lock
-	dbTime        time.Time // the time of the last claim, by the database's clock
-	localTime     time.Time // the same moment by this machine's clock
+	cameBackShort   bool      // the last claim returned fewer jobs than it asked for
+	arrivedJobs     int       // the jobs that this round's claim found, if it came back short
+	claimedAt       time.Time // when that claim began
+	fullScan        timing.FullLook
+	sawBeginning    bool // the last claim was a full scan
+	quiet           bool // it found at most one job, and the last full scan was quick
+	slowFullScan    bool
+	reportPostponed bool // see tellPeers
+	announced       bool // a wake-up has caused the current poll
+	nextTick        time.Time
+	failures        int
+	failing         atomic.Bool // failures is positive
+	retryAfter      time.Time
+	skipLockUntil   time.Time // until then, claims do not take the channel's lock
+	dbTime          time.Time // the time of the last claim, by the database's clock
+	localTime       time.Time // the same moment by this machine's clock
 }
 
 // queue is the part of the store that scheduling depends on. The simulator implements it in memory.
@@ -96,10 +103,10 @@ func (c *claimer) loop(ctx context.Context) {
 			c.alarm.Set(t)
 			continue
 		case <-c.woken:
-			poll.advance(time.Now())
+			poll.wake(time.Now(), c.engine.peer.AnswersFor())
 			continue
 		case <-poll.timer.C:
-			c.engine.jobs.requestClaim()
+			c.beginPoll(poll.woken)
 			poll.notePoll(timing.Jitter(c.engine.cfg.PollInterval, c.engine.cfg.Random()))
 		case <-c.alarm.Ring():
 			c.alarm.Rang(time.Now())
@@ -117,10 +124,14 @@ func (c *claimer) loop(ctx context.Context) {
 			wake.Reset(time.Until(at))
 		}
 
-		if c.arrivedJobs > 0 {
+		c.tellPeers()
+
+		// A lone job that was announced is no sign of a stream, and an empty claim costs most of a full one.
+		lone := c.arrivedJobs == 1 && c.announced && c.sawBeginning
+		if c.arrivedJobs > 0 && !lone {
 			poll.expectMore(c.claimedAt, c.arrivedJobs)
-			c.arrivedJobs = 0
 		}
+		c.arrivedJobs = 0
 	}
 }
 
@@ -129,6 +140,17 @@ type poller struct {
 	timer *time.Timer
 	at    time.Time // when the timer fires
 	pace  timing.Pace
+	last  time.Time
+	woken bool // since the last poll
+}
+
+// wake advances the next poll for a wake-up. A worker that answers for peers may poll as often as all of them together.
+func (p *poller) wake(now time.Time, peers int) {
+	p.woken = true
+	p.advance(now)
+	if peers > 0 {
+		p.pollBy(p.last.Add(timing.PaceGap / time.Duration(peers+1)))
+	}
 }
 
 // advance moves the next poll to t, or as close to it as the pace allows.
@@ -136,6 +158,10 @@ func (p *poller) advance(t time.Time) {
 	if t.Before(p.pace.Next()) {
 		t = p.pace.Next()
 	}
+	p.pollBy(t)
+}
+
+func (p *poller) pollBy(t time.Time) {
 	if t.Before(p.at) {
 		p.at = t
 		p.timer.Reset(time.Until(t))
@@ -154,6 +180,8 @@ func (p *poller) expectMore(claimed time.Time, jobs int) {
 
 func (p *poller) notePoll(next time.Duration) {
 	now := time.Now()
+	p.last = now
+	p.woken = false
 	p.pace.Take(now)
 	p.at = now.Add(next)
 	p.timer.Reset(next)
@@ -221,7 +249,9 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 // claimDue plans and makes one claim, and passes its jobs through the pre-send checks to their channels.
 func (c *claimer) claimDue(ctx context.Context) error {
 	now := time.Now()
-	fullScan := c.fullScan.Due(now, c.cameBackShort)
+
+	// While jobs arrive one by one, a quick full scan saves the later claim that would look behind the cursor.
+	fullScan := c.fullScan.Due(now, c.cameBackShort) || (c.announced && c.quiet)
 	plans := c.engine.jobs.plan(now, fullScan)
 	if len(plans) == 0 {
 		return nil
@@ -229,6 +259,7 @@ func (c *claimer) claimDue(ctx context.Context) error {
 
 	jobs, lock, err := c.claim(ctx, plans, fullScan)
 	if err != nil {
+		c.quiet = false
 		c.engine.jobs.claimFailed(plans)
 		return err
 	}
@@ -246,6 +277,8 @@ func (c *claimer) claimDue(ctx context.Context) error {
 	surplus, filled := c.engine.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
 
+	c.sawBeginning = fullScan
+	c.quiet = !filled && len(jobs) <= 1 && !c.slowFullScan
 	c.cameBackShort = !filled
 	if c.cameBackShort && len(jobs) > 0 {
 		c.arrivedJobs = len(jobs)
@@ -283,12 +316,14 @@ func (c *claimer) scanPartitions(ctx context.Context, scan partitionScan) error 
 func (c *claimer) noteSuccess() {
 	if c.failures > 0 {
 		c.failures = 0
+		c.failing.Store(false)
 		c.engine.log.Info("worker.poll_recovered")
 	}
 }
 
 func (c *claimer) noteFailure(err error) {
 	c.failures++
+	c.failing.Store(true)
 	wait := timing.Backoff(c.failures, c.engine.cfg.Random())
 	c.retryAfter = time.Now().Add(wait)
 	c.alarm.Set(c.retryAfter)

@@ -23,6 +23,7 @@
 // Claiming:
 //
 //	claimer.go       the loop that claims due jobs
+//	peers.go         whether this worker can answer wake-ups for its peers
 //	partitions.go    which partitions (a tenant's jobs in one subqueue) have due jobs
 //	lower_bounds.go  where claims start while an old snapshot keeps dead index entries
 //	prefetch.go      the batch: how many jobs a channel may have, and which to release

@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -135,6 +136,7 @@ type Engine struct {
 	cfg               Config
 	log               *slog.Logger
 	jobs              *claimedJobs
+	peer              *listen.Peer
 	claimer           *claimer
 	starter           *starter
 	recorder          *recorder
@@ -193,6 +195,7 @@ func New(cfg Config) *Engine {
 		background:        semaphore.NewWeighted(1),
 	}
 
+	e.peer = newPeer(e)
 	e.claimer = newClaimer(e)
 	e.starter = newStarter(e)
 	e.recorder = newRecorder(e)

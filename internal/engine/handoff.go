@@ -110,6 +110,10 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 	surplus := h.engine.jobs.endHandoff(started, h.reserved, time.Now())
 	h.engine.releaseSurplus(surplus)
 	h.engine.startRunners()
+
+	if h.engine.peer.AnswersFor() > 0 && !h.engine.HasRoom() {
+		h.engine.jobs.wakeClaimer() // it tells the peers
+	}
 }
 
 // claimedRow builds the row that a claim would have returned for a new job.

@@ -49,6 +49,10 @@ func (b *lowerBound) lower(due time.Time) {
 // noteScan requests a search after a claim that used the lower bounds, or was slow from the beginning.
 func (c *claimer) noteScan(fullScan bool, took time.Duration, jobs int) {
 	slow := took >= slowScan+time.Duration(jobs)*claimCost
+	if fullScan {
+		c.slowFullScan = slow
+	}
+
 	if c.engine.jobs.usesLowerBounds() || (fullScan && slow) {
 		signal(c.engine.searchLowerBounds)
 	}

@@ -202,13 +202,18 @@ func (b *claimBatch) capacityFor(ch *channelState) int {
 
 // slotTurnover returns how many slots will come free within the horizon, if ch also fills the given free slots.
 func (ch *channelState) slotTurnover(free int, now time.Time) int {
+	within := horizon
+	if now.Before(ch.pool.prefetchAfter) {
+		within = handOverTime
+	}
+
 	took := max(ch.callTime(now), time.Microsecond)
-	if took > horizon {
+	if took > within {
 		return 0
 	}
 
 	fastSlots := len(ch.slots) - ch.slowSlots + free
-	calls := time.Duration(fastSlots) * horizon / took
+	calls := time.Duration(fastSlots) * within / took
 	return int(min(calls, unlimited))
 }
 

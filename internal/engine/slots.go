@@ -45,6 +45,8 @@ type slotPool struct {
 	lowShare    float64       // see Config.LowShare
 	active      int           // slots in use
 	busy        chan struct{} // capacity 1; wakes the watchdog when the first slot is taken
+
+	prefetchAfter time.Time // see suspendPrefetch
 }
 
 // freeSlots counts the slots that a channel may take: any of its jobs, and a job that qualifies for the HIGH slot.

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,6 +30,13 @@ type claimer struct {
 
 	signalCursor store.Cursor
 	signalScan   timing.FullLook
+
+	announced atomic.Bool   // a wake-up has arrived since the last claim began
+	headStart time.Duration // how much earlier than its pace this claim may scan
+	foundAll  bool          // the last claim left no due event
+	quiet     bool          // it found at most one event
+	scanLags  bool          // the events that it may have missed will not be found soon
+	lagging   atomic.Bool   // scanLags, or claims fail
 }
 
 func newClaimer(r *Relay) *claimer {
@@ -76,7 +84,9 @@ func (c *claimer) loop(ctx context.Context) {
 		}
 
 		for ctx.Err() == nil {
-			if more := c.step(ctx); !more {
+			more := c.step(ctx)
+			c.tellPeers()
+			if !more {
 				break
 			}
 		}
@@ -116,6 +126,7 @@ func (c *claimer) step(ctx context.Context) bool {
 		return false
 	}
 
+	c.beginClaim()
 	result, err := c.claim(ctx, claimRoom{events: limit, bytes: bytes, probe: probe})
 	if err != nil {
 		c.noteFailure(err)
@@ -127,8 +138,12 @@ func (c *claimer) step(ctx context.Context) bool {
 		c.relay.log.Info("relay.poll_recovered")
 	}
 
-	// Successors may use only the first quarter of the memory, so that runs never keep other events from being claimed.
-	c.addSuccessors(ctx, result.events, bytes-maxBodyBytes*3/4)
+	c.quiet = !result.moreDue && len(result.events) <= 1
+	if result.moreDue || probe {
+		c.foundAll = false
+	}
+
+	c.addSuccessors(ctx, result.events, bytes-(maxBodyBytes-maxRunBytes))
 
 	c.relay.inFlight.add(result.events, result.moreDue)
 	for _, e := range result.events {
@@ -162,6 +177,7 @@ func (c *claimer) claim(ctx context.Context, room claimRoom) (claimResult, error
 	result, err := claim(ctx, room)
 
 	if !promotes && c.relay.cfg.Store.OrderInUse() { // this claim has found the first ordered events
+		c.foundAll = false
 		c.relay.Wake()
 	}
 	return result, err
@@ -171,7 +187,7 @@ func (c *claimer) claim(ctx context.Context, room claimRoom) (claimResult, error
 func (c *claimer) claimAnyTopic(ctx context.Context, room claimRoom) (claimResult, error) {
 	cfg := &c.relay.cfg
 	started := time.Now()
-	fullScan := !room.probe && c.fullScan.Due(started, c.cameBackShort)
+	fullScan := !room.probe && c.fullScan.Due(started.Add(c.headStart), c.cameBackShort)
 	from := c.cursor
 	if fullScan {
 		from = store.Cursor{}
@@ -198,7 +214,7 @@ func (c *claimer) claimAnyTopic(ctx context.Context, room claimRoom) (claimResul
 	if !room.probe {
 		c.moveCursor(events, fullScan, more)
 		if !fullScan && !more {
-			c.dueAlarm.Set(c.fullScan.Next()) // a full scan finds events that were committed behind the cursor
+			c.scanLater(c.fullScan.Next()) // a full scan finds events that were committed behind the cursor
 		}
 	}
 	return claimResult{events: events, moreDue: more}, nil

@@ -20,6 +20,7 @@ type endpoints struct {
 	adding   sync.Mutex // serializes additions to prevent duplicates
 	mu       sync.Mutex
 	byName   map[string]*endpoint
+	watched  map[string]*endpoint // those that may have no room
 
 	deferred chan struct{} // signals that this relay has deferred an event
 }
@@ -33,7 +34,13 @@ func newEndpoints(r *Relay) *endpoints {
 		manyEndpoints:  r.cfg.Tenants,
 		random:         r.cfg.Random,
 	}
-	return &endpoints{relay: r, capacity: shared, byName: make(map[string]*endpoint), deferred: make(chan struct{}, 1)}
+	return &endpoints{
+		relay:    r,
+		capacity: shared,
+		byName:   make(map[string]*endpoint),
+		watched:  make(map[string]*endpoint),
+		deferred: make(chan struct{}, 1),
+	}
 }
 
 // find returns the endpoint, and registers it if it is new. It returns nil if a tenant's endpoint has changed since the
@@ -370,5 +377,6 @@ func (p *endpoints) forgetIdle(context.Context) error {
 
 		return e.active == 0 && e.confirmedAt.Before(cutoff)
 	})
+	maps.DeleteFunc(p.watched, func(name string, _ *endpoint) bool { return p.byName[name] == nil })
 	return nil
 }

@@ -90,6 +90,7 @@ type inFlight struct {
 	moreDue     bool      // the last claim reached its limit
 	claimedAt   time.Time // when the last claim ended
 	abandoned   int       // abandoned sends that have not returned
+	failedAt    time.Time // when a send last failed
 
 	pauses        int // the number of pauses since the publisher was last available
 	firstPauseAt  time.Time
@@ -142,7 +143,7 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	free := f.size - len(f.events) - max(f.abandoned-f.size, 0)
+	free := f.freeSlots()
 	if now.Before(f.pausedUntil) || free <= 0 || f.bytes >= maxBodyBytes {
 		return 0, 0, f.pausedUntil
 	}
@@ -170,6 +171,8 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	f.claimWanted = false
 	return min(free, limit), maxBodyBytes - f.bytes, time.Time{}
 }
+
+func (f *inFlight) freeSlots() int { return f.size - len(f.events) - max(f.abandoned-f.size, 0) }
 
 // add registers newly claimed events.
 func (f *inFlight) add(events []*Event, more bool) {
@@ -274,13 +277,9 @@ func (f *inFlight) remove(events []*Event) {
 		delete(f.events, e)
 		f.bytes -= e.size
 	}
-
-	claim := f.claimWanted || f.moreDue
 	f.mu.Unlock()
 
-	if claim {
-		signal(f.kick)
-	}
+	signal(f.kick) // to claim, or to tell the peers that there is room
 }
 
 // idle is closed when the recorder has the outcomes of all claimed events.

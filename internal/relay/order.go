@@ -19,6 +19,9 @@ const (
 	maxRun       = 100
 	maxRunEvents = 5000
 
+	// Successors may use only the first maxRunBytes of the memory, so that runs never keep other events from being claimed.
+	maxRunBytes = maxBodyBytes / 4
+
 	// maxRunTime is how long after its claim a run may start events. It bounds what a crash repeats, and frees the slot for
 	// other keys.
 	maxRunTime = time.Second
@@ -34,7 +37,7 @@ func (c *claimer) promoteHeads(ctx context.Context) error {
 	defer cancel()
 
 	started := time.Now()
-	fullScan := c.signalScan.Due(started, true)
+	fullScan := c.signalScan.Due(started.Add(c.headStart), true)
 	from := c.signalCursor
 	if fullScan {
 		from = store.Cursor{}
@@ -50,9 +53,10 @@ func (c *claimer) promoteHeads(ctx context.Context) error {
 		c.signalCursor = promotion.Next
 	}
 	if promotion.Signals == signalBatch {
+		c.foundAll = false
 		c.relay.Wake()
 	} else if !fullScan {
-		c.dueAlarm.Set(c.signalScan.Next())
+		c.scanLater(c.signalScan.Next())
 	}
 
 	promoted := len(promotion.Due)

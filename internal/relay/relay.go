@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
+	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -42,6 +43,9 @@ type Config struct {
 
 	// WakeOthers tells the other relays that events are due which this one does not take. It is needed only with Topics.
 	WakeOthers func(ctx context.Context)
+
+	// Peer shares wake-ups with the relays that take the same events.
+	Peer *listen.Peer
 
 	// Tenants publishes the deliveries for tenants' endpoints instead of the outbox; see store.Store.UseDeliveries.
 	// Endpoint must then neither panic nor block.

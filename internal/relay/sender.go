@@ -97,6 +97,8 @@ func (r *Relay) takeEndpointSlot(event *Event) (ep *endpoint, ok bool) {
 	}
 
 	slot, wait := ep.takeSlot(event, time.Now())
+	r.endpoints.watch(ep)
+
 	switch slot {
 	case slotGranted:
 		r.inFlight.setEndpoint(event, ep)
@@ -177,6 +179,10 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		return
 	}
 
+	if result.Class != Accepted && result.Class != Permanent {
+		r.inFlight.noteFailedSend(time.Now())
+	}
+
 	if result.Class == Skipped {
 		o := releaseOutcome(event, result.RetryAfter, "skipped")
 		o.result = result
@@ -190,6 +196,7 @@ func (r *Relay) recordResult(event *Event, result Result) {
 	}
 	if ep != nil {
 		ep.recordResult(event, result, time.Now())
+		r.endpoints.watch(ep)
 	} else if !r.cfg.Tenants {
 		r.failing.recordResult(event, result.Class, time.Now())
 	}

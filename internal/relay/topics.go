@@ -173,6 +173,7 @@ func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult
 // findTopics queues the topics that have due events.
 func (c *claimer) findTopics(ctx context.Context) error {
 	if c.topics.searchLags(time.Now()) {
+		c.scanLags = true
 		if err := c.findArrivals(ctx); err != nil {
 			return err
 		}
@@ -182,6 +183,10 @@ func (c *claimer) findTopics(ctx context.Context) error {
 
 // searchTopics reads the next page of all pending topics.
 func (c *claimer) searchTopics(ctx context.Context) error {
+	if c.topics.nextPage != "" {
+		c.foundAll = false // the earlier pages may have new events
+	}
+
 	var page store.TopicPage
 	ran, err := c.runPaced(ctx, &c.topics.search, func(ctx context.Context) (more bool, err error) {
 		page, err = c.relay.cfg.Store.DueTopics(ctx, c.relay.cfg.Pool, c.relay.cfg.Topics, c.topics.nextPage)
@@ -222,8 +227,8 @@ func (c *claimer) runPaced(
 	ctx context.Context, pace *searchPace, query func(context.Context) (more bool, err error),
 ) (ran bool, err error) {
 	started := time.Now()
-	if started.Before(pace.next) {
-		c.dueAlarm.Set(pace.next)
+	if started.Add(c.headStart).Before(pace.next) {
+		c.scanLater(pace.next)
 		return false, nil
 	}
 
@@ -233,7 +238,7 @@ func (c *claimer) runPaced(
 	more, err := query(ctx)
 	pace.record(started, time.Now(), err)
 	if err == nil && more {
-		c.dueAlarm.Set(pace.next)
+		c.scanLater(pace.next)
 	}
 	return true, err
 }

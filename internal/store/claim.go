@@ -451,8 +451,10 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	}
 
 	for rows.Next() {
-		if jobs == nil {
-			jobs = make([]Claimed, 0, limit)
+		// A claim of a few jobs must not allocate a whole batch.
+		const few = 4
+		if len(jobs) == few {
+			jobs = slices.Grow(jobs, limit-few)
 		}
 
 		row = Claimed{}

@@ -26,6 +26,8 @@ const (
 // neither the disk nor a standby.
 const notifySQL = `select pg_notify($1, $2)`
 
+const notifyManySQL = `select pg_notify($1, p.payload) from unnest(string_to_array($2, chr(10))) as p(payload)`
+
 const notifyTxSQL = `select pg_notify($1, $2), pg_notify($3, $4)`
 
 const (
@@ -35,19 +37,26 @@ const (
 	unlistenSQL         = `unlisten ` + notifyChannel + `; unlisten ` + eventsChannel
 )
 
-// Notify announces a kind of work in a separate transaction.
+// Notify announces a kind of work in a separate transaction. Listeners receive the markers directly before it.
 //
 // After a failover, every connection of the pool may turn out to be closed. Notify then tries the next one, because a
 // repeated notification is harmless and a lost one delays the work until the next poll.
-func (s *Store) Notify(ctx context.Context, pool *pgxpool.Pool, kind string) error {
+func (s *Store) Notify(ctx context.Context, pool *pgxpool.Pool, kind string, markers ...string) error {
 	channel := notifyChannel
-	if kind == KindEvents {
+	if strings.HasPrefix(kind, KindEvents) { // relays' reports begin with it too
 		channel = eventsChannel
+	}
+
+	sql := notifySQL
+	payload := s.notifyPayload(kind)
+	for _, marker := range markers {
+		sql = notifyManySQL
+		payload = s.notifyPayload(marker) + "\n" + payload
 	}
 
 	for retriesLeft := pool.Stat().TotalConns(); ; retriesLeft-- {
 		err := onConn(ctx, pool, func(conn *pgx.Conn) error {
-			_, err := conn.Exec(ctx, notifySQL, channel, s.notifyPayload(kind))
+			_, err := conn.Exec(ctx, sql, channel, payload)
 			return err
 		})
 

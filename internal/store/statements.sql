@@ -5774,6 +5774,9 @@ select (extract(epoch from u.used_at - statement_timestamp()) * 1000000)::bigint
 insert into "notifyq".tenant_purges (tenant, actor, started_at, finished_at) values ($1, $2, $3, $3)
 on conflict (tenant) do update set started_at = excluded.started_at, finished_at = excluded.finished_at;
 
+-- name: store.notifyManySQL
+select pg_notify($1, p.payload) from unnest(string_to_array($2, chr(10))) as p(payload);
+
 -- name: store.notifySQL
 select pg_notify($1, $2);
 

@@ -27,6 +27,13 @@ func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (listener
 	cfg.Needed = starvationCheck(own)
 	cfg.Random = rand.Float64
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, listenerPingInterval)
+
+	// Peers wait for a report, so it cannot queue behind maintenance.
+	cfg.Report = func(ctx context.Context, kind string) error {
+		ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
+		defer cancel()
+		return cfg.Store.Notify(ctx, own, kind)
+	}
 	listener = listen.New(cfg)
 
 	done := make(chan struct{})

@@ -16,6 +16,8 @@
 // The first wake covers notifications missed while disconnected. The self-test detects poolers in transaction mode,
 // where LISTEN succeeds but receives nothing; only a message from another connection can reveal that.
 //
+// A wake-up makes only one of many idle workers claim; see Peer.
+//
 // Any database user can send any payload. Payloads for another schema or of an unknown kind are ignored, and loops are
 // woken at most once every 10 ms.
 package listen

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,10 @@ type Config struct {
 
 	// Wake maps each kind of work to the function that wakes its loop.
 	Wake map[string]func()
+
+	// Peers are the loops that share their wake-ups with other processes. Report sends their notifications.
+	Peers  []*Peer
+	Report func(ctx context.Context, kind string) error
 
 	// Random is uniform in [0, 1).
 	Random func() float64
@@ -115,6 +120,9 @@ func (l *Listener) Run(ctx context.Context) {
 		}
 	}()
 
+	stopPeers := l.startPeers(ctx)
+	defer stopPeers()
+
 	failures := 0
 	for {
 		start := time.Now()
@@ -143,6 +151,23 @@ func (l *Listener) Run(ctx context.Context) {
 
 		l.logFailure(err, wait)
 		timing.Sleep(ctx, wait)
+	}
+}
+
+// startPeers sends the peers' reports. Those outlive ctx, because the last one says that a loop has stopped.
+func (l *Listener) startPeers(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	for _, p := range l.cfg.Peers {
+		wg.Go(func() {
+			p.run(ctx, l.cfg.Report)
+			p.wake.Wait()
+		})
+	}
+
+	return func() {
+		cancel()
+		wg.Wait()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,9 @@ func (l *Listener) runSession(ctx context.Context) error {
 	for _, wake := range l.wake {
 		wake.Trigger() // earlier notifications were missed
 	}
+	for _, p := range l.cfg.Peers {
+		p.wake.Trigger()
+	}
 
 	if err := l.selfTest(ctx, conn); err != nil {
 		if errors.Is(err, errSelfTest) {
@@ -41,6 +45,10 @@ func (l *Listener) runSession(ctx context.Context) error {
 	}
 
 	// The self-test has passed, so this session is direct and not pooled.
+	for _, p := range l.cfg.Peers {
+		p.setListening(true)
+		defer p.setListening(false)
+	}
 	l.markListening()
 
 	setupCtx, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
@@ -97,6 +105,7 @@ func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 	}
 
 	_, events := l.wake[store.KindEvents]
+	events = events || slices.ContainsFunc(l.cfg.Peers, func(p *Peer) bool { return p.kind == store.KindEvents })
 	if err := l.cfg.Store.Listen(ctx, conn, events); err != nil {
 		closeConn(ctx, conn)
 		return nil, err
@@ -198,6 +207,9 @@ func (l *Listener) receive(ctx context.Context, conn *pgx.Conn) (kind string, er
 
 	if wake := l.wake[kind]; wake != nil {
 		wake.Trigger()
+	}
+	for _, p := range l.cfg.Peers {
+		p.hear(kind)
 	}
 	return kind, nil
 }

@@ -42,7 +42,11 @@ func replicaCosts(o options) []measurement {
 	embedded := func(t *task) { t.Apart = false }
 	halfRate := func(t *task) { t.PerSecond = 10 }
 	cases := []contender{
-		with("2 jobs a second", 30, func(t *task) { t.PerSecond = 2 }),
+		with("2 jobs a second", 30, func(t *task) {
+			t.PerSecond = 2
+			t.Idle *= 5 // polls far outnumber the jobs, so their rate must be precise
+			t.Lasting *= 3
+		}),
 		with("30 embedded", 30, embedded),
 		with("slow provider", 30, func(t *task) { t.CallTime = o.lasting(2*time.Second, 100*time.Millisecond) }),
 		with("quiet channel", 30, func(t *task) { t.Quiet = true }),

@@ -232,7 +232,7 @@ func (f *fleet) config(i int) notifyq.WorkerConfig {
 		Schema: f.db.Schema, ID: fmt.Sprintf("run%d-%d", f.index, i), Client: f.app, Logger: slog.New(sqlErrors{slog.DiscardHandler, f.runner}),
 		Providers: f.providers(), RateLimits: rateLimits(f.current()), AutoSuppress: f.setup.has("auto-suppress"),
 		Retry: notifyq.RetryPolicy{BaseDelay: baseDelay, MaxDelay: maxDelay, GiveUpAfter: giveUpAfter}, RecordEvents: true, RequestEvents: true,
-		Concurrency: 100, PollOnly: true, PollInterval: 30 * time.Millisecond, RecoveryInterval: 500 * time.Millisecond,
+		Concurrency: 100, PollOnly: f.index%2 == 0, PollInterval: 30 * time.Millisecond, RecoveryInterval: 500 * time.Millisecond,
 		ShutdownTimeout: time.Millisecond, // stop waits for the calls that it does not abandon
 	}
 	setAllowed(&cfg, f.current())

@@ -1,0 +1,488 @@
+package listen
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Loops that take the same work are peers. A wake-up needs only one of them. Take the workers A, B and C:
+//
+//  1. The first wake-up makes all three claim. Each then reports with a NOTIFY that it is ready: it has found all due work, and has
+//     room for more. Notifications reach everybody in the same order, so all agree that A's was the first. A is on call.
+//  2. Only A claims for the next wake-ups. B and C defer them, and drop those that A's next report has covered.
+//  3. A's slots are taken, and it reports that it is full. B is now on call, and claims for what A has not covered. If B cannot
+//     cover that either, there is a backlog, and everybody claims.
+//  4. B freezes. After maxDeferral without a report, everybody claims, as in step 1.
+//
+// A loop in the producer's own process is woken directly. If it has room, the producer's NOTIFY begins with a marker. That puts
+// the loop on call, and tells it that it has already answered this wake-up.
+//
+// Earlier releases ignore reports and markers, and claim for every wake-up. All loops keep polling.
+
+const (
+	// maxDeferral is how long a wake-up waits for another loop.
+	maxDeferral = 220 * time.Millisecond
+	// reportAfter lets one report cover several wake-ups, because it wakes every listener. The rest of maxDeferral is a margin.
+	reportAfter = 130 * time.Millisecond
+	// reportEvery is the shortest gap before a loop says again that it has room.
+	reportEvery = 70 * time.Millisecond
+	// backlogPause keeps a loop that left work behind from reporting after every claim.
+	backlogPause = time.Second
+	// A loop offers to be on call only this soon after a wake-up, so that an idle one sends nothing.
+	offerWithin = 10 * time.Second
+	// forgetPeersAfter is how long a loop keeps reporting without any sign of a peer.
+	forgetPeersAfter = 10 * time.Minute
+	// maxRemembered bounds the lists of ready peers and of recent reports.
+	maxRemembered = 256
+)
+
+// Loop is the claimer of a worker or a relay. Its methods must not block, or call the Peer.
+type Loop interface {
+	// Wake makes it claim soon.
+	Wake()
+	// HasRoom reports whether it could start any new work as soon as an idle peer could.
+	HasRoom() bool
+}
+
+// Peer decides which wake-ups its loop answers. The loop may call Claiming, Claimed and AnswersFor on a nil Peer.
+type Peer struct {
+	kind    string
+	prefix  string // of the group's reports and markers
+	id      string
+	loop    Loop
+	wake    *Throttle
+	changed chan struct{} // capacity 1; wakes run
+
+	mu        sync.Mutex
+	listening bool
+	timer     *time.Timer // calls checkDeadline
+	timerFor  time.Time   // the deferred wake-up that the timer is set for
+
+	// What the notifications have said.
+	wakeUps         wakeUps
+	wokenAt         time.Time
+	marked          int         // if positive, the next wake-up repeats the local ones up to this number
+	deferred        []time.Time // when the last wake-ups arrived, as far as they still wait for a peer
+	ready           []string    // the first one is on call
+	reports         []heardReport
+	reported        int       // the wake-ups that any report has covered
+	unreportedSince time.Time // about when the next one arrived
+	passedOn        int       // the wake-ups that had arrived when a full peer last left some uncovered
+	peerSeenAt      time.Time
+
+	// What the loop has done.
+	claiming   wakeUps   // those that preceded its current claim
+	covered    wakeUps   // those for which it has found all work
+	localSince time.Time // since when local wake-ups have waited without progress
+	hasRoom    bool
+	foundAll   bool
+
+	// What the peers were told.
+	offered     bool // they count on the loop
+	mustOffer   bool // they may have forgotten that
+	reportsSent int
+	sentAt      time.Time
+	backlogAt   time.Time // when it last reported that it had left work behind
+}
+
+// wakeUps counts those from the listener, and those from this process.
+type wakeUps struct{ heard, local int }
+
+// report is a peer's message. Listeners begin to count wake-ups at different times, so it counts from an earlier report.
+type report struct {
+	sender  string
+	number  int
+	state   string
+	since   string // the name of the earlier report
+	covered int    // may be negative
+}
+
+const (
+	reportFormat = "%s %d %s %s %d"
+	markerFormat = "mine %s %d" // the loop, and its local wake-ups
+)
+
+// The states in a report.
+const (
+	stateReady   = "ready"
+	stateOnCall  = "on-call"
+	stateFull    = "full"
+	stateBacklog = "backlog" // full, with due work for which no wake-up is waiting
+)
+
+func (r report) name() string { return fmt.Sprint(r.sender, "/", r.number) }
+
+type heardReport struct {
+	name    string
+	wakeUps int // heard before it
+}
+
+// NewPeer returns the Peer of a loop. Loops are peers if kind and work are equal.
+func NewPeer(kind, work string, loop Loop) *Peer {
+	group := sha256.Sum256([]byte(work))
+	return &Peer{
+		kind:    kind,
+		prefix:  fmt.Sprintf("%s %x ", kind, group[:8]),
+		id:      rand.Text()[:12],
+		loop:    loop,
+		wake:    NewThrottle(loop.Wake),
+		changed: make(chan struct{}, 1),
+	}
+}
+
+// Wake wakes the loop for work of this process.
+func (p *Peer) Wake() {
+	p.mu.Lock()
+	if p.covered.local == p.wakeUps.local {
+		p.localSince = time.Now()
+	}
+	p.wakeUps.local++
+	p.mu.Unlock()
+
+	p.loop.Wake()
+}
+
+// Marker returns the notification to send before a wake-up, in the same transaction, or "". Wake must have been called for its work.
+func (p *Peer) Marker() string {
+	hasRoom := p.loop.HasRoom()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	// A loop that is stuck must not go on call again.
+	responsive := time.Since(p.localSince) < reportEvery || p.covered.local == p.wakeUps.local
+	if !p.listening || !p.foundAll || !hasRoom || !responsive {
+		return ""
+	}
+	return p.prefix + fmt.Sprintf(markerFormat, p.id, p.wakeUps.local)
+}
+
+// Claiming notes that the loop is about to look for all due work.
+func (p *Peer) Claiming() {
+	if p == nil {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.claiming = p.wakeUps
+}
+
+// Claimed follows each of the loop's rounds. foundAll means that it has taken all work that was due at the last call of Claiming.
+func (p *Peer) Claimed(foundAll bool) {
+	if p == nil {
+		return
+	}
+	hasRoom := p.loop.HasRoom()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.hasRoom = hasRoom
+	p.foundAll = foundAll
+	if foundAll {
+		p.covered = p.claiming
+		p.localSince = time.Now()
+	}
+
+	if p.hasNews() {
+		p.signal()
+	}
+}
+
+// AnswersFor returns how many ready peers leave their wake-ups to the loop.
+func (p *Peer) AnswersFor() int {
+	if p == nil {
+		return 0
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.onCall() != p.id || !p.hasPeers() {
+		return 0
+	}
+	return max(len(p.ready)-1, 1) // it knows only those that have reported since it started
+}
+
+func (p *Peer) onCall() string {
+	if len(p.ready) == 0 {
+		return ""
+	}
+	return p.ready[0]
+}
+
+func (p *Peer) hasPeers() bool { return time.Since(p.peerSeenAt) < forgetPeersAfter }
+
+// setListening forgets what was heard, because notifications may have been missed.
+func (p *Peer) setListening(on bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.listening = on
+	p.marked = 0
+	p.reports = nil
+	p.wakeEverybody()
+	p.signal()
+}
+
+// hear takes every notification of the schema, in order.
+func (p *Peer) hear(kind string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if kind == p.kind {
+		p.hearWakeUp()
+		return
+	}
+
+	text, ours := strings.CutPrefix(kind, p.prefix)
+	if !ours || !p.listening {
+		return
+	}
+
+	var r report
+	var local int
+	if _, err := fmt.Sscanf(text, markerFormat, &r.sender, &local); err == nil {
+		p.hearMarker(r.sender, local)
+	} else if _, err := fmt.Sscanf(text, reportFormat, &r.sender, &r.number, &r.state, &r.since, &r.covered); err == nil {
+		p.hearReport(r)
+	}
+}
+
+func (p *Peer) hearMarker(sender string, local int) {
+	p.setState(sender, stateOnCall)
+	if sender == p.id {
+		p.marked = local
+		p.offered = true
+		p.mustOffer = false
+	}
+}
+
+func (p *Peer) hearWakeUp() {
+	local := p.marked
+	earlier := p.wakeUps.heard
+	p.marked = 0
+	p.wakeUps.heard++
+	p.wokenAt = time.Now()
+	if p.reported == earlier {
+		p.unreportedSince = p.wokenAt
+	}
+
+	// A claim for the local wake-ups covers this one too. Reports cannot skip any, so it must also cover the earlier ones.
+	includes := func(claim wakeUps) bool { return claim.local >= local && max(claim.heard, p.reported) >= earlier }
+
+	switch {
+	case local > p.claiming.local: // the loop's next claim is already due
+		p.deferred = nil
+	case local > 0 && includes(p.claiming):
+		p.deferred = nil
+		p.claiming.heard = p.wakeUps.heard
+		if includes(p.covered) {
+			p.covered.heard = p.wakeUps.heard
+		}
+	default:
+		p.deferred = append(p.deferred, p.wokenAt)
+	}
+
+	p.answerOrDefer()
+	if p.hasNews() {
+		p.signal()
+	}
+}
+
+func (p *Peer) hearReport(r report) {
+	if i := slices.IndexFunc(p.reports, func(h heardReport) bool { return h.name == r.since }); i >= 0 {
+		p.noteReported(min(p.reports[i].wakeUps+r.covered, p.wakeUps.heard))
+	}
+	uncovered := p.wakeUps.heard - p.reported
+	p.deferred = lastOf(p.deferred, uncovered)
+	p.reports = lastOf(append(p.reports, heardReport{name: r.name(), wakeUps: p.wakeUps.heard}), maxRemembered)
+
+	passesOn := r.state == stateFull && p.onCall() == r.sender && uncovered > 0
+	p.setState(r.sender, r.state)
+
+	switch {
+	case r.state == stateBacklog && r.sender != p.id:
+		p.wake.Trigger()
+	case passesOn && p.reported < p.passedOn:
+		p.wakeEverybody() // the same wake-up is passed on for the second time
+	case passesOn:
+		p.passedOn = p.wakeUps.heard
+	}
+
+	p.answerOrDefer()
+	if p.hasNews() {
+		p.signal()
+	}
+}
+
+func (p *Peer) noteReported(covered int) {
+	if covered > p.reported {
+		p.reported = covered
+		p.unreportedSince = time.Now()
+	}
+}
+
+// setState moves a loop to its place among the ready ones.
+func (p *Peer) setState(loop, state string) {
+	if loop != p.id {
+		p.peerSeenAt = time.Now()
+	}
+
+	p.ready = slices.DeleteFunc(p.ready, func(id string) bool { return id == loop })
+	switch state {
+	case stateOnCall:
+		p.ready = slices.Insert(p.ready, 0, loop)
+	case stateReady:
+		p.ready = append(p.ready, loop)
+	}
+	p.ready = p.ready[:min(len(p.ready), maxRemembered)]
+}
+
+func lastOf[T any](list []T, n int) []T { return list[max(len(list)-n, 0):] }
+
+// answerOrDefer wakes the loop for the deferred wake-ups, unless another is on call.
+func (p *Peer) answerOrDefer() {
+	if len(p.deferred) > 0 && (p.onCall() == "" || p.onCall() == p.id) {
+		p.deferred = nil
+		p.wake.Trigger()
+	}
+	p.setTimer()
+}
+
+// wakeEverybody starts again without anybody on call. The peers do the same, because they have heard the same.
+func (p *Peer) wakeEverybody() {
+	p.ready = nil
+	p.mustOffer = true
+	p.answerOrDefer()
+}
+
+func (p *Peer) setTimer() {
+	if len(p.deferred) > 0 && p.deferred[0].Equal(p.timerFor) {
+		return
+	}
+
+	p.timerFor = time.Time{}
+	if p.timer != nil {
+		p.timer.Stop()
+	}
+	if len(p.deferred) > 0 {
+		p.timerFor = p.deferred[0]
+		p.timer = time.AfterFunc(maxDeferral-time.Since(p.timerFor), p.checkDeadline)
+	}
+}
+
+func (p *Peer) checkDeadline() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if len(p.deferred) > 0 && time.Since(p.deferred[0]) >= maxDeferral {
+		p.peerSeenAt = time.Now()
+		p.wakeEverybody()
+	}
+	p.setTimer()
+}
+
+func (p *Peer) signal() {
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
+}
+
+// hasNews reports whether the peers need a report. A loop that knows of no peer reports only its first offer, and its end.
+func (p *Peer) hasNews() bool {
+	switch {
+	case !p.listening || !p.hasRoom:
+		return p.offered
+	case !p.hasPeers() && p.reportsSent > 0:
+		return false
+	case !p.offered || p.mustOffer:
+		return p.foundAll && p.covered.heard > 0 && time.Since(p.wokenAt) < offerWithin
+	}
+	return p.onCall() == p.id && p.covered.heard > p.reported
+}
+
+// nextMessage returns a notification to send now, or else how long to wait for one. Both are zero if there is nothing to say.
+func (p *Peer) nextMessage() (kind string, wait time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if !p.hasNews() {
+		return "", 0
+	}
+
+	state := p.state()
+	offers := state == stateReady || state == stateOnCall
+	wait = max(time.Until(p.sentAt.Add(reportEvery)), time.Until(p.backlogAt.Add(backlogPause)))
+	if p.offered && !p.mustOffer {
+		wait = time.Until(p.unreportedSince.Add(reportAfter))
+	}
+	if wait > 0 && offers {
+		return "", wait
+	}
+
+	p.offered = offers
+	p.mustOffer = false
+	p.noteReported(p.covered.heard)
+	p.reportsSent++
+
+	p.sentAt = time.Now()
+	if !offers && !p.foundAll {
+		p.backlogAt = p.sentAt
+	}
+
+	since := heardReport{name: "-"}
+	if len(p.reports) > 0 {
+		since = p.reports[len(p.reports)-1]
+	}
+	return p.prefix + fmt.Sprintf(reportFormat, p.id, p.reportsSent, state, since.name, p.reported-since.wakeUps), 0
+}
+
+func (p *Peer) state() string {
+	switch {
+	case !p.listening:
+		return stateFull
+	case p.hasRoom && p.onCall() == p.id:
+		return stateOnCall
+	case p.hasRoom:
+		return stateReady
+	case !p.foundAll && p.covered == p.wakeUps:
+		return stateBacklog
+	default:
+		return stateFull
+	}
+}
+
+// run sends the reports until ctx ends, and then those that are still due. A lost report costs the peers maxDeferral.
+func (p *Peer) run(ctx context.Context, send func(ctx context.Context, kind string) error) {
+	for {
+		stopping := ctx.Err() != nil
+		kind, wait := p.nextMessage()
+		if kind != "" {
+			_ = send(context.WithoutCancel(ctx), kind)
+			continue
+		}
+		if stopping {
+			return
+		}
+
+		var due <-chan time.Time
+		if wait > 0 {
+			due = time.After(wait)
+		}
+
+		select {
+		case <-ctx.Done():
+		case <-p.changed:
+		case <-due:
+		}
+	}
+}
