@@ -313,6 +313,7 @@ func (p *endpoints) update(ep *endpoint, after store.Endpoint) {
 			return
 		}
 		log.Error("endpoint.disabled", "reason", after.Reason, "failingSince", after.FailingSince.UTC())
+		p.watch(ep)
 	case !before.DisabledAt.IsZero() && after.DisabledAt.IsZero():
 		log.Info("endpoint.enabled")
 		p.relay.Wake()

@@ -91,6 +91,7 @@ type inFlight struct {
 	claimedAt   time.Time // when the last claim ended
 	abandoned   int       // abandoned sends that have not returned
 	failedAt    time.Time // when a send last failed
+	slow        bool      // a send has run for longer than promptSend
 
 	pauses        int // the number of pauses since the publisher was last available
 	firstPauseAt  time.Time
@@ -263,6 +264,9 @@ func (f *inFlight) markOutcomeKnown(e *Event) {
 
 	e.outcomeKnown = true
 	f.active--
+	if f.active == 0 {
+		f.slow = false // the watchdog stops checking
+	}
 
 	if f.active == 0 && f.idled != nil {
 		close(f.idled)

@@ -9,6 +9,10 @@ import "time"
 // or a missing key.
 const suspectFor = time.Minute
 
+// A relay leaves new events to its peers while a send has run for longer than promptSend. Its publisher may hang, or send one
+// event at a time, and would get every event until all slots are taken.
+const promptSend = 100 * time.Millisecond
+
 // Announce is like Wake, for a wake-up that peers may have left to this relay.
 func (r *Relay) Announce() {
 	r.claimer.announced.Store(true)
@@ -57,7 +61,7 @@ func (f *inFlight) hasRoom(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if f.draining || f.moreDue || f.pauses > 0 || now.Sub(f.failedAt) < suspectFor {
+	if f.draining || f.moreDue || f.slow || f.pauses > 0 || now.Sub(f.failedAt) < suspectFor {
 		return false
 	}
 	return f.freeSlots() > 0 && f.bytes < maxRunBytes
@@ -69,6 +73,25 @@ func (f *inFlight) noteFailedSend(now time.Time) {
 	f.mu.Unlock()
 
 	signal(f.kick)
+}
+
+// checkSlowSends notes whether any send has run for longer than promptSend.
+func (f *inFlight) checkSlowSends(now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	slow := false
+	for e := range f.events {
+		if !e.outcomeKnown && !e.startedAt.IsZero() && now.Sub(e.startedAt) > promptSend {
+			slow = true
+			break
+		}
+	}
+
+	if slow != f.slow {
+		f.slow = slow
+		signal(f.kick)
+	}
 }
 
 // watch follows any change that can leave ep without room.
@@ -103,6 +126,11 @@ func (p *endpoints) haveRoom(now time.Time) bool {
 func (e *endpoint) load(now time.Time) (limited bool, active int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
+	// This relay would park every event, but its peers may already have the endpoint's new address.
+	if e.capacity.singleEndpoint && !e.stored.DisabledAt.IsZero() {
+		return true, e.active
+	}
 
 	rampsUp := e.circuit.concurrencyLimit(e.maxConcurrency(), now) < e.maxConcurrency()
 	limited = !e.hasRoom(true, true, now) || e.circuit.open || rampsUp || now.Before(e.lastDueAt)

@@ -27,6 +27,10 @@ func TestRelayAtALimitOfItsOwnHasNoRoom(t *testing.T) {
 		"failed claim":    func(r *Relay, _ *endpoint) { r.claimer.noteFailure(errors.New("down")) },
 		"slow scan":       func(r *Relay, _ *endpoint) { r.claimer.scanLater(soon) },
 		"busy endpoint":   func(r *Relay, _ *endpoint) { r.takeEndpointSlot(&Event{}) },
+		"disabled endpoint": func(r *Relay, ep *endpoint) {
+			ep.capacity.singleEndpoint = true
+			r.endpoints.update(ep, store.Endpoint{DisabledAt: time.Now()})
+		},
 		"open circuit": func(r *Relay, ep *endpoint) {
 			ep.circuit = circuit{open: true, retryAt: soon}
 			r.endpoints.watch(ep)
@@ -49,4 +53,20 @@ func TestRelayAtALimitOfItsOwnHasNoRoom(t *testing.T) {
 		r.claimer.tellPeers()
 		require.False(t, r.HasRoom(), name)
 	}
+}
+
+func TestRelayHasNoRoomDuringASlowSend(t *testing.T) {
+	t.Parallel()
+	r := New(Config{Logger: slog.New(slog.DiscardHandler), Concurrency: 2})
+	e := &Event{startedAt: time.Now()}
+	r.inFlight.add([]*Event{e}, false)
+
+	r.inFlight.checkSlowSends(e.startedAt.Add(promptSend))
+	require.True(t, r.HasRoom())
+
+	r.inFlight.checkSlowSends(e.startedAt.Add(2 * promptSend))
+	require.False(t, r.HasRoom())
+
+	r.inFlight.markOutcomeKnown(e)
+	require.True(t, r.HasRoom())
 }

@@ -302,6 +302,8 @@ func (r *Relay) watchdogLoop(ctx context.Context) {
 			for _, e := range overdue {
 				r.abandon(e, time.Now())
 			}
+
+			r.inFlight.checkSlowSends(time.Now())
 		}
 	}
 }

@@ -146,3 +146,44 @@ func TestRelayPeersHaveTheSameTopics(t *testing.T) {
 		require.Equal(t, id, b.next(p).ID)
 	}
 }
+
+func TestRelayPeersTakeOverFromAHangingPublisher(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	release := make(chan struct{})
+	defer close(release)
+
+	// The publisher that gets the topic "hang" answers nothing from then on.
+	var count, answered atomic.Int64
+	all := acknowledging()
+	for range peerRelays {
+		var hangs atomic.Bool
+		b.countingRelayClaims(&count).listeningRelay(newPost(func(_ context.Context, e notifyq.Event) error {
+			if e.Topic != "hang" && !hangs.Load() {
+				answered.Add(1)
+				all.started <- e
+				return nil
+			}
+
+			hangs.Store(true)
+			all.started <- e
+			<-release
+			return nil
+		}))
+	}
+
+	send := func(topic string) {
+		b.publish(1, withTopic(topic))
+		b.next(all)
+	}
+	requireSharedWakeUps(t, &count, func() { send("order.paid") })
+	send("hang")
+	answered.Store(0)
+
+	// These are too few events to fill the relay.
+	for i := 0; i < 8 && answered.Load() == 0; i++ {
+		time.Sleep(200 * time.Millisecond)
+		send("order.paid")
+	}
+	require.NotZero(t, answered.Load(), "the hanging publisher got every event")
+}
