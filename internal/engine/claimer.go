@@ -33,22 +33,20 @@ type claimer struct {
 	resolving  sync.WaitGroup // see startHookCalls
 	lookupWork sync.WaitGroup // see runLookups
 
-	cameBackShort   bool      // the last claim returned fewer jobs than it asked for
-	arrivedJobs     int       // the jobs that this round's claim found, if it came back short
-	claimedAt       time.Time // when that claim began
-	fullScan        timing.FullLook
-	sawBeginning    bool // the last claim was a full scan
-	quiet           bool // it found at most one job, and the last full scan was quick
-	slowFullScan    bool
-	reportPostponed bool // see tellPeers
-	announced       bool // a wake-up has caused the current poll
-	nextTick        time.Time
-	failures        int
-	failing         atomic.Bool // failures is positive
-	retryAfter      time.Time
-	skipLockUntil   time.Time // until then, claims do not take the channel's lock
-	dbTime          time.Time // the time of the last claim, by the database's clock
-	localTime       time.Time // the same moment by this machine's clock
+	cameBackShort bool      // the last claim returned fewer jobs than it asked for
+	arrivedJobs   int       // the jobs that this round's claim found, if it came back short
+	claimedAt     time.Time // when that claim began
+	fullScan      timing.FullLook
+	poll          pollState
+	quiet         bool // the last claim found at most one job, and the last full scan was quick
+	slowFullScan  bool
+	nextTick      time.Time
+	failures      int
+	lagging       atomic.Bool // its claims fail, or cannot look behind the cursor soon
+	retryAfter    time.Time
+	skipLockUntil time.Time // until then, claims do not take the channel's lock
+	dbTime        time.Time // the time of the last claim, by the database's clock
+	localTime     time.Time // the same moment by this machine's clock
 }
 
 // queue is the part of the store that scheduling depends on. The simulator implements it in memory.
@@ -118,16 +116,17 @@ func (c *claimer) loop(ctx context.Context) {
 		}
 
 		at := c.runRound(ctx)
+		c.tellPeers()
+
+		at = c.engine.jobs.orWhenRateAllows(at, time.Now())
 		if at.IsZero() {
 			wake.Stop()
 		} else {
 			wake.Reset(time.Until(at))
 		}
 
-		c.tellPeers()
-
 		// A lone job that was announced is no sign of a stream, and an empty claim costs most of a full one.
-		lone := c.arrivedJobs == 1 && c.announced && c.sawBeginning
+		lone := c.arrivedJobs == 1 && c.poll.announced && c.poll.sawBeginning
 		if c.arrivedJobs > 0 && !lone {
 			poll.expectMore(c.claimedAt, c.arrivedJobs)
 		}
@@ -230,6 +229,8 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	for _, ch := range c.channels {
 		if tick && ctx.Err() == nil {
 			c.syncChannel(ctx, ch)
+		}
+		if (tick || c.poll.beginsForPeers()) && ctx.Err() == nil {
 			if err := c.refreshLimits(ctx, ch); err != nil {
 				c.engine.log.Warn("worker.gate_failed", "jobs", 0, "error", store.Describe(err))
 			}
@@ -249,9 +250,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 // claimDue plans and makes one claim, and passes its jobs through the pre-send checks to their channels.
 func (c *claimer) claimDue(ctx context.Context) error {
 	now := time.Now()
-
-	// While jobs arrive one by one, a quick full scan saves the later claim that would look behind the cursor.
-	fullScan := c.fullScan.Due(now, c.cameBackShort) || (c.announced && c.quiet)
+	fullScan := c.fullScan.Due(now, c.cameBackShort) || c.scansEarly(now)
 	plans := c.engine.jobs.plan(now, fullScan)
 	if len(plans) == 0 {
 		return nil
@@ -277,7 +276,8 @@ func (c *claimer) claimDue(ctx context.Context) error {
 	surplus, filled := c.engine.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
 
-	c.sawBeginning = fullScan
+	c.poll.claimed = true
+	c.poll.sawBeginning = c.poll.sawBeginning || fullScan
 	c.quiet = !filled && len(jobs) <= 1 && !c.slowFullScan
 	c.cameBackShort = !filled
 	if c.cameBackShort && len(jobs) > 0 {
@@ -316,14 +316,12 @@ func (c *claimer) scanPartitions(ctx context.Context, scan partitionScan) error 
 func (c *claimer) noteSuccess() {
 	if c.failures > 0 {
 		c.failures = 0
-		c.failing.Store(false)
 		c.engine.log.Info("worker.poll_recovered")
 	}
 }
 
 func (c *claimer) noteFailure(err error) {
 	c.failures++
-	c.failing.Store(true)
 	wait := timing.Backoff(c.failures, c.engine.cfg.Random())
 	c.retryAfter = time.Now().Add(wait)
 	c.alarm.Set(c.retryAfter)

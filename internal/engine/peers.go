@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/store"
@@ -33,11 +34,21 @@ func newPeer(e *Engine) *listen.Peer {
 // Peer returns the worker's part in sharing wake-ups.
 func (e *Engine) Peer() *listen.Peer { return e.peer }
 
-// beginPoll requests a claim on every channel. announced means that a wake-up has caused it.
+// pollState describes the claimer's rounds since its last poll began.
+type pollState struct {
+	announced    bool // a wake-up has caused it
+	peers        int  // that leave it to this worker
+	rounds       int
+	claimed      bool
+	sawBeginning bool // one of its claims was a full scan
+}
+
+func (p pollState) beginsForPeers() bool { return p.announced && p.peers > 0 && p.rounds == 0 }
+
+// beginPoll requests a claim on every channel.
 func (c *claimer) beginPoll(announced bool) {
-	c.announced = announced
-	if c.engine.peer.AnswersFor() > 0 {
-		c.quiet = c.cameBackShort && !c.slowFullScan // its peers do not look behind the cursor either
+	c.poll = pollState{announced: announced, peers: c.engine.peer.AnswersFor()}
+	if c.poll.peers > 0 {
 		c.engine.jobs.suspendPrefetch(time.Now())
 	}
 
@@ -45,13 +56,30 @@ func (c *claimer) beginPoll(announced bool) {
 	c.engine.jobs.requestClaim()
 }
 
-// tellPeers follows each round. A short claim by partition is no sign of a backlog, so the next round may first look for other partitions.
-func (c *claimer) tellPeers() {
-	foundAll := c.failures == 0 && c.engine.jobs.foundAll(time.Now())
-	c.reportPostponed = !foundAll && c.arrivedJobs > 0 && !c.reportPostponed
-	if !c.reportPostponed {
-		c.engine.peer.Claimed(foundAll)
+// scansEarly reports whether a wake-up justifies a full scan. For a lone job, that saves the later claim that would look behind the
+// cursor. A worker on call also scans in place of its peers.
+func (c *claimer) scansEarly(now time.Time) bool {
+	if !c.poll.announced || !c.cameBackShort {
+		return false
 	}
+	return c.quiet || c.fullScan.DueForPeers(now, c.poll.peers)
+}
+
+// tellPeers follows each round.
+func (c *claimer) tellPeers() {
+	now := time.Now()
+	c.poll.rounds++
+
+	// A claim from the cursor misses the job of a long transaction.
+	mayHaveMissed := c.poll.claimed && !c.poll.sawBeginning
+	c.lagging.Store(c.failures > 0 || (mayHaveMissed && c.poll.announced && c.fullScan.Next().Sub(now) > timing.PaceGap))
+	foundAll := c.failures == 0 && !mayHaveMissed && c.engine.jobs.foundAll(now)
+
+	// A short claim by partition is no sign of a backlog. The next round follows at once, and looks for other partitions.
+	if !foundAll && c.arrivedJobs > 0 && c.poll.rounds == 1 {
+		return
+	}
+	c.engine.peer.Claimed(foundAll)
 }
 
 // suspendPrefetch keeps new jobs from waiting behind this worker's calls while its peers are idle.
@@ -70,7 +98,10 @@ func (e *Engine) HasRoom() bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	if cj.draining || cj.stalled || e.claimer.failing.Load() {
+	if cj.draining || cj.stalled || e.claimer.lagging.Load() {
+		return false
+	}
+	if slices.ContainsFunc(cj.memory[:], func(m classMemory) bool { return m.free <= m.forHigh }) {
 		return false
 	}
 
@@ -134,6 +165,24 @@ func (ch *channelState) providersHaveRoom(ahead int, now time.Time) bool {
 // delays reports whether a job behind some others would start sooner on another worker. A shared rate is the same for all.
 func (r *rateLimiter) delays(ahead int, now time.Time) bool {
 	return r.limited() && !r.shared && r.startsWithin(handOverTime, now) <= ahead
+}
+
+// orWhenRateAllows advances the claimer's next round to when a send rate gives the worker room again, so that its peers learn of it.
+func (cj *claimedJobs) orWhenRateAllows(at, now time.Time) time.Time {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+
+	for _, ch := range cj.channels {
+		if ch.sendRate.delays(0, now) {
+			at = soonest(now, at, ch.sendRate.nextStart())
+		}
+		for _, p := range ch.providers {
+			if p.sendRate.delays(0, now) {
+				at = soonest(now, at, p.sendRate.nextStart())
+			}
+		}
+	}
+	return at
 }
 
 // foundAll reports whether the claims have left no due job that a peer could start.

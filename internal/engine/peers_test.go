@@ -52,3 +52,25 @@ func TestBusyWorkerLeavesToItsPeersWhatItCouldOnlyPrefetch(t *testing.T) {
 	require.Equal(t, 2, capacityAfter(0))
 	require.Equal(t, 22, capacityAfter(peersFirstFor))
 }
+
+func TestWorkerThatCannotLookBehindItsCursorHasNoRoom(t *testing.T) {
+	t.Parallel()
+	e := &Engine{jobs: newTestJobs(10, 100, ChannelConfig{Channel: "EMAIL"})}
+	e.jobs.memory = newPayloadMemory(1 << 20)
+	e.claimer = newClaimer(e)
+	c := e.claimer
+	c.fullScan.Record(time.Now().Add(-time.Minute), true, nil)
+
+	c.poll = pollState{announced: true, peers: 8, claimed: true}
+	require.False(t, c.scansEarly(time.Now()))
+	require.True(t, c.scansEarly(time.Now().Add(2*time.Minute)), "alone, it would wait for nine minutes")
+	c.tellPeers()
+	require.False(t, e.HasRoom())
+
+	c.poll.sawBeginning = true
+	c.tellPeers()
+	require.True(t, e.HasRoom())
+
+	e.jobs.memory[largePayloads].free = 0
+	require.False(t, e.HasRoom())
+}

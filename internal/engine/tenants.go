@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -347,5 +348,9 @@ func (c *claimer) refreshLimits(ctx context.Context, ch *channelState) error {
 	}
 	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
+
+	if c.poll.beginsForPeers() {
+		return ch.limits.RefreshAfter(ctx, timing.PaceGap) // an idle peer would know that a tenant was just resumed
+	}
 	return ch.limits.Refresh(ctx)
 }

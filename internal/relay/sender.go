@@ -179,7 +179,9 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		return
 	}
 
-	if result.Class != Accepted && result.Class != Permanent {
+	if result.Class == Permanent {
+		r.cfg.Peer.Yield()
+	} else if result.Class != Accepted {
 		r.inFlight.noteFailedSend(time.Now())
 	}
 

@@ -108,6 +108,11 @@ func (f *FullLook) Due(now time.Time, short bool) bool {
 // Next returns the earliest time for the next full scan.
 func (f *FullLook) Next() time.Time { return f.finishedAt.Add((fullLookShare - 1) * f.took) }
 
+// DueForPeers reports whether a claimer may do a full scan after a short batch, with the time of peers that do not claim.
+func (f *FullLook) DueForPeers(now time.Time, peers int) bool {
+	return peers > 0 && !f.untested && now.Sub(f.finishedAt) >= (fullLookShare-1)*f.took/time.Duration(peers+1)
+}
+
 // Record records any claim that started at sent and has just finished.
 //
 // A timeout looks the same for a slow scan and a dead connection. A failed scan therefore counts as slow only if the previous

@@ -184,12 +184,15 @@ func (e *limitsEntry) held(s holdScope, now time.Time) bool {
 }
 
 // Refresh reads the recent changes if the copy is older than presend.CacheFor.
-func (ls *Limits) Refresh(ctx context.Context) error {
+func (ls *Limits) Refresh(ctx context.Context) error { return ls.RefreshAfter(ctx, presend.CacheFor) }
+
+// RefreshAfter is like Refresh, for another age.
+func (ls *Limits) RefreshAfter(ctx context.Context, age time.Duration) error {
 	ls.refreshing.Lock()
 	defer ls.refreshing.Unlock()
 
 	began := time.Now()
-	if began.Sub(ls.readAt) < presend.CacheFor {
+	if began.Sub(ls.readAt) < age {
 		return nil
 	}
 

@@ -32,6 +32,8 @@ const (
 	reportAfter = 130 * time.Millisecond
 	// reportEvery is the shortest gap before a loop says again that it has room.
 	reportEvery = 70 * time.Millisecond
+	// slowClaim is the duration from which a loop lets the next peer try. If all are slow, they take turns.
+	slowClaim = 25 * time.Millisecond
 	// backlogPause keeps a loop that left work behind from reporting after every claim.
 	backlogPause = time.Second
 	// A loop offers to be on call only this soon after a wake-up, so that an idle one sends nothing.
@@ -50,7 +52,7 @@ type Loop interface {
 	HasRoom() bool
 }
 
-// Peer decides which wake-ups its loop answers. The loop may call Claiming, Claimed and AnswersFor on a nil Peer.
+// Peer decides which wake-ups its loop answers. The loop may call Claiming, Claimed, Yield and AnswersFor on a nil Peer.
 type Peer struct {
 	kind    string
 	prefix  string // of the group's reports and markers
@@ -80,6 +82,9 @@ type Peer struct {
 	claiming   wakeUps   // those that preceded its current claim
 	covered    wakeUps   // those for which it has found all work
 	localSince time.Time // since when local wake-ups have waited without progress
+	claimingAt time.Time // zero once that claim has ended
+	slow       bool      // its last claim was slow
+	yields     bool      // its next report moves it behind its peers
 	hasRoom    bool
 	foundAll   bool
 
@@ -157,7 +162,7 @@ func (p *Peer) Marker() string {
 
 	// A loop that is stuck must not go on call again.
 	responsive := time.Since(p.localSince) < reportEvery || p.covered.local == p.wakeUps.local
-	if !p.listening || !p.foundAll || !hasRoom || !responsive {
+	if !p.listening || !p.foundAll || !hasRoom || !responsive || (p.slow && p.hasPeers()) {
 		return ""
 	}
 	return p.prefix + fmt.Sprintf(markerFormat, p.id, p.wakeUps.local)
@@ -171,7 +176,9 @@ func (p *Peer) Claiming() {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.claiming = p.wakeUps
+	p.claimingAt = time.Now()
 }
 
 // Claimed follows each of the loop's rounds. foundAll means that it has taken all work that was due at the last call of Claiming.
@@ -184,6 +191,12 @@ func (p *Peer) Claimed(foundAll bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	if !p.claimingAt.IsZero() {
+		p.slow = time.Since(p.claimingAt) > slowClaim
+		p.yields = p.yields || (p.slow && p.onCall() == p.id)
+		p.claimingAt = time.Time{}
+	}
+
 	p.hasRoom = hasRoom
 	p.foundAll = foundAll
 	if foundAll {
@@ -192,6 +205,21 @@ func (p *Peer) Claimed(foundAll bool) {
 	}
 
 	if p.hasNews() {
+		p.signal()
+	}
+}
+
+// Yield puts the next peer on call, because a delivery has failed. A broken loop would otherwise fail all work instead of its share.
+func (p *Peer) Yield() {
+	if p == nil {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.onCall() == p.id && p.hasPeers() {
+		p.yields = true
 		p.signal()
 	}
 }
@@ -407,7 +435,7 @@ func (p *Peer) hasNews() bool {
 	case !p.offered || p.mustOffer:
 		return p.foundAll && p.covered.heard > 0 && time.Since(p.wokenAt) < offerWithin
 	}
-	return p.onCall() == p.id && p.covered.heard > p.reported
+	return p.onCall() == p.id && (p.yields || p.covered.heard > p.reported)
 }
 
 // nextMessage returns a notification to send now, or else how long to wait for one. Both are zero if there is nothing to say.
@@ -422,7 +450,7 @@ func (p *Peer) nextMessage() (kind string, wait time.Duration) {
 	state := p.state()
 	offers := state == stateReady || state == stateOnCall
 	wait = max(time.Until(p.sentAt.Add(reportEvery)), time.Until(p.backlogAt.Add(backlogPause)))
-	if p.offered && !p.mustOffer {
+	if p.offered && !p.mustOffer && !p.yields {
 		wait = time.Until(p.unreportedSince.Add(reportAfter))
 	}
 	if wait > 0 && offers {
@@ -430,6 +458,7 @@ func (p *Peer) nextMessage() (kind string, wait time.Duration) {
 	}
 
 	p.offered = offers
+	p.yields = false
 	p.mustOffer = false
 	p.noteReported(p.covered.heard)
 	p.reportsSent++
@@ -450,7 +479,7 @@ func (p *Peer) state() string {
 	switch {
 	case !p.listening:
 		return stateFull
-	case p.hasRoom && p.onCall() == p.id:
+	case p.hasRoom && p.onCall() == p.id && !p.yields:
 		return stateOnCall
 	case p.hasRoom:
 		return stateReady

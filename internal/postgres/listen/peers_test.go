@@ -40,7 +40,8 @@ type worker struct {
 	woken  chan struct{}
 	slots  int
 	frozen bool
-	killed atomic.Bool // its reports are lost
+	lag    atomic.Int64 // before each claim
+	killed atomic.Bool  // its reports are lost
 }
 
 func inFleet(t *testing.T, workers, slots int, test func(t *testing.T, f *fleet)) {
@@ -105,6 +106,7 @@ func (w *worker) run() {
 		}
 
 		w.peer.Claiming()
+		time.Sleep(time.Duration(w.lag.Load()))
 		foundAll, frozen := w.claim()
 		if frozen {
 			return
@@ -308,6 +310,28 @@ func TestBacklogThatAppearsAfterItsWakeUpReachesEveryPeer(t *testing.T) {
 	})
 }
 
+func TestSlowPeerStepsBack(t *testing.T) {
+	inFleet(t, 3, 1000, func(t *testing.T, f *fleet) {
+		f.lastWorker().lag.Store(int64(100 * time.Millisecond))
+		f.send(1, 0)
+		f.figures()
+
+		f.send(5, time.Second)
+		require.Equal(t, notifyTime, f.figures().longestWait)
+	})
+}
+
+func TestPeersThatAreAllSlowTakeTurns(t *testing.T) {
+	inFleet(t, 5, 1000, func(t *testing.T, f *fleet) {
+		for _, w := range f.workers {
+			w.lag.Store(int64(40 * time.Millisecond))
+		}
+
+		f.send(20, 100*time.Millisecond)
+		require.Equal(t, 20, f.figures().claims)
+	})
+}
+
 func TestNoWakeUpIsLost(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(level.Size(5, 500)) {
@@ -324,6 +348,8 @@ func TestNoWakeUpIsLost(t *testing.T) {
 							w.freeze()
 							w.killed.Store(i%2 == 0)
 						}
+					case 7:
+						w.peer.Yield()
 					case 3:
 						w.peer.setListening(false)
 						w.peer.setListening(true)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -150,6 +151,29 @@ func TestJobsReachEveryFreeSlotWithoutAPoll(t *testing.T) {
 	hang.Store(true)
 	b.scheduleMany(6)
 	require.Eventually(t, func() bool { return hanging.Load() == 6 }, patience, poll)
+}
+
+func TestWorkerWhoseCallsFailDoesNotGetEveryJob(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	var broken atomic.Int64
+	var workers *peerWorkers
+	broken.Store(-1)
+	workers = b.startPeerWorkers(2, provider(func(notifyq.Delivery) error {
+		if index := broken.Load(); index >= 0 && index == workers.last.Load() {
+			return notifyq.Permanent(errors.New("refused"))
+		}
+		return nil
+	}))
+	workers.awaitCheapJobs(b, 1)
+
+	broken.Store(workers.last.Load())
+	for range 20 {
+		if b.awaitJob(b.commitJob(), func(j notifyq.Job) bool { return j.Status == notifyq.StatusSent || j.Reason != "" }).Status == notifyq.StatusSent {
+			return
+		}
+	}
+	t.Fatal("the healthy worker got no job")
 }
 
 func TestFrozenWorkersJobsGoToItsPeerWithoutAPoll(t *testing.T) {
