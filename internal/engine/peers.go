@@ -169,6 +169,10 @@ func (r *rateLimiter) delays(ahead int, now time.Time) bool {
 
 // orWhenRateAllows advances the claimer's next round to when a send rate gives the worker room again, so that its peers learn of it.
 func (cj *claimedJobs) orWhenRateAllows(at, now time.Time) time.Time {
+	if !at.IsZero() && !at.After(now) {
+		return at
+	}
+
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 

@@ -23,6 +23,8 @@ func TestChannelHasRoomOnlyIfAnotherJobCouldStart(t *testing.T) {
 	limited := newTestJobs(3, 100, ChannelConfig{Channel: "EMAIL", RatePerSecond: 10})
 	require.False(t, hasRoomAfter(limited, 1, 50*time.Millisecond))
 	require.True(t, hasRoomAfter(limited, 0, 100*time.Millisecond))
+	require.WithinDuration(t, now.Add(100*time.Millisecond), limited.orWhenRateAllows(time.Time{}, now), 50*time.Millisecond)
+	require.Equal(t, now, limited.orWhenRateAllows(now, now), "a round that is due stays due")
 
 	// The worker has free slots, but A's account may not take them.
 	accounts := newAccountJobs()
