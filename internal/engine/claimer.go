@@ -33,6 +33,7 @@ type claimer struct {
 	resolving  sync.WaitGroup // see startHookCalls
 	lookupWork sync.WaitGroup // see runLookups
 
+	hasClaimed    bool
 	cameBackShort bool      // the last claim returned fewer jobs than it asked for
 	arrivedJobs   int       // the jobs that this round's claim found, if it came back short
 	claimedAt     time.Time // when that claim began
@@ -341,7 +342,7 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 	claimant := store.Claimant{Worker: c.engine.cfg.ID, Token: uuid.New(), Lease: c.engine.cfg.Lease}
 	sent := time.Now()
 	rows, lock, err := c.claimWithLock(ctx, claimant, lanes)
-	c.fullScan.Record(sent.Add(lock.Waited), fullScan, err)
+	c.recordScan(sent.Add(lock.Waited), fullScan, err)
 	if err != nil {
 		c.engine.orphans.Failed(orphan.Claim{Token: claimant.Token, Sent: sent}, err)
 		return nil, lock, err
@@ -365,6 +366,16 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 
 	slices.SortFunc(jobs, byPriorityAndDueTime)
 	return jobs, lock, nil
+}
+
+// recordScan does not count the duration of the first claim, which also connects and prepares statements. When many replicas start
+// together, that would keep each from a full scan for seconds.
+func (c *claimer) recordScan(began time.Time, fullScan bool, err error) {
+	if err == nil && !c.hasClaimed {
+		c.hasClaimed = true
+		began = time.Now()
+	}
+	c.fullScan.Record(began, fullScan, err)
 }
 
 // claimWithLock claims under the channels' locks, or without them if they stay taken.

@@ -61,7 +61,10 @@ func TestWorkerThatCannotLookBehindItsCursorHasNoRoom(t *testing.T) {
 	e.jobs.memory = newPayloadMemory(1 << 20)
 	e.claimer = newClaimer(e)
 	c := e.claimer
-	c.fullScan.Record(time.Now().Add(-time.Minute), true, nil)
+
+	c.recordScan(time.Now().Add(-time.Minute), true, nil)
+	require.True(t, c.fullScan.Due(time.Now().Add(time.Minute), true), "the first claim also connects")
+	c.recordScan(time.Now().Add(-time.Minute), true, nil)
 
 	c.poll = pollState{announced: true, peers: 8, claimed: true}
 	require.False(t, c.scansEarly(time.Now()))
