@@ -38,7 +38,8 @@
 // random times that are the same in every run. Embedded workers schedule the jobs themselves. Twenty jobs warm them up.
 //
 // CPU time covers all of these processes and their backends, including idle polling. Extra claims are those beyond the rate of two idle
-// seconds, and can be negative. Delays run from just before the commit to the provider call. There are no CPU profiles.
+// seconds (ten at 2 jobs a second), and can be negative.
+// Delays run from just before the commit to the provider call. There are no CPU profiles.
 //
 // Most cases have 30 workers and 20 jobs a second:
 //
