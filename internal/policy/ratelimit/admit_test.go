@@ -148,11 +148,23 @@ func TestRateLimitLockMustPrecedeTheSnapshot(t *testing.T) {
 	}
 }
 
-// fill stores reservations for ask's recipient, without their jobs.
+// fill stores reservations for ask's recipient. Only future bookings get jobs, because an admission checks that those exist.
 func (a *admission) fill(t *testing.T, n int, at string, booked bool) {
 	t.Helper()
-	sql := fmt.Sprintf(`insert into %s.rate_limit_reservations (job_id, limit_key, reserved_at, channel, booked)
-		select gen_random_uuid(), $1, statement_timestamp() + %s, 'EMAIL', $2 from generate_series(1, $3::int) i`, a.db.Schema, at)
+	sql := fmt.Sprintf(`
+		with slots as (
+		    insert into %[1]s.rate_limit_reservations (job_id, limit_key, reserved_at, channel, booked)
+		    select gen_random_uuid(), $1, statement_timestamp() + %[2]s, 'EMAIL', $2 from generate_series(1, $3::int) i
+		    returning *
+		), queued as (
+		    insert into %[1]s.notification_queue (id, tenant, channel, priority, next_attempt_at, max_attempts, updated_at)
+		    select job_id, '', channel, 2, reserved_at, 4, now() from slots where booked and reserved_at > statement_timestamp()
+		    returning id
+		)
+		insert into %[1]s.notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
+		                                 priority, scheduled_at, max_attempts)
+		select id, '', id::text, '\x00', 'u@example.test', 'u@example.test', 'EMAIL', '{}', 2, now(), 4 from queued`, a.db.Schema, at)
+
 	t.Cleanup(func() {
 		_, err := a.db.Pool.Exec(context.WithoutCancel(t.Context()), "truncate "+a.db.Schema+".rate_limit_reservations")
 		require.NoError(t, err)
