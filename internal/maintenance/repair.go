@@ -64,7 +64,7 @@ func (r *repair) scan(ctx context.Context, statement func(ctx context.Context, l
 		began := time.Now()
 		rows, err := statement(ctx, limit)
 		if took := time.Since(began); took > time.Second {
-			r.nextScan = time.Now().Add(min(20*took, 10*time.Minute))
+			r.nextScan = time.Now().Add(min(10*took, 10*time.Minute))
 		}
 		return rows, err
 	})

@@ -164,7 +164,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"delete the bookings of keys": {
 			sql:   p.store.sql(deleteBookingsOfKeysSQL),
 			args:  []any{uuids([]uuid.UUID{uuid.Max})},
-			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID, outcomeByID},
+			reads: bookingRepairIndexes,
 			most:  p.filled / 100, // all bookings are this recipient's
 		},
 		"has due jobs": {
@@ -185,7 +185,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		"delete dangling bookings": {
 			sql:   p.store.sql(deleteDanglingBookingsSQL),
 			args:  []any{pgUUID(uuid.Nil), planBatch},
-			reads: []string{"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", jobByID, outcomeByID},
+			reads: bookingRepairIndexes,
 			walks: true,
 
 			// It reads every future booking of an affected recipient. The tables have one booking per 100 jobs.
@@ -338,4 +338,8 @@ func (p *planTables) limitPlans() map[string]planned {
 
 func aReading(key uuid.UUID) Reading {
 	return Reading{Key: key, Window: 10 * time.Second, Ahead: time.Second, Past: 5, Near: 50, Last: 5}
+}
+
+var bookingRepairIndexes = []string{
+	"rate_limit_reservations_pkey", "rate_limit_reservations_key", "notification_queue_pkey", "notifications_recipient_key", jobByID, outcomeByID,
 }

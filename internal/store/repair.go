@@ -142,18 +142,31 @@ const isDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_t
                 then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from @notifications n where n.id = r.job_id offset 0) end`
 
-// The jobs that were booked behind the dangling bookings become due, so that they are booked again. A worker without limits
-// can leave the booking of a job that it has sent, which is deleted too but not counted.
+// The jobs that were booked behind the dangling bookings become due, so that they are booked again. So do those that found
+// no slot before their expiry. They have no booking, and are found among the recipient's latest jobs.
+//
+// A worker without limits can leave the booking of a job that it has sent, which is deleted too but not counted.
 const deleteBookingsTemplate = `
 with walk as materialized (
     select r.job_id as id, r.limit_key, ` + isDanglingBookingSQL + ` as dangling
       from @rate_limit_reservations r where {range}
-), behind as materialized (
-    select q.id
+), booked as materialized (
+    select n.id, n.tenant, n.recipient_key
       from (select distinct limit_key from walk where dangling) k
      cross join lateral (select r.job_id from @rate_limit_reservations r
                           where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and r.booked offset 0) r
-     cross join lateral (select n.id from @notifications n where n.id = r.job_id offset 0) n
+     cross join lateral (select n.id, n.tenant, n.recipient_key from @notifications n where n.id = r.job_id offset 0) n
+), unbooked as materialized (
+    select n.id
+      from (select distinct tenant, recipient_key from booked) k
+     cross join lateral (select n.id, n.tenant, n.expires_at from @notifications n
+                          where n.recipient_key = any(array[k.recipient_key]) and n.recipient_key <> ''
+                          order by n.recipient_key desc, n.id desc limit 100000) n
+     where case when n.tenant = k.tenant and n.expires_at > statement_timestamp()
+                then (select q.next_attempt_at - interval '1 second' = q.expires_at from @notification_queue q where q.id = n.id) end
+), behind as materialized (
+    select q.id
+      from (select id from booked union select id from unbooked) n
      cross join lateral (select q.id from @notification_queue q where q.id = n.id and q.status + 0 = {pending} for update skip locked) q
 ), woken as (
     update @notification_queue q set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()

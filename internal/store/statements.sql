@@ -2272,12 +2272,23 @@ with walk as materialized (
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
       from "notifyq".rate_limit_reservations r where r.limit_key = any($1::uuid[]) and r.reserved_at > statement_timestamp()
-), behind as materialized (
-    select q.id
+), booked as materialized (
+    select n.id, n.tenant, n.recipient_key
       from (select distinct limit_key from walk where dangling) k
      cross join lateral (select r.job_id from "notifyq".rate_limit_reservations r
                           where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and r.booked offset 0) r
-     cross join lateral (select n.id from "notifyq".notifications n where n.id = r.job_id offset 0) n
+     cross join lateral (select n.id, n.tenant, n.recipient_key from "notifyq".notifications n where n.id = r.job_id offset 0) n
+), unbooked as materialized (
+    select n.id
+      from (select distinct tenant, recipient_key from booked) k
+     cross join lateral (select n.id, n.tenant, n.expires_at from "notifyq".notifications n
+                          where n.recipient_key = any(array[k.recipient_key]) and n.recipient_key <> ''
+                          order by n.recipient_key desc, n.id desc limit 100000) n
+     where case when n.tenant = k.tenant and n.expires_at > statement_timestamp()
+                then (select q.next_attempt_at - interval '1 second' = q.expires_at from "notifyq".notification_queue q where q.id = n.id) end
+), behind as materialized (
+    select q.id
+      from (select id from booked union select id from unbooked) n
      cross join lateral (select q.id from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 for update skip locked) q
 ), woken as (
     update "notifyq".notification_queue q set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
@@ -2296,12 +2307,23 @@ with walk as materialized (
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
       from "notifyq".rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
-), behind as materialized (
-    select q.id
+), booked as materialized (
+    select n.id, n.tenant, n.recipient_key
       from (select distinct limit_key from walk where dangling) k
      cross join lateral (select r.job_id from "notifyq".rate_limit_reservations r
                           where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and r.booked offset 0) r
-     cross join lateral (select n.id from "notifyq".notifications n where n.id = r.job_id offset 0) n
+     cross join lateral (select n.id, n.tenant, n.recipient_key from "notifyq".notifications n where n.id = r.job_id offset 0) n
+), unbooked as materialized (
+    select n.id
+      from (select distinct tenant, recipient_key from booked) k
+     cross join lateral (select n.id, n.tenant, n.expires_at from "notifyq".notifications n
+                          where n.recipient_key = any(array[k.recipient_key]) and n.recipient_key <> ''
+                          order by n.recipient_key desc, n.id desc limit 100000) n
+     where case when n.tenant = k.tenant and n.expires_at > statement_timestamp()
+                then (select q.next_attempt_at - interval '1 second' = q.expires_at from "notifyq".notification_queue q where q.id = n.id) end
+), behind as materialized (
+    select q.id
+      from (select id from booked union select id from unbooked) n
      cross join lateral (select q.id from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 for update skip locked) q
 ), woken as (
     update "notifyq".notification_queue q set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()

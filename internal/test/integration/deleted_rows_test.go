@@ -160,6 +160,32 @@ func TestBookingsOfDeletedJobsDoNotExpireANewJob(t *testing.T) {
 	b.deleteJobs(deleted...)
 }
 
+// An admission sees only the first bookings, so it finds the deleted ones when the jobs ahead of them have left.
+func TestJobDeferredPastItsExpiryTakesTheSlotOfADeletedJob(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	cfg := repairOnce(b.config(accepting()))
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+	b.start(cfg)
+	b.await(b.schedule(), notifyq.StatusSent)
+
+	b.scheduleMany(100)
+	require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == 100 }, patience, poll)
+	booked := one[[]uuid.UUID](b, `select array(select job_id from @rate_limit_reservations where booked order by reserved_at)`)
+
+	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(70 * time.Hour) })
+	b.awaitJob(id, func(j notifyq.Job) bool { return j.NextAttemptAt.After(j.ExpiresAt) })
+
+	b.deleteJobs(booked[50:99]...)
+
+	// The first booking falls due.
+	b.exec(`with r as (update @rate_limit_reservations set reserved_at = now() where job_id = $1)
+	        update @notification_queue set next_attempt_at = now() where id = $1`, booked[0])
+
+	require.Eventually(t, func() bool { return b.count("@rate_limit_reservations where booked") == 52 }, patience, poll)
+	b.awaitJob(id, func(j notifyq.Job) bool { return j.NextAttemptAt.Before(j.ExpiresAt) })
+}
+
 func TestBookingOfASentJobIsNotCountedAsDangling(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
