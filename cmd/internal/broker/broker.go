@@ -12,7 +12,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/publishers/kafka"
 	"github.com/notifyq/notifyq/publishers/rabbitmq"
 )
 
@@ -67,7 +66,7 @@ func open(url string, log *slog.Logger) (publisher, error) {
 	case settings.BrokerNATS:
 		return openNATS(url, log)
 	case settings.BrokerKafka:
-		return kafka.New(kafka.Config{URL: url, Logger: log})
+		return openKafka(url, log)
 	case settings.BrokerRabbitMQ:
 		return rabbitmq.New(rabbitmq.Config{URL: url, Logger: log})
 	default:
