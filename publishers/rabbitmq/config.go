@@ -3,13 +3,11 @@ package rabbitmq
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"maps"
 	"net"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,9 +15,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/publishers/internal/tlsfiles"
 )
 
 const (
+	urlField = "rabbitmq URL"
+
 	maxURLBytes  = 8192
 	maxNameBytes = 255  // the length of an AMQP short string
 	maxChannels  = 2047 // RabbitMQ's default channel_max
@@ -65,9 +66,7 @@ type target struct {
 	password string
 	external bool
 
-	caFile     string
-	certFile   string
-	keyFile    string
+	files      tlsfiles.Files
 	serverName string
 
 	maxChannels int
@@ -159,11 +158,11 @@ func (t *target) setParameter(name, value string) (err error) {
 			return invalidURL("must have an auth_mechanism of plain or external")
 		}
 	case "cacertfile":
-		t.caFile = value
+		t.files.CA = value
 	case "certfile":
-		t.certFile = value
+		t.files.Cert = value
 	case "keyfile":
-		t.keyFile = value
+		t.files.Key = value
 	case "server_name_indication":
 		t.serverName = value
 	case "channel_max":
@@ -189,11 +188,11 @@ func (t *target) validate() error {
 		return invalidURL("must name an exchange of 1 to 255 bytes, as in ?exchange=events")
 	case len(t.vhost) > maxNameBytes:
 		return invalidURL("must have a virtual host of at most 255 bytes")
-	case !t.usesTLS() && cmp.Or(t.caFile, t.certFile, t.keyFile, t.serverName) != "":
+	case !t.usesTLS() && cmp.Or(t.files.CA, t.files.Cert, t.files.Key, t.serverName) != "":
 		return invalidURL("must begin with amqps:// to use cacertfile, certfile, keyfile or server_name_indication")
-	case (t.certFile == "") != (t.keyFile == ""):
+	case (t.files.Cert == "") != (t.files.Key == ""):
 		return invalidURL("must have both certfile and keyfile, or neither")
-	case t.external && t.certFile == "":
+	case t.external && t.files.Cert == "":
 		return invalidURL("must have certfile and keyfile with auth_mechanism=external")
 	case t.external && cmp.Or(t.user, t.password) != "":
 		return invalidURL("must not have a user or password with auth_mechanism=external")
@@ -214,33 +213,9 @@ func (t *target) login() amqp.Authentication {
 
 // loadTLS reads the certificates that the URL names.
 func (t *target) loadTLS() (*tls.Config, error) {
-	cfg := &tls.Config{ServerName: cmp.Or(t.serverName, t.host), MinVersion: tls.VersionTLS12}
-
-	if t.caFile != "" {
-		pem, err := os.ReadFile(t.caFile)
-		if err != nil {
-			return nil, invalidURL("must have a cacertfile that exists and is readable")
-		}
-
-		cfg.RootCAs = x509.NewCertPool()
-		if !cfg.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, invalidURL("must have a cacertfile that contains a PEM certificate")
-		}
-	}
-
-	if t.certFile != "" {
-		cert, err := tls.LoadX509KeyPair(t.certFile, t.keyFile)
-		if err != nil {
-			return nil, invalidURL("must have a readable certfile and keyfile with a PEM certificate and its unencrypted key")
-		}
-
-		// By default, a certificate from an authority that the broker does not list is withheld, which hides the cause.
-		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
-	}
-
-	return cfg, nil
+	return t.files.Load(urlField, cmp.Or(t.serverName, t.host))
 }
 
 func invalidURL(rule string) error {
-	return &notifyq.InvalidError{Field: "rabbitmq URL", Rule: rule}
+	return &notifyq.InvalidError{Field: urlField, Rule: rule}
 }

@@ -3,9 +3,11 @@
 package eventheader
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
 )
@@ -14,6 +16,12 @@ import (
 const (
 	ContentType = "Content-Type"
 	Trace       = "traceparent"
+)
+
+// Headers that Optional returns.
+const (
+	Tenant    = "Notifyq-Tenant"
+	CreatedAt = "Notifyq-Created-At"
 )
 
 const (
@@ -64,6 +72,19 @@ func WithTrace(headers map[string]string, trace string) map[string]string {
 	traced := map[string]string{Trace: trace}
 	maps.Copy(traced, headers)
 	return traced
+}
+
+// Optional yields the headers for an event's tenant and time, if it has them. A publisher omits them from a message that fits
+// the broker's limits only without them.
+func Optional(tenant string, createdAt time.Time) iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		if tenant != "" && !yield(Tenant, tenant) {
+			return
+		}
+		if !createdAt.IsZero() {
+			yield(CreatedAt, createdAt.UTC().Format(time.RFC3339Nano))
+		}
+	}
 }
 
 // Check returns the rule that headers break, or "". The rule never quotes a header.
