@@ -143,12 +143,17 @@ func (c *claimer) step(ctx context.Context) bool {
 		c.foundAll = false
 	}
 
-	c.addSuccessors(ctx, result.events, bytes-(maxBodyBytes-maxRunBytes))
-
-	c.relay.inFlight.add(result.events, result.moreDue)
 	for _, e := range result.events {
 		e.backlog = result.moreDue
+	}
+	ready, slow := c.prepareRuns(ctx, result.events, bytes-(maxBodyBytes-maxRunBytes))
+
+	c.relay.inFlight.add(result.events, result.moreDue)
+	for _, e := range ready {
 		c.relay.startSend(e)
+	}
+	if len(slow.heads) > 0 {
+		go c.relay.startSlowRuns(ctx, slow)
 	}
 	return result.moreDue && !result.full
 }

@@ -37,6 +37,8 @@
 // A claim of a head also covers a run of its successors, which are read but not changed. The run takes one slot, is sent in order
 // until an event fails, and is recorded once.
 //
+// Keys whose heads take long to find are handled in the background; see slow_keys.go.
+//
 // # Leases and tokens
 //
 // The relay measures a lease from before it sent the claim, on a clock that cannot run slower than the database's. A send

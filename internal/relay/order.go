@@ -38,17 +38,18 @@ func (c *claimer) promoteHeads(ctx context.Context) error {
 
 	started := time.Now()
 	fullScan := c.signalScan.Due(started.Add(c.headStart), true)
-	from := c.signalCursor
+	request := store.HeadSearch{After: c.signalCursor, Signals: signalBatch, Except: c.relay.slowKeys.list(started)}
 	if fullScan {
-		from = store.Cursor{}
+		request.After = store.Cursor{}
 	}
 
-	promotion, err := c.relay.cfg.Store.PromoteHeads(ctx, c.relay.cfg.Pool, from, signalBatch)
+	promotion, err := c.relay.cfg.Store.PromoteHeads(ctx, c.relay.cfg.Pool, request)
 	c.signalScan.Record(started, fullScan, err)
 	if err != nil {
 		return err
 	}
 
+	c.relay.slowKeys.record(request, promotion, started)
 	if promotion.Signals > 0 {
 		c.signalCursor = promotion.Next
 	}
@@ -59,46 +60,97 @@ func (c *claimer) promoteHeads(ctx context.Context) error {
 		c.scanLater(c.signalScan.Next())
 	}
 
-	promoted := len(promotion.Due)
-	taken := slices.DeleteFunc(promotion.Due, func(d store.DueTopic) bool { return !c.relay.cfg.Topics.Takes(d.Topic) })
+	due := append(c.relay.ownTopics(ctx, promotion.Due), c.relay.slowKeys.takeDue()...)
 	if c.claimsByTopic(started) {
-		c.topics.add(taken)
+		c.topics.add(due)
 	}
-	if len(taken) < promoted {
-		c.relay.cfg.WakeOthers(ctx)
+
+	// A slow key's head fell due when its search began, and later events may have been claimed since.
+	for _, d := range due {
+		if c.cursor.After(d.From) {
+			c.cursor = d.From
+		}
 	}
 	return nil
 }
 
-// addSuccessors turns the claimed heads into runs, within maxBytes.
-func (c *claimer) addSuccessors(ctx context.Context, events []*Event, maxBytes int) {
-	var heads []*Event
-	var rows []store.ClaimedEvent
+// ownTopics returns the topics that this relay takes, and wakes the other relays if there are more.
+func (r *Relay) ownTopics(ctx context.Context, due []store.DueTopic) []store.DueTopic {
+	own := slices.DeleteFunc(due, func(d store.DueTopic) bool { return !r.cfg.Topics.Takes(d.Topic) })
+	if len(own) < len(due) {
+		r.cfg.WakeOthers(ctx)
+	}
+	return own
+}
+
+// prepareRuns turns the claimed heads into runs, within maxBytes. It returns the events that can be sent now, and the runs of slow
+// keys, which are not read yet.
+func (c *claimer) prepareRuns(ctx context.Context, events []*Event, maxBytes int) (ready []*Event, slow runs) {
+	if maxBytes <= 0 || !slices.ContainsFunc(events, (*Event).startsRun) {
+		return events, runs{}
+	}
+
+	quick := runs{maxBytes: maxBytes}
 	for _, e := range events {
-		if e.ordered() && e.untried() { // a head that has failed will probably fail again
-			heads = append(heads, e)
-			rows = append(rows, e.ClaimedEvent)
+		switch {
+		case !e.startsRun():
+			ready = append(ready, e)
+		case c.relay.slowKeys.has(e.OrderKey):
+			slow.heads = append(slow.heads, e)
+		default:
+			ready = append(ready, e)
+			quick.heads = append(quick.heads, e)
 		}
 	}
-	if len(heads) == 0 || maxBytes <= 0 {
-		return
+
+	// The size of an event in flight cannot change, so slow runs reserve their memory.
+	for _, head := range slow.heads {
+		reserved := maxBytes / 2 / len(slow.heads)
+		head.size += reserved
+		slow.maxBytes += reserved
+		quick.maxBytes -= reserved
 	}
 
-	ctx, cancel := c.relay.callContext(ctx)
-	defer cancel()
-
-	length := min(maxRunEvents/len(heads)+1, maxRun)
-	successors, err := c.relay.cfg.Store.Successors(ctx, c.relay.cfg.Pool, rows, length, maxBytes/len(heads))
-	if err != nil {
-		c.relay.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", 0) // the heads are sent alone
-		return
-	}
-
-	for i, head := range heads {
-		head.successors = successors[i]
+	c.relay.readSuccessors(ctx, quick)
+	for _, head := range quick.heads {
 		for _, e := range head.successors {
 			head.size += sizeOf(&e)
 		}
+	}
+	return ready, slow
+}
+
+// A head that has failed will probably fail again, so it is sent alone.
+func (e *Event) startsRun() bool { return e.ordered() && e.untried() }
+
+// runs are claimed heads whose successors are read together.
+type runs struct {
+	heads    []*Event
+	maxBytes int
+}
+
+func (r *Relay) readSuccessors(ctx context.Context, of runs) {
+	if len(of.heads) == 0 {
+		return
+	}
+
+	ctx, cancel := r.callContext(ctx)
+	defer cancel()
+
+	rows := make([]store.ClaimedEvent, len(of.heads))
+	for i, head := range of.heads {
+		rows[i] = head.ClaimedEvent
+	}
+
+	length := min(maxRunEvents/len(rows)+1, maxRun)
+	successors, err := r.cfg.Store.Successors(ctx, r.cfg.Pool, rows, length, of.maxBytes/len(rows))
+	if err != nil {
+		r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", 0) // the heads are sent alone
+		return
+	}
+
+	for i, head := range of.heads {
+		head.successors = successors[i]
 	}
 }
 

@@ -120,6 +120,7 @@ type Relay struct {
 	orphans   *orphan.Queue
 	endpoints *endpoints
 	failing   failingTopics
+	slowKeys  *slowKeys
 	counts    counters
 	sample    atomic.Pointer[Sample]
 
@@ -140,6 +141,7 @@ func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg, log: cfg.Logger.With("relayId", cfg.ID), background: semaphore.NewWeighted(1)}
 	r.inFlight = newInFlight(cfg.Concurrency, cfg.Clock)
 	r.claimer = newClaimer(r)
+	r.slowKeys = newSlowKeys()
 	r.recorder = newRecorder(r)
 	r.orphans = orphan.New(orphan.Config{Release: r.releaseOrphans, Random: cfg.Random})
 	r.endpoints = newEndpoints(r)
@@ -181,7 +183,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	// The late loops must outlive the sends.
 	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watchdogLoop, r.orphans.Loop)
 	intake := startLoops(ctx, r.claimer.loop)
-	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.sweepLoop, r.maintain)
+	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.sweepLoop, r.slowKeyLoop, r.maintain)
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
 
 	<-ctx.Done()
@@ -200,6 +202,11 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	cancelSends(r.cfg.CancelCause)
 	unrecorded = r.recorder.Drain(deadline.Add(recordGrace + timing.TestMargin))
 	periodic.Wait()
+
+	// Other relays would find these heads only by a sweep.
+	if err := r.promoteSlowKeys(calls); err != nil {
+		r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", 0)
+	}
 
 	// The last sends may have changed their endpoints' state.
 	if err := r.endpoints.report(calls); err != nil {

@@ -46,6 +46,8 @@ func (s *Store) queueOrderCheck(b *pgx.Batch) {
 }
 
 // A locked head can be skipped. A relay that locks it either promotes it or writes a signal, and SignalHeads covers the rest.
+//
+// The search for a head passes over all of its key's events that were published since the oldest snapshot, so each one is timed.
 var promoteHeadsSQL = register(`
 with taken as materialized (
     select s.created_at, s.event_id, s.order_key
@@ -56,34 +58,53 @@ with taken as materialized (
        for update skip locked
 ), deleted as (
     delete from @outbox_signals s using taken t where s.created_at = any(array[t.created_at]) and s.event_id = t.event_id
+), searched as materialized (
+    select k.order_key, clock_timestamp() as began,
+           (select e.id from @outbox_events e where e.order_key = k.order_key and e.published_at is null order by e.seq, e.id limit 1) as id,
+           clock_timestamp() as ended
+      from (select order_key from taken where order_key <> all($4::uuid[]) union select unnest($5::uuid[])) k
 ), heads as materialized (
     select e.id, e.topic
-      from (select distinct order_key from taken) k
-     cross join lateral (select e.id from @outbox_events e where e.order_key = k.order_key and e.published_at is null
-                          order by e.seq, e.id limit 1) h
+      from searched h
      cross join lateral (select e.id, {topic} as topic from @outbox_events e
                           where e.id = h.id and {waiting} and {not_purged} for update of e skip locked) e
 ), promoted as (
     update @outbox_events e set next_attempt_at = statement_timestamp() from heads h where e.id = any(array[h.id])
 )
-select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads) from taken`,
+select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads),
+       array(select distinct order_key from taken), array(select order_key from searched where ended - began > interval '2 ms')
+  from taken`,
 	"{waiting}", isWaitingSQL, "{not_purged}", isNotPurgedSQL, "{topic}", indexedTopicSQL)
+
+// HeadSearch selects the keys for PromoteHeads.
+type HeadSearch struct {
+	After   Cursor
+	Signals int         // the most signals to take
+	Except  []uuid.UUID // keys that the caller promotes separately, if they are signalled
+	Keys    []uuid.UUID // keys that need no signal
+}
+
+func (p *HeadSearch) args() []any {
+	return []any{cursorTime(p.After), pgUUID(p.After.ID), p.Signals, uuids(p.Except), uuids(p.Keys)}
+}
 
 // PromotedHeads is the result of PromoteHeads.
 type PromotedHeads struct {
-	Signals int
-	Next    Cursor     // from which to read more signals
-	Due     []DueTopic // the topics of the promoted heads
+	Signals   int
+	Next      Cursor      // from which to read more signals
+	Due       []DueTopic  // the topics of the promoted heads
+	Signalled []uuid.UUID // the keys of the signals
+	Slow      []uuid.UUID // the keys whose heads took long to find
 }
 
-// PromoteHeads deletes up to limit signals after a cursor, and makes the heads of their keys due.
-func (s *Store) PromoteHeads(ctx context.Context, pool *pgxpool.Pool, after Cursor, limit int) (PromotedHeads, error) {
+// PromoteHeads deletes signals, and makes the heads of their keys due.
+func (s *Store) PromoteHeads(ctx context.Context, pool *pgxpool.Pool, p HeadSearch) (PromotedHeads, error) {
 	var promotion PromotedHeads
 	var dueAt time.Time
 	var names []string
 	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(promoteHeadsSQL), cursorTime(after), pgUUID(after.ID), limit).
-			QueryRow(scanInto(&promotion.Signals, timeScanner{&promotion.Next.At}, &dueAt, &names))
+		b.Queue(s.sql(promoteHeadsSQL), p.args()...).
+			QueryRow(scanInto(&promotion.Signals, timeScanner{&promotion.Next.At}, &dueAt, &names, &promotion.Signalled, &promotion.Slow))
 	})
 	if err != nil {
 		return PromotedHeads{}, err

@@ -162,7 +162,7 @@ func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
 		"newest by status": claim(claimNewestByStatusSQL, topics.Sent, byTime),
 		"order in use":     {sql: p.store.sql(orderInUseSQL), reads: []string{byKey, "outbox_signals_pkey"}, pages: 10},
 		"promote": {
-			sql: p.store.sql(promoteHeadsSQL), args: []any{cursorTime(Cursor{}), pgUUID(uuid.Nil), planBatch},
+			sql: p.store.sql(promoteHeadsSQL), args: (&HeadSearch{Signals: planBatch}).args(),
 			reads: []string{byKey, byID, "outbox_signals_pkey", "tenant_purges_running"}, pages: 1200,
 		},
 		"sweep": {sql: p.store.sql(waitingHeadsSQL), args: []any{pgUUID(uuid.Nil), planBatch}, reads: []string{byKey}, pages: 250},

@@ -6260,18 +6260,23 @@ with taken as materialized (
        for update skip locked
 ), deleted as (
     delete from "notifyq".outbox_signals s using taken t where s.created_at = any(array[t.created_at]) and s.event_id = t.event_id
+), searched as materialized (
+    select k.order_key, clock_timestamp() as began,
+           (select e.id from "notifyq".outbox_events e where e.order_key = k.order_key and e.published_at is null order by e.seq, e.id limit 1) as id,
+           clock_timestamp() as ended
+      from (select order_key from taken where order_key <> all($4::uuid[]) union select unnest($5::uuid[])) k
 ), heads as materialized (
     select e.id, e.topic
-      from (select distinct order_key from taken) k
-     cross join lateral (select e.id from "notifyq".outbox_events e where e.order_key = k.order_key and e.published_at is null
-                          order by e.seq, e.id limit 1) h
+      from searched h
      cross join lateral (select e.id, (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" as topic from "notifyq".outbox_events e
                           where e.id = h.id and coalesce(e.published_at, e.parked_at, e.next_attempt_at) = 'infinity' and coalesce(e.tenant, '') <> all(array(select p.tenant from "notifyq".tenant_purges p where p.finished_at is null)) for update of e skip locked) e
 ), promoted as (
     update "notifyq".outbox_events e set next_attempt_at = statement_timestamp() from heads h where e.id = any(array[h.id])
 )
-select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads) from taken;
+select count(*), coalesce(max(created_at), $1), statement_timestamp(), array(select distinct topic from heads),
+       array(select distinct order_key from taken), array(select order_key from searched where ended - began > interval '2 ms')
+  from taken;
 
 -- name: store.promoteSQL
 with mine as materialized (

@@ -81,7 +81,7 @@ func TestDiscardSignalsItsKey(t *testing.T) {
 	fix()
 
 	require.NoError(t, b.client.DiscardEvent(t.Context(), ids[0], operator))
-	promoted, err := b.store.PromoteHeads(t.Context(), b.Pool, store.Cursor{}, 10)
+	promoted, err := b.store.PromoteHeads(t.Context(), b.Pool, store.HeadSearch{Signals: 10})
 	require.NoError(t, err)
 	require.Len(t, promoted.Due, 1)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -143,6 +144,51 @@ func TestKeyContinuesAfterItsHeadIsDeleted(t *testing.T) {
 	b.relay(p)
 	b.awaitPublished(ids[1:]...)
 	require.Equal(t, ids[1:], p.ids())
+}
+
+func TestSlowKeyDelaysNoOtherEvent(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	slow := b.publish(1, orderedBy("slow"))
+
+	// While the gate is locked, the key's promotion does not return.
+	b.exec(`
+		create table @gate ();
+		create function @pass_gate() returns trigger language plpgsql as $$ begin perform from @gate; return new; end $$;
+		create trigger gate before update on @outbox_events for each row
+		  when (new.key = 'slow' and old.next_attempt_at = 'infinity') execute function @pass_gate()`)
+	defer b.exec(`drop function @pass_gate cascade; drop table @gate`)
+
+	// Uncommitted rows slow the search for a head, as dead ones do.
+	tx, err := b.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = tx.Rollback(t.Context()) }()
+
+	_, err = tx.Exec(t.Context(), b.sql(`
+		insert into @outbox_events (id, topic, key, body, order_key, seq, next_attempt_at)
+		select lpad(n::text, 32, '0')::uuid, topic, key, body, order_key, n % 100, 'infinity' from @outbox_events, generate_series(1, 60000) n`))
+	require.NoError(t, err)
+
+	p := acknowledging()
+	b.relay(p)
+	for range 3 {
+		slow = append(slow, b.publish(5, orderedBy("slow"))...)
+		b.awaitPublished(slow...)
+	}
+
+	_, err = tx.Exec(t.Context(), b.sql(`lock @gate`))
+	require.NoError(t, err)
+	late := b.publish(5, orderedBy("slow"))
+	require.Eventually(t, func() bool { return b.count(`pg_locks where relation = '@gate'::regclass and not granted`) > 0 }, patience, poll)
+
+	unordered := b.publish(1)
+	b.awaitPublished(unordered...)
+	other := b.publish(3, orderedBy("other"))
+	b.awaitPublished(other...)
+
+	require.NoError(t, tx.Rollback(t.Context()))
+	b.awaitPublished(late...)
+	require.Equal(t, slices.Concat(slow, unordered, other, late), p.ids())
 }
 
 func TestPurgeLeavesNoGapInAKey(t *testing.T) {

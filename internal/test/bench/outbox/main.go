@@ -5,6 +5,8 @@
 //	go run ./outbox
 //
 // The time ends when the broker has acknowledged every event. Pages are the buffers that PostgreSQL used meanwhile.
+//
+// With -snapshot, it measures instead how long other events wait beside a busy key while an old snapshot is open.
 package main
 
 import (
@@ -34,6 +36,8 @@ var (
 	backlog = flag.Int("backlog", 100_000, "number of blocked events")
 	rounds  = flag.Int("rounds", 3, "number of rounds")
 	only    = flag.String("only", "", "measure only Watermill and the contenders whose names contain this text")
+
+	snapshot = flag.Bool("snapshot", false, "measure the latency beside a key that has had -backlog events since the oldest snapshot")
 )
 
 const (
@@ -75,6 +79,10 @@ func run() error {
 		return err
 	}
 	defer admin.Close()
+
+	if *snapshot {
+		return measureSnapshot(ctx, admin)
+	}
 
 	contenders := []contender{watermillForwarder{}}
 	for _, c := range relays {
