@@ -18,6 +18,8 @@ func objectsSQL(schemaName string) string {
 	return fmt.Sprintf(`select o.name from pg_catalog.pg_namespace n, lateral (
             select c.relname::text from pg_catalog.pg_class c where c.relnamespace = n.oid
             union all select p.proname::text from pg_catalog.pg_proc p where p.pronamespace = n.oid
+            union all select d.description from pg_catalog.pg_proc p join pg_catalog.pg_description d
+                on d.objoid = p.oid and d.classoid = p.tableoid where p.pronamespace = n.oid
             union all select 'constraint ' || k.conname from pg_catalog.pg_constraint k where k.connamespace = n.oid
             union all select c.relname || '.' || a.attname
               from pg_catalog.pg_class c join pg_catalog.pg_attribute a on a.attrelid = c.oid where c.relnamespace = n.oid) o (name)
@@ -27,9 +29,11 @@ func objectsSQL(schemaName string) string {
 var definitionPattern = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|add column (?:if not exists )?(\w+)` +
 	`|add (constraint \w+)` +
-	`|^create (?:or replace |unique )?(?:table|view|index|function) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)`)
+	`|^create (?:or replace |unique )?(?:table|view|index|function) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)` +
+	`|^comment on function .* is '([\w ]+)'`)
 
-// createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds.
+// createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds. A
+// migration that only replaces a function is recognized by the comment that it sets.
 func createdObjects(migration *migrate.Migration) []string {
 	var names []string
 	var table string
@@ -38,6 +42,7 @@ func createdObjects(migration *migrate.Migration) []string {
 		column := match[2]
 		constraint := match[3]
 		created := match[4]
+		comment := match[5]
 
 		switch {
 		case altered != "":
@@ -47,7 +52,7 @@ func createdObjects(migration *migrate.Migration) []string {
 		case created == "outbox_events_due":
 			continue // migration 059 drops it
 		default:
-			names = append(names, cmp.Or(constraint, created))
+			names = append(names, cmp.Or(constraint, created, comment))
 		}
 	}
 

@@ -47,6 +47,7 @@ func checkUpgradeScript(t *testing.T, from int, online bool) {
 func TestUpRestoresALostVersion(t *testing.T) {
 	t.Parallel()
 	checkLostVersion(t, schema.Version, "delete from notifyq.schema_version")
+	checkLostVersion(t, 61, "delete from notifyq.schema_version") // the next migration only replaces a function
 }
 
 func checkLostVersion(t *testing.T, version int, lose string) {

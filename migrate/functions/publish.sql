@@ -18,7 +18,7 @@ declare
     event_key constant text collate "C" := coalesce(key, '');
     event_tenant constant text collate "C" := nullif(tenant collate "C", '');
     event_body constant bytea := coalesce(convert_to(body, 'UTF8'), binary_body, '');
-    event_headers constant jsonb := nullif(nullif(headers, 'null'), '{}');
+    event_headers jsonb := nullif(headers, 'null');
     -- These two are as in check_job().
     controls constant text collate "C" := '[\u0001-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]';
     blank constant text collate "C" :=
@@ -55,9 +55,14 @@ begin
         when substr(event_id::text, 15, 1) = '8' then 'id: must not be a version 8 UUID, which is reserved for notifyq events'
         when octet_length(event_tenant) > 64 then 'tenant: must be at most 64 bytes'
         when event_tenant ~ controls then 'tenant: must not contain control characters'
-        when jsonb_typeof(event_headers) <> 'object' or event_headers @? 'strict $.* ? (@.type() != "string")'
-            then 'headers: must be a JSON object whose values are strings'
+        when jsonb_typeof(event_headers) <> 'object' or event_headers @? 'strict $.* ? (@.type() == "object" || @.type() == "array")'
+            then 'headers: must be a JSON object whose values are strings, numbers, Booleans or null'
     end;
+
+    -- A trigger passes columns as they are, and one that is null must not abort its transaction.
+    if detail is null and event_headers is not null then
+        select jsonb_object_agg(h.key, h.value) into event_headers from jsonb_each_text(event_headers) h where h.value is not null;
+    end if;
 
     if detail is null and event_headers is not null then
         select case when count(*) > 32 then 'headers: must have at most 32 entries'

@@ -288,6 +288,28 @@ func TestPublishInSQLMatchesTheLibrary(t *testing.T) {
 	}
 }
 
+func TestPublishInSQLConvertsHeadersToText(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	const publish = `select @publish('t', 'b', headers => $1::text::jsonb)`
+
+	for given, want := range map[string]string{
+		`{"a": null, "b": 9007199254740993, "c": -1.50, "d": true, "e": ""}`: `{"b": "9007199254740993", "c": "-1.50", "d": "true", "e": ""}`,
+
+		`{"Content-Type": null}`: "none",
+		`{}`:                     "none",
+		`null`:                   "none",
+	} {
+		id := one[uuid.UUID](b, publish, given)
+		require.Equal(t, want, one[string](b, `select coalesce(headers::text, 'none') from @outbox_events where id = $1`, id))
+	}
+
+	for _, given := range []string{`[]`, `1`, `{"a": []}`, `{"a": {}}`, `{"a": 1e9000}`, `{"Host": 1}`} {
+		_, err := b.Pool.Exec(t.Context(), b.sql(publish), given)
+		require.ErrorContains(t, err, "headers: must", given)
+	}
+}
+
 func TestTriggerAndLibraryShareTheOrderOfAKey(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
