@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -24,7 +25,8 @@ const (
 // Config configures a Publisher. Only URL is required. Printing a Config omits the credentials.
 type Config struct {
 	// URL is a comma-separated list of servers, such as nats://host:4222. The schemes tls, ws and wss are also
-	// supported. Each URL may include a username and password, or a token.
+	// supported. Each URL may include a username and password, or a token. A server without a login uses that of
+	// Options, or else the first in the list. If one server has TLS, all do, as in tls://user:password@a,b.
 	URL string `json:"-"`
 
 	// Options are extra connection options, such as nats.UserCredentials, nats.RootCAs or nats.ReconnectWait. They
@@ -95,10 +97,11 @@ func parseServers(list string) ([]*url.URL, error) {
 	}
 
 	var servers []*url.URL
+	scheme := "nats"
 	for server := range strings.SplitSeq(list, ",") {
 		server = strings.TrimSpace(server)
 		if !strings.Contains(server, "://") {
-			server = "nats://" + server
+			server = scheme + "://" + server
 		}
 
 		u, err := url.Parse(server)
@@ -117,9 +120,29 @@ func parseServers(list string) ([]*url.URL, error) {
 		}
 
 		servers = append(servers, u)
+		scheme = servers[0].Scheme
 	}
 
 	return servers, nil
+}
+
+// shareLogin makes the first login in the URL the default for all servers, unless the options have one.
+func (c Config) shareLogin(o *natsgo.Options) error {
+	if o.User != "" || o.Token != "" || o.Nkey != "" || o.UserInfo != nil || o.TokenHandler != nil || o.UserJWT != nil {
+		return nil
+	}
+
+	servers, _ := parseServers(c.URL) // New has validated it
+	first := slices.IndexFunc(servers, func(server *url.URL) bool { return server.User != nil })
+	if first < 0 {
+		return nil
+	}
+
+	login := servers[first].User
+	if password, ok := login.Password(); ok {
+		return natsgo.UserInfo(login.Username(), password)(o)
+	}
+	return natsgo.Token(login.Username())(o)
 }
 
 func notInStreamName(r rune) bool {

@@ -166,3 +166,22 @@ func awaitError(t *testing.T, p *Publisher, text string) {
 		return notifyq.IsUnavailable(err) && strings.Contains(err.Error(), text)
 	}, patience, time.Millisecond, text)
 }
+
+func TestEveryHostGetsTheLoginAndTLS(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, func(o *server.Options) {
+		o.Username = "relay"
+		o.Password = "pw"
+	})
+	_, down := between(t)
+	down.be(false, true)
+	hosts := strings.TrimPrefix(down.url(), "nats://") + "," + b.srv.Addr().String()
+
+	require.NoError(t, publish(t, connect(t, "nats://relay:pw@"+hosts), event()))
+
+	ownLogin := func(c *Config) { c.Options = append(c.Options, natsgo.UserInfo("relay", "pw")) }
+	require.NoError(t, publish(t, connect(t, "nats://relay:other@"+hosts, ownLogin), event()))
+
+	// The second host offers no TLS, so it must not be used.
+	requireClass(t, "unavailable", publish(t, connect(t, "tls://relay:pw@"+hosts), event()))
+}

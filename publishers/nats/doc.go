@@ -21,7 +21,12 @@
 //	Nats-Msg-Id           the event's id, the same on every attempt
 //	Notifyq-Topic         the topic
 //	Notifyq-Key           the key, if there is one
+//	Notifyq-Tenant        the tenant, if there is one
+//	Notifyq-Created-At    when the event was written, in RFC 3339 and UTC
 //	Nats-Expected-Stream  Config.Stream, if it is set
+//
+// A tenant with surrounding spaces or a leading double quote is sent as a JSON string. A message that is too large is sent
+// without its time, and if necessary without its tenant.
 //
 // Event.Headers are added unchanged. They must follow the rules of notifyq.Client.PublishTx, so they cannot replace these.
 //

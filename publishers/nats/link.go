@@ -58,7 +58,7 @@ func dial(cfg Config, inFlight int) (*link, error) {
 	for _, option := range cfg.Options {
 		options = append(options, guard.Func(l.log, "Options", option))
 	}
-	options = append(options, l.setRequiredOptions)
+	options = append(options, cfg.shareLogin, l.setRequiredOptions)
 
 	conn, err := natsgo.Connect(cfg.URL, options...)
 	if err != nil {

@@ -1,8 +1,10 @@
 package nats
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -65,6 +67,9 @@ func (p *Publisher) buildMessage(event notifyq.Event) (*natsgo.Msg, error) {
 	for name, value := range event.Headers {
 		header[name] = []string{value}
 	}
+	for name, value := range eventheader.Optional(event.Tenant, event.CreatedAt) {
+		header[name] = []string{quoteIfNeeded(value)}
+	}
 	if event.Key != "" {
 		header[HeaderKey] = []string{event.Key}
 	}
@@ -72,6 +77,29 @@ func (p *Publisher) buildMessage(event notifyq.Event) (*natsgo.Msg, error) {
 		header[jetstream.ExpectedStreamHeader] = []string{p.cfg.Stream}
 	}
 	return &natsgo.Msg{Subject: subject, Header: header, Data: event.Body}, nil
+}
+
+// quoteIfNeeded returns a JSON string for a value that clients would trim, or that could be mistaken for such a string.
+func quoteIfNeeded(value string) string {
+	if isHeaderSafe(value) && strings.TrimSpace(value) == value && !strings.HasPrefix(value, `"`) {
+		return value
+	}
+
+	quoted, _ := json.Marshal(value) // a string cannot fail
+	return string(quoted)
+}
+
+// shrink returns msg with one optional header fewer, or nil if it has none. The time goes first, so a time without a tenant
+// means that the event has none.
+func shrink(msg *natsgo.Msg) *natsgo.Msg {
+	for _, name := range []string{eventheader.CreatedAt, eventheader.Tenant} {
+		if _, found := msg.Header[name]; found {
+			header := maps.Clone(msg.Header)
+			delete(header, name)
+			return &natsgo.Msg{Subject: msg.Subject, Header: header, Data: msg.Data}
+		}
+	}
+	return nil
 }
 
 // checkSubject is stricter than the client, which rejects only white space, and the server, which accepts anything

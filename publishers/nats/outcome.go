@@ -67,21 +67,32 @@ func ackError(err error) error {
 
 // pendingAck is a message awaiting its acknowledgement.
 type pendingAck struct {
-	future  jetstream.PubAckFuture
-	link    *link
-	stream  string // the only one that may acknowledge, or empty
-	denials int64  // the link's count before the message was sent
+	publisher *Publisher
+	msg       *natsgo.Msg
+	future    jetstream.PubAckFuture
+	link      *link
+	denials   int64 // the link's count before the message was sent
 }
 
 // Wait returns nil once the message is stored, by this attempt or an earlier one.
 func (p *pendingAck) Wait(ctx context.Context) error {
+	defer func() { p.msg.Data = nil }() // the future has the message too, and outlives a Wait that gives up
+
 	err := p.wait(ctx)
+	if err == nil {
+		return nil
+	}
 
 	// The server does not say which message it denied, so the outcome remains unknown.
 	if errors.Is(err, errNoAck) && p.link.denials.Load() > p.denials {
 		return fmt.Errorf("%w; the server denied a permission, so allow the user to publish to the subject and to subscribe to _INBOX.>", err)
 	}
-	return err
+
+	resent, err := p.publisher.resendSmaller(ctx, p.msg, err)
+	if err != nil {
+		return err
+	}
+	return resent.Wait(ctx)
 }
 
 func (p *pendingAck) wait(ctx context.Context) error {
@@ -109,7 +120,7 @@ func (p *pendingAck) wait(ctx context.Context) error {
 }
 
 func (p *pendingAck) checkAck(ack *jetstream.PubAck) error {
-	if p.stream != "" && ack.Stream != p.stream {
+	if stream := p.publisher.cfg.Stream; stream != "" && ack.Stream != stream {
 		return errWrongStream
 	}
 	return nil

@@ -102,22 +102,34 @@ func TestTooManyInFlightIsNotSent(t *testing.T) {
 	require.NoError(t, publish(t, p, all[2]))
 }
 
-func TestOverTheServersLimitIsPermanent(t *testing.T) {
+func TestOnlyAnEventThatIsTooLargeWithoutOptionalHeadersIsPermanent(t *testing.T) {
 	t.Parallel()
 	const limit = 64 << 10
-	b := startBroker(t, func(o *server.Options) { o.MaxPayload = limit })
-	p := connect(t, b.url())
-	e := event()
-	require.NoError(t, publish(t, p, e))
-	msg, err := p.buildMessage(e)
-	require.NoError(t, err)
-	headers := msg.Size() - len(msg.Subject) - len(msg.Data) // the server counts them
+	limitedServer := startBroker(t, func(o *server.Options) { o.MaxPayload = limit })
+	limitedStream := startBroker(t)
+	limitedStream.createStream(jetstream.StreamConfig{Name: testStream, Subjects: []string{"test.>"}, MaxMsgSize: limit})
 
-	fits, over := event(), event()
-	fits.Body, over.Body = bytes.Repeat([]byte("<"), limit-headers), bytes.Repeat([]byte("<"), limit-headers+1)
-	requireClass(t, "rejected, permanent", publish(t, p, over))
-	require.NoError(t, publish(t, p, fits))
-	b.requireStored(e, fits)
+	for _, b := range []*broker{limitedServer, limitedStream} {
+		p := connect(t, b.url())
+		bare, err := p.buildMessage(notifyq.Event{Topic: testTopic, Key: "k"})
+		require.NoError(t, err)
+		headers := bare.Size() - len(bare.Subject) // the server counts them
+
+		publishWithRoom := func(room int) error {
+			e := event()
+			e.Tenant = "acme"
+			e.Body = bytes.Repeat([]byte("<"), limit-headers-room)
+			return publish(t, p, e)
+		}
+		requireClass(t, "rejected, permanent", publishWithRoom(-1))
+		require.NoError(t, publishWithRoom(0))
+		require.NoError(t, publishWithRoom(30))
+
+		stored := b.stored(0)
+		require.Len(t, stored, 2)
+		require.Len(t, stored[0].Data, limit-headers)
+		require.Equal(t, "acme", stored[1].Header.Get("Notifyq-Tenant"))
+	}
 }
 
 // The server does not announce a lowered limit to connected clients. It disconnects a client that exceeds it, and that

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -20,6 +21,8 @@ func TestMessageCarriesTheEvent(t *testing.T) {
 	e := event()
 	e.Topic = "order.placed"
 	e.Key = "kündin 7: ✓"
+	e.Tenant = "müller"
+	e.CreatedAt = time.Date(2026, 1, 2, 4, 4, 5, 6000, time.FixedZone("", 3600))
 	e.Body = nil
 	for i := range 256 {
 		e.Body = append(e.Body, byte(i))
@@ -35,7 +38,31 @@ func TestMessageCarriesTheEvent(t *testing.T) {
 		"Nats-Expected-Stream": {testStream},
 		"Notifyq-Topic":        {"order.placed"},
 		"Notifyq-Key":          {"kündin 7: ✓"},
+		"Notifyq-Tenant":       {"müller"},
+		"Notifyq-Created-At":   {"2026-01-02T03:04:05.000006Z"},
 	}, stored[0].Header)
+}
+
+func TestDistinctTenantsStayDistinct(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	p := connect(t, b.url())
+
+	for tenant, want := range map[string][]string{
+		"":     nil,
+		"a":    {"a"},
+		"a 5%": {"a 5%"},
+		" ":    {`" "`},
+		"a ":   {`"a "`},
+		`"a "`: {`"\"a \""`},
+	} {
+		e := event()
+		e.Tenant = tenant
+		require.NoError(t, publish(t, p, e))
+
+		stored := b.stored(0)
+		require.Equal(t, want, stored[len(stored)-1].Header["Notifyq-Tenant"])
+	}
 }
 
 func TestCustomSubjectPerEvent(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/notifyq/notifyq"
@@ -77,6 +78,10 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if err != nil {
 		return nil, notifyq.Permanent(notifyq.NotSent(fmt.Errorf("nats: %w", err)))
 	}
+	return p.send(ctx, msg)
+}
+
+func (p *Publisher) send(ctx context.Context, msg *natsgo.Msg) (notifyq.Pending, error) {
 	if ctx.Err() != nil {
 		return nil, notifyq.NotSent(fmt.Errorf("nats: %w", context.Cause(ctx)))
 	}
@@ -91,11 +96,23 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	// Disable the client's retries. The relay retries, and a client retry during a disconnect can deadlock.
 	future, err := l.js.PublishMsgAsync(msg, jetstream.WithRetryAttempts(0))
 	if err != nil {
-		return nil, startError(err, l.conn.MaxPayload)
+		return p.resendSmaller(ctx, msg, startError(err, l.conn.MaxPayload))
 	}
 
-	msg.Data = nil // it has been copied, and the future outlives a Wait that gives up
-	return &pendingAck{future: future, link: l, stream: p.cfg.Stream, denials: denials}, nil
+	return &pendingAck{publisher: p, msg: msg, future: future, link: l, denials: denials}, nil
+}
+
+// resendSmaller sends a message again if it was too large and has an optional header. Otherwise, it returns cause.
+func (p *Publisher) resendSmaller(ctx context.Context, msg *natsgo.Msg, cause error) (notifyq.Pending, error) {
+	if !notifyq.IsPermanent(cause) { // a valid message fails permanently only for its size
+		return nil, cause
+	}
+
+	smaller := shrink(msg)
+	if smaller == nil {
+		return nil, cause
+	}
+	return p.send(ctx, smaller)
 }
 
 // unavailableError returns the error for an event that cannot be sent because there is no connection.
