@@ -16,8 +16,9 @@ const (
 
 // attempt is one transmission of a message. It can outlive its caller, because a written message cannot be withdrawn.
 type attempt struct {
-	id   identity
-	done chan struct{}
+	id       identity
+	deadline time.Time // of its first caller; can be zero
+	done     chan struct{}
 
 	// These are set before done is closed, under the tracker's lock.
 	err     error

@@ -3,6 +3,8 @@ package rabbitmq
 import (
 	"context"
 	"errors"
+	"strings"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -10,12 +12,15 @@ import (
 )
 
 var (
-	errUnroutable = errors.New("rabbitmq: no queue is bound to the topic; bind one to the exchange, or set an alternate exchange")
-	errNacked     = errors.New("rabbitmq: a queue refused the message; check whether it is full or unavailable")
-	errNoExchange = errors.New("rabbitmq: the exchange does not exist in the virtual host; create it, or correct the exchange parameter")
-	errForbidden  = errors.New("rabbitmq: publishing is not permitted; give the user write permission for the exchange and the topic")
-	errRefused    = errors.New("rabbitmq: the broker refused the message as too large or invalid; check its max_message_size")
-	errLost       = errors.New("rabbitmq: the channel or connection was closed before a confirmation")
+	errUnroutable = errors.New("rabbitmq: no queue is bound to the topic; bind its consumer's queue to the exchange, " +
+		"or bind each unwanted topic by name to a capped queue (x-max-length)")
+	errNacked       = errors.New("rabbitmq: a queue refused the message; check whether it is full or unavailable")
+	errNoExchange   = errors.New("rabbitmq: the exchange does not exist in the virtual host; create it, or correct the exchange parameter")
+	errForbidden    = errors.New("rabbitmq: publishing is not permitted; give the user write permission for the exchange and the topic")
+	errRefused      = errors.New("rabbitmq: the broker refused the message as too large; check its max_message_size")
+	errLowDisk      = errors.New("rabbitmq: the broker is low on disk space and refuses messages; free disk space on the broker")
+	errPrecondition = errors.New("rabbitmq: the broker refused the message with PRECONDITION_FAILED; check its log and its free disk space")
+	errLost         = errors.New("rabbitmq: the channel or connection was closed before a confirmation")
 )
 
 // channel carries one message at a time. RabbitMQ answers an oversized or forbidden message by closing its channel, without
@@ -25,6 +30,9 @@ type channel struct {
 	client   *amqp.Channel
 	returned chan amqp.Return
 	closed   chan *amqp.Error
+
+	idleSince time.Time
+	reclaimed chan struct{} // see pool.reclaim
 }
 
 func openChannel(conn *amqp.Connection) (*channel, error) {
@@ -45,7 +53,7 @@ func openChannel(conn *amqp.Connection) (*channel, error) {
 }
 
 // publish sends a message and returns its outcome. After ctx has ended, it keeps waiting until the channel is reclaimed.
-func (c *channel) publish(ctx context.Context, msg *message, reclaim <-chan struct{}) error {
+func (c *channel) publish(ctx context.Context, msg *message, reclaim <-chan chan struct{}) error {
 	const mandatory = true // otherwise, the broker confirms and drops a message that no queue takes
 	confirmation, err := c.client.PublishWithDeferredConfirm(msg.exchange, msg.id.topic, mandatory, false, msg.content)
 	if err != nil {
@@ -60,7 +68,7 @@ func (c *channel) publish(ctx context.Context, msg *message, reclaim <-chan stru
 
 	select {
 	case <-confirmation.Done():
-	case <-reclaim:
+	case c.reclaimed = <-reclaim:
 		_ = c.client.Close()
 	}
 
@@ -96,8 +104,21 @@ func (c *channel) outcome(acked bool) error {
 	case amqp.AccessRefused:
 		return notifyq.Rejected(errForbidden)
 	case amqp.PreconditionFailed:
-		return notifyq.Permanent(notifyq.Rejected(errRefused))
+		return preconditionError(reply.Reason)
 	default:
 		return errLost
+	}
+}
+
+// preconditionError classifies the reply code 406, whose causes differ only in their text. An unknown cause may be temporary.
+func preconditionError(reason string) error {
+	reason = strings.ToLower(reason)
+	switch {
+	case strings.Contains(reason, "message size"):
+		return notifyq.Permanent(notifyq.Rejected(errRefused))
+	case strings.Contains(reason, "disk space"):
+		return notifyq.Unavailable(errLowDisk)
+	default:
+		return notifyq.Rejected(errPrecondition)
 	}
 }

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -21,9 +23,10 @@ import (
 const (
 	urlField = "rabbitmq URL"
 
-	maxURLBytes  = 8192
-	maxNameBytes = 255  // the length of an AMQP short string
-	maxChannels  = 2047 // RabbitMQ's default channel_max
+	maxURLBytes   = 8192
+	maxNameBytes  = 255  // the length of an AMQP short string
+	maxChannels   = 2047 // RabbitMQ's default channel_max
+	minFrameBytes = 4096 // AMQP's minimum
 )
 
 // Config configures a Publisher. Only URL is required. Printing a Config omits the credentials.
@@ -62,14 +65,18 @@ type target struct {
 	vhost    string
 	exchange string
 
-	user     string
-	password string
-	external bool
+	user       string
+	password   string
+	mechanisms []string // in order of preference
 
 	files      tlsfiles.Files
 	serverName string
+	verifyPeer bool
 
-	maxChannels int
+	maxChannels    int
+	frameBytes     int
+	heartbeat      time.Duration
+	connectTimeout time.Duration
 }
 
 // parseURL replaces the client's parser, which defaults to guest at localhost and ignores unknown parameters. Its errors never
@@ -100,11 +107,17 @@ func parseURL(raw string) (*target, error) {
 		vhost:       cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"),
 		user:        u.User.Username(),
 		maxChannels: maxChannels,
+		heartbeat:   defaultHeartbeat,
 	}
 	t.password, _ = u.User.Password()
 	if err := t.setAddress(u); err != nil {
 		return nil, err
 	}
+
+	if err := t.setMechanisms(query["auth_mechanism"]); err != nil {
+		return nil, err
+	}
+	query.Del("auth_mechanism")
 
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if err := t.setParameter(name, query.Get(name)); err != nil {
@@ -138,7 +151,7 @@ func (t *target) setAddress(u *url.URL) error {
 	if strings.Contains(u.Hostname(), ":") && !strings.HasPrefix(u.Host, "[") {
 		return invalidURL("must have at most one port, and brackets around an IPv6 address")
 	}
-	if _, err := parseNumber("port", port, 65535); err != nil {
+	if _, err := parseNumber("port", port, 1, math.MaxUint16); err != nil {
 		return err
 	}
 
@@ -148,15 +161,25 @@ func (t *target) setAddress(u *url.URL) error {
 	return nil
 }
 
+func (t *target) setMechanisms(names []string) error {
+	if len(names) == 0 {
+		names = []string{"plain"}
+	}
+
+	for _, name := range names {
+		name = strings.ToLower(name)
+		if name != "amqplain" && name != "plain" && name != "external" {
+			return invalidURL("must have an auth_mechanism of amqplain, plain or external")
+		}
+		t.mechanisms = append(t.mechanisms, name)
+	}
+	return nil
+}
+
 func (t *target) setParameter(name, value string) (err error) {
 	switch name {
 	case "exchange":
 		t.exchange = value
-	case "auth_mechanism":
-		t.external = strings.EqualFold(value, "external")
-		if !t.external && !strings.EqualFold(value, "plain") {
-			return invalidURL("must have an auth_mechanism of plain or external")
-		}
 	case "cacertfile":
 		t.files.CA = value
 	case "certfile":
@@ -164,25 +187,48 @@ func (t *target) setParameter(name, value string) (err error) {
 	case "keyfile":
 		t.files.Key = value
 	case "server_name_indication":
-		t.serverName = value
+		if value != "disable" { // the certificate must then name the host
+			t.serverName = value
+		}
+	case "verify":
+		t.verifyPeer = value == "verify_peer"
+		if !t.verifyPeer && value != "verify_none" {
+			return invalidURL("must have a verify of verify_peer or verify_none")
+		}
 	case "channel_max":
-		t.maxChannels, err = parseNumber(name, value, maxChannels)
+		t.maxChannels, err = parseNumber(name, value, 0, math.MaxUint16)
+	case "frame_max":
+		if value != "0" {
+			t.frameBytes, err = parseNumber(name, value, minFrameBytes, math.MaxInt32)
+		}
+	case "heartbeat":
+		t.heartbeat, err = parseDuration(name, value, time.Second, math.MaxUint16)
+	case "connection_timeout":
+		t.connectTimeout, err = parseDuration(name, value, time.Millisecond, math.MaxInt32)
 	default:
 		return invalidURL("has an unknown parameter; use exchange, auth_mechanism, cacertfile, certfile, keyfile, " +
-			"server_name_indication or channel_max")
+			"server_name_indication, verify, channel_max, frame_max, heartbeat or connection_timeout")
 	}
 	return err
 }
 
-func parseNumber(name, value string, limit int) (int, error) {
-	n, _ := strconv.Atoi(value) // a failure gives a number out of range
-	if n < 1 || n > limit {
-		return 0, invalidURL(fmt.Sprintf("must have a %s from 1 to %d", name, limit))
+func parseNumber(name, value string, lowest, highest int) (int, error) {
+	n, err := strconv.Atoi(value)
+	if err != nil || n < lowest || n > highest {
+		return 0, invalidURL(fmt.Sprintf("must have a %s from %d to %d", name, lowest, highest))
 	}
 	return n, nil
 }
 
+func parseDuration(name, value string, unit time.Duration, highest int) (time.Duration, error) {
+	n, err := parseNumber(name, value, 0, highest)
+	return time.Duration(n) * unit, err
+}
+
 func (t *target) validate() error {
+	external := slices.Contains(t.mechanisms, "external")
+	usesPassword := slices.Contains(t.mechanisms, "plain") || slices.Contains(t.mechanisms, "amqplain")
+
 	switch {
 	case t.exchange == "" || len(t.exchange) > maxNameBytes:
 		return invalidURL("must name an exchange of 1 to 255 bytes, as in ?exchange=events")
@@ -190,13 +236,15 @@ func (t *target) validate() error {
 		return invalidURL("must have a virtual host of at most 255 bytes")
 	case !t.usesTLS() && cmp.Or(t.files.CA, t.files.Cert, t.files.Key, t.serverName) != "":
 		return invalidURL("must begin with amqps:// to use cacertfile, certfile, keyfile or server_name_indication")
+	case !t.usesTLS() && t.verifyPeer:
+		return invalidURL("must begin with amqps:// to use verify=verify_peer")
 	case (t.files.Cert == "") != (t.files.Key == ""):
 		return invalidURL("must have both certfile and keyfile, or neither")
-	case t.external && t.files.Cert == "":
+	case external && t.files.Cert == "":
 		return invalidURL("must have certfile and keyfile with auth_mechanism=external")
-	case t.external && cmp.Or(t.user, t.password) != "":
+	case !usesPassword && cmp.Or(t.user, t.password) != "":
 		return invalidURL("must not have a user or password with auth_mechanism=external")
-	case !t.external && (t.user == "" || t.password == ""):
+	case usesPassword && (t.user == "" || t.password == ""):
 		return invalidURL("must include a user and password, as in amqp://user:password@host, or auth_mechanism=external")
 	}
 	return nil
@@ -204,11 +252,19 @@ func (t *target) validate() error {
 
 func (t *target) usesTLS() bool { return t.scheme == "amqps" }
 
-func (t *target) login() amqp.Authentication {
-	if t.external {
-		return &amqp.ExternalAuth{}
+func (t *target) logins() []amqp.Authentication {
+	logins := make([]amqp.Authentication, len(t.mechanisms))
+	for i, name := range t.mechanisms {
+		switch name {
+		case "external":
+			logins[i] = &amqp.ExternalAuth{}
+		case "amqplain":
+			logins[i] = &amqp.AMQPlainAuth{Username: t.user, Password: t.password}
+		default:
+			logins[i] = &amqp.PlainAuth{Username: t.user, Password: t.password}
+		}
 	}
-	return &amqp.PlainAuth{Username: t.user, Password: t.password}
+	return logins
 }
 
 // loadTLS reads the certificates that the URL names.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,7 +48,11 @@ var invalidURLs = map[string]string{
 	"amqp://u:s3cret@mq.test":                                 "name an exchange",
 	"amqp://u:s3cret@mq.test?exchange=":                       "one value for exchange",
 	"amqp://u:s3cret@mq.test?exchange=a&exchange=b":           "one value for exchange",
-	"amqp://u:s3cret@mq.test?exchange=e&channel_max=2048":     "channel_max from 1 to 2047",
+	"amqp://u:s3cret@mq.test?exchange=e&channel_max=65536":    "channel_max from 0 to 65535",
+	"amqp://u:s3cret@mq.test?exchange=e&heartbeat=60s":        "heartbeat from 0 to 65535",
+	"amqp://u:s3cret@mq.test?exchange=e&frame_max=1":          "frame_max from 4096",
+	"amqp://u:s3cret@mq.test?exchange=e&verify=yes":           "verify_peer or verify_none",
+	"amqp://u:s3cret@mq.test?exchange=e&verify=verify_peer":   "begin with amqps://",
 	"amqp://u:s3cret@mq.test?exchange=e&auth_mechanism=oauth": "plain or external",
 	"amqp://u:s3cret@mq.test?exchange=e&cacertfile=ca":        "begin with amqps://",
 	"amqps://u:s3cret@mq.test?exchange=e&certfile=c":          "both certfile and keyfile",
@@ -104,6 +109,17 @@ func TestNewChecksCertificateFiles(t *testing.T) {
 		_, err := New(Config{URL: url + strings.ReplaceAll(parameters, "DIR", filepath.ToSlash(dir))})
 		requireInvalid(t, err, rule)
 	}
+}
+
+func TestStandardParametersAreNegotiated(t *testing.T) {
+	t.Parallel()
+	p, _ := connect(t, newFake(t, maxChannels).url+"&heartbeat=60&connection_timeout=60000&channel_max=65535&frame_max=4096")
+	<-p.dialed
+
+	require.Equal(t, time.Minute, p.conn.client.Config.Heartbeat)
+	require.EqualValues(t, 3*time.Minute, p.conn.socket.readTimeout.Load())
+	require.Equal(t, 4096, p.conn.client.Config.FrameSize)
+	require.Equal(t, maxChannels, p.conn.pool.size)
 }
 
 func FuzzURL(f *testing.F) {

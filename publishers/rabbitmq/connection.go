@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,29 +29,31 @@ type connection struct {
 	closed  chan *amqp.Error
 	alarms  chan amqp.Blocking
 	blocked atomic.Bool
+	lowDisk atomic.Bool // only for the log
 
-	inUse     chan struct{} // a semaphore for the channels
-	idle      chan *channel
-	reclaim   chan struct{} // asks an attempt that has timed out to give up its channel
-	requested atomic.Int64  // how many channels the broker was asked to open
+	pool    *pool
+	closing sync.WaitGroup // the idle channels that are being closed
 }
 
 func newConnection(client *amqp.Connection, s *socket) *connection {
 	return &connection{
-		client:  client,
-		socket:  s,
-		closed:  client.NotifyClose(make(chan *amqp.Error, 1)),
-		alarms:  client.NotifyBlocked(make(chan amqp.Blocking, 4)),
-		inUse:   make(chan struct{}, client.Config.ChannelMax),
-		idle:    make(chan *channel, client.Config.ChannelMax),
-		reclaim: make(chan struct{}),
+		client: client,
+		socket: s,
+		closed: client.NotifyClose(make(chan *amqp.Error, 1)),
+		alarms: client.NotifyBlocked(make(chan amqp.Blocking, 4)),
+		pool:   newPool(int(client.Config.ChannelMax)),
 	}
 }
 
-// watch follows resource alarms until the connection or ctx ends, and returns the cause.
+// watch follows resource alarms and closes idle channels until the connection or ctx ends, and returns the cause.
 func (c *connection) watch(ctx context.Context, log *slog.Logger) error {
+	idleCheck := time.NewTicker(idleCheckInterval)
+	defer idleCheck.Stop()
+
 	for {
 		select {
+		case now := <-idleCheck.C:
+			c.pool.closeIdle(now.Add(-idleTimeout), &c.closing)
 		case <-ctx.Done():
 			return errClosed
 		case reply := <-c.closed:
@@ -72,10 +75,14 @@ func (c *connection) watch(ctx context.Context, log *slog.Logger) error {
 	}
 }
 
-// fewerChannels returns the next limit to try after errChannelLimit. The broker does not announce the limit of a user or node.
-func (c *connection) fewerChannels() int {
-	refused := min(c.requested.Load(), int64(cap(c.inUse)))
-	return max(1, int(refused/2))
+// logLowDisk logs when LavinMQ begins and ceases to refuse messages. It announces no alarm.
+func (c *connection) logLowDisk(outcome error, log *slog.Logger) {
+	switch {
+	case outcome == nil && c.lowDisk.CompareAndSwap(true, false):
+		log.Info("rabbitmq.unblocked")
+	case errors.Is(outcome, errLowDisk) && c.lowDisk.CompareAndSwap(false, true):
+		log.Warn("rabbitmq.blocked", "error", errLowDisk)
+	}
 }
 
 // close ends the connection and every call that waits on it, even if the broker does not respond.
@@ -85,67 +92,40 @@ func (c *connection) close() {
 
 	_ = c.client.Close()
 	_ = c.socket.Close()
+	c.closing.Wait()
 }
 
 // acquire returns a channel for one message. Opening a new channel ignores ctx.
-func (c *connection) acquire(ctx context.Context) (*channel, error) {
-	if err := c.reserve(ctx); err != nil {
-		return nil, err
+func (c *connection) acquire(ctx context.Context, topic string, deadline time.Time) (*channel, *slot, error) {
+	s, err := c.pool.reserve(ctx, topic, deadline)
+	if err != nil {
+		if c.blocked.Load() {
+			err = notifyq.Unavailable(errBlocked)
+		}
+		return nil, nil, err
 	}
 
-	if ch := c.takeIdle(); ch != nil {
-		return ch, nil
+	if ch := c.pool.takeIdle(); ch != nil {
+		return ch, s, nil
 	}
 
-	c.requested.Add(1)
 	ch, err := openChannel(c.client)
 	if err != nil {
-		<-c.inUse
-		return nil, notifyq.Unavailable(errDisconnected)
+		c.pool.release(s, false)
+		return nil, nil, notifyq.Unavailable(errDisconnected)
 	}
-	return ch, nil
+	return ch, s, nil
 }
 
-// takeIdle returns an open channel from the pool, or nil.
-func (c *connection) takeIdle() *channel {
-	for {
-		select {
-		case ch := <-c.idle:
-			if !ch.client.IsClosed() {
-				return ch
-			}
-		default:
-			return nil
-		}
-	}
-}
-
-// reserve waits until a channel may be used. If all are taken, it reclaims one, or a queue that never confirms could keep them all.
-func (c *connection) reserve(ctx context.Context) error {
-	select {
-	case c.inUse <- struct{}{}:
-		return nil
-	default:
+func (c *connection) release(ch *channel, s *slot, outcome error) {
+	if ch.reclaimed != nil {
+		defer close(ch.reclaimed)
+	} else {
+		c.pool.putIdle(ch)
 	}
 
-	reclaim := c.reclaim
-	for {
-		select {
-		case c.inUse <- struct{}{}:
-			return nil
-		case reclaim <- struct{}{}:
-			reclaim = nil
-		case <-ctx.Done():
-			return notSent(ctx)
-		}
-	}
-}
-
-func (c *connection) release(ch *channel) {
-	if !ch.client.IsClosed() {
-		c.idle <- ch
-	}
-	<-c.inUse
+	answered := outcome == nil || notifyq.IsRejected(outcome) || errors.Is(outcome, errLowDisk)
+	c.pool.release(s, answered)
 }
 
 func (c *connection) checkExchange(name string) error {

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	dialTimeout = 15 * time.Second // RabbitMQ takes 3 s to refuse a login
-	heartbeat   = 10 * time.Second
-	readTimeout = 3 * heartbeat
+	dialTimeout      = 15 * time.Second // RabbitMQ takes 3 s to refuse a login
+	defaultHeartbeat = 10 * time.Second
+	missedHeartbeats = 3 // after these, a silent connection is dropped
 )
 
 var (
 	errCertificate = errors.New("rabbitmq: the broker's certificate is not trusted or has expired; set cacertfile to its CA, " +
-		"and server_name_indication if it names another host")
+		"and server_name_indication if it names another host; verify_none has no effect")
 	errNoTLS      = errors.New("rabbitmq: the port does not use TLS; use the broker's TLS port, usually 5671, or amqp://")
 	errTLSRefused = errors.New("rabbitmq: the broker refused the TLS handshake; set certfile and keyfile to a certificate that it trusts")
 	errNoAMQP     = errors.New("rabbitmq: the server did not complete the handshake; check that RabbitMQ is running, " +
@@ -41,10 +41,18 @@ type socket struct {
 	tcp     net.Conn
 	stream  net.Conn              // tcp, or TLS over it
 	readErr atomic.Pointer[error] // the client keeps only the text
+
+	readTimeout atomic.Int64 // a time.Duration; zero during the handshake, and without heartbeats
+}
+
+func (s *socket) extendDeadline() {
+	if timeout := time.Duration(s.readTimeout.Load()); timeout > 0 {
+		_ = s.tcp.SetReadDeadline(time.Now().Add(timeout)) // if this fails, so does Read
+	}
 }
 
 func (s *socket) Read(b []byte) (int, error) {
-	_ = s.tcp.SetReadDeadline(time.Now().Add(readTimeout)) // if this fails, so does Read
+	s.extendDeadline()
 	n, err := s.stream.Read(b)
 	if err != nil {
 		s.readErr.CompareAndSwap(nil, &err)
@@ -65,10 +73,11 @@ func dial(ctx context.Context, t *target, channels int) (*connection, error) {
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout+t.connectTimeout)
 	defer cancel()
 
-	tcp, err := new(net.Dialer).DialContext(ctx, "tcp", t.address)
+	dialer := net.Dialer{Timeout: t.connectTimeout}
+	tcp, err := dialer.DialContext(ctx, "tcp", t.address)
 	if err != nil {
 		return nil, unreachable(err)
 	}
@@ -88,6 +97,8 @@ func dial(ctx context.Context, t *target, channels int) (*connection, error) {
 		return nil, handshakeError(err)
 	}
 
+	s.readTimeout.Store(int64(missedHeartbeats * client.Config.Heartbeat))
+	s.extendDeadline()
 	return newConnection(client, s), nil
 }
 
@@ -101,10 +112,11 @@ func (s *socket) handshake(ctx context.Context, t *target, channels int) (*amqp.
 	properties := amqp.NewConnectionProperties()
 	properties.SetClientConnectionName("notifyq")
 	client, err := amqp.Open(s, amqp.Config{
-		SASL:       []amqp.Authentication{t.login()},
+		SASL:       t.logins(),
 		Vhost:      t.vhost,
 		ChannelMax: uint16(channels),
-		Heartbeat:  heartbeat,
+		Heartbeat:  t.heartbeat,
+		FrameSize:  t.frameBytes,
 		Properties: properties,
 		Locale:     "en_US",
 	})

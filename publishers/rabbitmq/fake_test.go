@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,7 +48,8 @@ type fake struct {
 	url      string
 	received chan *fakeMessage
 
-	channelLimit int // like a user's max-channels, which the handshake does not announce
+	channelLimit int          // like a user's max-channels, which the handshake does not announce
+	channels     atomic.Int64 // open on the latest connection
 }
 
 func newFake(t *testing.T, channelLimit int) *fake {
@@ -60,6 +62,7 @@ func newFake(t *testing.T, channelLimit int) *fake {
 type fakeMessage struct {
 	conn       *fakeConn
 	channel    uint16
+	topic      string
 	tag        uint64
 	mandatory  bool
 	properties []byte
@@ -79,6 +82,14 @@ func (m *fakeMessage) unroutable() {
 
 func (m *fakeMessage) closeChannel(code uint16) {
 	m.conn.send(m.channel, channelClose, code, [5]byte{})
+}
+
+// failPrecondition returns an answer with the reply code 406.
+func failPrecondition(reason string) func(*fakeMessage) {
+	text := []byte("PRECONDITION_FAILED - " + reason)
+	return func(m *fakeMessage) {
+		m.conn.send(m.channel, channelClose, uint16(amqp.PreconditionFailed), byte(len(text)), text, uint32(basicPublish))
+	}
 }
 
 func (m *fakeMessage) closeConnection(code uint16) { m.conn.send(0, connectionClose, code, [5]byte{}) }
@@ -134,6 +145,7 @@ func (f *fake) serve(socket net.Conn) {
 		switch frame.Kind {
 		case methodFrame:
 			f.handle(conn, latest, frame.Channel, payload)
+			f.channels.Store(int64(len(latest)))
 		case headerFrame:
 			message := latest[frame.Channel]
 			message.properties = payload
@@ -171,6 +183,7 @@ func (f *fake) handle(conn *fakeConn, latest map[uint16]fakeMessage, channel uin
 
 		message := latest[channel]
 		message.tag++
+		message.topic = string(topic)
 		message.mandatory = afterExchange[1+len(topic)]&1 != 0
 		latest[channel] = message
 	}
@@ -189,12 +202,14 @@ func (f *fake) next(t *testing.T) *fakeMessage {
 }
 
 // ackAll confirms every further message.
-func (f *fake) ackAll(t *testing.T) {
+func (f *fake) ackAll(t *testing.T) { f.answerAll(t, (*fakeMessage).ack) }
+
+func (f *fake) answerAll(t *testing.T, answer func(*fakeMessage)) {
 	go func() {
 		for {
 			select {
 			case message := <-f.received:
-				message.ack()
+				answer(message)
 			case <-t.Context().Done():
 				return
 			}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -107,7 +108,9 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if conn.blocked.Load() {
 		return nil, notifyq.Unavailable(errBlocked)
 	}
-	if limit := conn.client.Config.FrameSize; limit > 0 && msg.frameBytes > limit { // the broker would close the connection
+
+	frameLimit := cmp.Or(conn.client.Config.FrameSize, math.MaxInt)
+	if msg.frameBytes > frameLimit { // the broker would close the connection
 		return nil, notifyq.Permanent(notifyq.NotSent(errFrameLength))
 	}
 
@@ -115,24 +118,30 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 		return pending{tracker: &p.tracker, attempt: earlier, abandon: func() {}}, nil
 	}
 
+	msg.addOptional(e, frameLimit)
+	deadline, _ := ctx.Deadline()
+
 	// The client's calls ignore contexts, so they need their own goroutine.
 	ctx, abandon := context.WithCancel(context.WithoutCancel(ctx))
-	a := &attempt{id: msg.id, done: make(chan struct{})}
+	a := &attempt{id: msg.id, deadline: deadline, done: make(chan struct{})}
 	p.running.Go(func() { p.tracker.finish(a, p.send(ctx, conn, a, msg)) })
 	return pending{tracker: &p.tracker, attempt: a, abandon: abandon}, nil
 }
 
-func (p *Publisher) send(ctx context.Context, conn *connection, a *attempt, msg *message) error {
-	ch, err := conn.acquire(ctx)
+func (p *Publisher) send(ctx context.Context, conn *connection, a *attempt, msg *message) (err error) {
+	ch, s, err := conn.acquire(ctx, msg.id.topic, a.deadline)
 	if err != nil {
 		return err
 	}
-	defer conn.release(ch)
+	defer func() { conn.release(ch, s, err) }()
 
 	if !p.tracker.add(ctx, a) {
 		return notSent(ctx)
 	}
-	return ch.publish(ctx, msg, conn.reclaim)
+
+	err = ch.publish(ctx, msg, conn.pool.reclaim)
+	conn.logLowDisk(err, p.log)
+	return err
 }
 
 func notSent(ctx context.Context) error {
@@ -200,7 +209,7 @@ func (p *Publisher) keepConnected(ctx context.Context) {
 		wait = minReconnectWait
 		channels = p.target.maxChannels
 		if errors.Is(cause, errChannelLimit) {
-			channels = conn.fewerChannels()
+			channels = conn.pool.fewerChannels()
 		}
 	}
 }
@@ -211,7 +220,7 @@ func (p *Publisher) setUp(conn *connection) {
 	p.downCause = nil
 	p.mu.Unlock()
 
-	p.log.Info("rabbitmq.connected", "maxChannels", cap(conn.inUse))
+	p.log.Info("rabbitmq.connected", "maxChannels", conn.pool.size)
 }
 
 // setDown records why there is no connection, and logs consecutive identical causes once.

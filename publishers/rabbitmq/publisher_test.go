@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
@@ -26,7 +27,9 @@ func TestBrokersAnswerDecidesTheOutcome(t *testing.T) {
 		{"unroutable", (*fakeMessage).unroutable, errUnroutable, false},
 		{"no exchange", func(m *fakeMessage) { m.closeChannel(amqp.NotFound) }, errNoExchange, false},
 		{"forbidden", func(m *fakeMessage) { m.closeChannel(amqp.AccessRefused) }, errForbidden, false},
-		{"oversized", func(m *fakeMessage) { m.closeChannel(amqp.PreconditionFailed) }, errRefused, true},
+		{"oversized for RabbitMQ", failPrecondition("message size 9 is larger than configured max size 8"), errRefused, true},
+		{"oversized for LavinMQ", failPrecondition("message size 9 larger than max size 8"), errRefused, true},
+		{"another precondition", failPrecondition("try later"), errPrecondition, false},
 	}
 
 	for _, c := range cases {
@@ -175,6 +178,55 @@ func TestResourceAlarmPausesPublishing(t *testing.T) {
 
 	broker.ackAll(t)
 	retryAll(t, p, newEvents(1))
+}
+
+func TestLowDiskPausesPublishing(t *testing.T) {
+	t.Parallel()
+	broker := newFake(t, maxChannels)
+	p, log := connect(t, broker.url)
+	e := newEvent("order.paid")
+
+	for range 2 {
+		pending := start(t, p, e)
+		failPrecondition("Server low on disk space")(broker.next(t))
+		err := wait(t, pending)
+		require.ErrorContains(t, err, "free disk space")
+		require.True(t, notifyq.IsUnavailable(err) && !notifyq.IsPermanent(err))
+	}
+	require.Equal(t, 1, strings.Count(log.String(), "free disk space"))
+
+	broker.ackAll(t)
+	require.NoError(t, publish(t, p, e))
+	require.Contains(t, log.String(), "rabbitmq.unblocked")
+}
+
+func TestOptionalFieldsNeverRefuseAnEvent(t *testing.T) {
+	t.Parallel()
+	broker := newFake(t, maxChannels)
+	p, _ := connect(t, broker.url)
+	properties := func(correlationID string, padding int) string {
+		e := newEvent("order.paid")
+		e.Tenant = "acme"
+		e.CreatedAt = time.Now()
+		e.Headers = map[string]string{"correlation_id": correlationID, "a": strings.Repeat("a", padding)}
+
+		pending := start(t, p, e)
+		message := broker.next(t)
+		message.ack()
+		require.NoError(t, wait(t, pending))
+		return string(message.properties)
+	}
+
+	id := strings.Repeat("7", maxNameBytes)
+	require.Contains(t, properties(id, 0), "acme")
+	require.Equal(t, 2, strings.Count(properties(id, 0), id))
+	require.Equal(t, 1, strings.Count(properties(id+"7", 0), id))
+
+	const mostPadding = 7765 // fills the frame
+	for padding := mostPadding - 400; padding <= mostPadding; padding += 10 {
+		require.Contains(t, properties(id, padding), id)
+	}
+	require.NotContains(t, properties(id, mostPadding), "acme")
 }
 
 func TestEventThatAMQPCannotCarryIsNotSent(t *testing.T) {

@@ -131,6 +131,9 @@ func TestSystemMessageHasTheEventsFields(t *testing.T) {
 	e := newEvent("order.paid")
 	e.CreatedAt = time.Unix(1_800_000_000, 0)
 	e.Headers = map[string]string{"content-type": "application/json", "traceparent": trace, "Empty": ""}
+	e.Headers["content-encoding"] = "gzip"
+	e.Headers["X-Correlation-ID"] = "request-7"
+	e.Tenant = " müller "
 	require.NoError(t, publish(t, p, e))
 	require.NoError(t, publish(t, p, notifyq.Event{ID: uuid.New(), Topic: "bare", Body: []byte{0}}))
 
@@ -144,14 +147,20 @@ func TestSystemMessageHasTheEventsFields(t *testing.T) {
 	require.Equal(t, e.Topic, message.RoutingKey)
 	require.Equal(t, e.Body, message.Body)
 	require.Equal(t, "application/json", message.ContentType)
+	require.Equal(t, "gzip", message.ContentEncoding)
+	require.Equal(t, "request-7", message.CorrelationId)
 	require.Equal(t, amqp.Persistent, message.DeliveryMode)
 	require.True(t, e.CreatedAt.Equal(message.Timestamp))
 	require.Equal(t, amqp.Table{
-		HeaderTopic:    "order.paid",
-		HeaderKey:      "order-1",
-		"content-type": "application/json",
-		"traceparent":  trace,
-		"Empty":        "",
+		HeaderTopic:          "order.paid",
+		HeaderKey:            "order-1",
+		"content-type":       "application/json",
+		"traceparent":        trace,
+		"Empty":              "",
+		"content-encoding":   "gzip",
+		"X-Correlation-ID":   "request-7",
+		"Notifyq-Tenant":     " müller ",
+		"Notifyq-Created-At": "2027-01-15T08:00:00Z",
 	}, message.Headers)
 }
 
@@ -186,7 +195,12 @@ func TestSystemLogins(t *testing.T) {
 		{"password and certificate", "amqps://LOGIN@TLS?EVENTS&CA&CERT", ""},
 		{"server name", "amqps://LOGIN@TLS?EVENTS&CA&server_name_indication=broker.test", ""},
 		{"certificate", "amqps://TLS?EVENTS&CA&CERT&auth_mechanism=external", ""},
+		{"amqplain", "amqp://LOGIN@PLAIN?EVENTS&auth_mechanism=amqplain", ""},
+		{"several mechanisms", "amqps://LOGIN@TLS?EVENTS&CA&CERT&auth_mechanism=external&auth_mechanism=plain", ""},
+		{"standard parameters", "amqps://LOGIN@TLS?EVENTS&CA&verify=verify_peer&heartbeat=60&channel_max=65535", ""},
+		{"zero values", "amqp://LOGIN@PLAIN?EVENTS&heartbeat=0&channel_max=0&frame_max=0&connection_timeout=0", ""},
 
+		{"verify_none", "amqps://LOGIN@TLS?EVENTS&FOREIGN_CA&verify=verify_none", "set cacertfile"},
 		{"wrong password", "amqp://LOGIN-2@PLAIN?EVENTS", "check the user and password"},
 		{"wrong virtual host", "amqp://LOGIN@PLAIN/other?EVENTS", "check the URL's path"},
 		{"wrong port", "amqp://LOGIN@CLOSED?EVENTS", "check the host and port"},
@@ -367,7 +381,7 @@ func TestSystemResourceAlarmMultipliesNothing(t *testing.T) {
 	require.ErrorIs(t, publish(t, p, newEvent("order.paid")), errBlocked)
 
 	// The connection must outlast the time after which a silent one is dropped.
-	time.Sleep(readTimeout + heartbeat)
+	time.Sleep((missedHeartbeats + 1) * defaultHeartbeat)
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 

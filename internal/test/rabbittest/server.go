@@ -194,6 +194,7 @@ ssl_options.verify = verify_peer
 ssl_options.fail_if_no_peer_cert = false
 auth_mechanisms.1 = PLAIN
 auth_mechanisms.2 = EXTERNAL
+auth_mechanisms.3 = AMQPLAIN
 ssl_cert_login_from = common_name
 definitions.import_backend = local_filesystem
 definitions.local.path = %[3]s/definitions.json
