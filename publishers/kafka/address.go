@@ -10,9 +10,8 @@ import (
 )
 
 const (
-	maxURLBytes            = 8192
-	defaultPort            = "9092"
-	defaultMaxMessageBytes = 1_048_588 // the default of Kafka's message.max.bytes
+	maxURLBytes = 8192
+	defaultPort = "9092"
 )
 
 // address is a parsed Config.URL.
@@ -27,6 +26,7 @@ func (a *address) String() string { return a.scheme + "://" + strings.Join(a.bro
 
 // parseAddress reads no files, and its errors never quote the URL.
 func parseAddress(text string) (*address, error) {
+	text = strings.TrimSpace(text)
 	if text == "" {
 		return nil, invalid("URL", "is required")
 	}
@@ -74,11 +74,19 @@ func parseBrokers(list string) ([]string, error) {
 		return nil, invalid("URL", "must have one scheme and no path, as in kafka://kafka-1:9092,kafka-2:9092?topic=events")
 	}
 
-	const listRule = "must list the brokers as host:port, separated by commas"
+	const (
+		listRule = "must list the brokers as host:port, separated by commas"
+		hostRule = "must include a host for every broker"
+	)
 
 	var brokers []string
 	for host := range strings.SplitSeq(list, ",") {
-		u, err := url.Parse("https://" + strings.TrimSpace(host)) // url.Parse is strict about colons for this scheme
+		host = strings.TrimSpace(host)
+		if host == "" {
+			continue
+		}
+
+		u, err := url.Parse("https://" + host) // url.Parse is strict about colons for this scheme
 		if err != nil {
 			return nil, invalid("URL", listRule)
 		}
@@ -86,7 +94,7 @@ func parseBrokers(list string) ([]string, error) {
 			return nil, invalid("URL", listRule)
 		}
 		if u.Hostname() == "" {
-			return nil, invalid("URL", "must include a host for every broker")
+			return nil, invalid("URL", hostRule)
 		}
 
 		port := cmp.Or(u.Port(), defaultPort)
@@ -94,6 +102,10 @@ func parseBrokers(list string) ([]string, error) {
 			return nil, invalid("URL", "must have ports from 1 to 65535")
 		}
 		brokers = append(brokers, net.JoinHostPort(u.Hostname(), port))
+	}
+
+	if len(brokers) == 0 {
+		return nil, invalid("URL", hostRule)
 	}
 	return brokers, nil
 }
@@ -111,19 +123,6 @@ func checkParams(params url.Values) error {
 		}
 	}
 	return nil
-}
-
-func (a *address) maxMessageBytes() (int32, error) {
-	text := a.params.Get("max_message_bytes")
-	if text == "" {
-		return defaultMaxMessageBytes, nil
-	}
-
-	limit, ok := parseBetween(text, 1<<10, 16<<20)
-	if !ok {
-		return 0, invalidParam("max_message_bytes", "must be a number from 1024 to 16777216")
-	}
-	return limit, nil
 }
 
 func parseBetween(text string, least, most int64) (int32, bool) {

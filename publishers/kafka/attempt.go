@@ -41,6 +41,9 @@ func (a *attempt) Wait(ctx context.Context) error {
 			d, err = a.resend(ctx, p.batched)
 		case refusesBatch(d.err) && d.producer == p.batched:
 			d, err = a.resendAlone(ctx)
+		case refusesContent(d.err) && !d.bare:
+			a.message = a.message.withoutOptionalHeaders()
+			d, err = a.resend(ctx, p.batched)
 		default:
 			if needsNewClient(ctx, d.client, d.err) {
 				d.producer.replace(d.client)

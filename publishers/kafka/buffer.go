@@ -29,6 +29,7 @@ type buffer struct {
 // delivery is a record that was passed to a client.
 type delivery struct {
 	id       messageID
+	bare     bool // the record has no optional headers
 	producer *producer
 	client   *kgo.Client
 	withdraw context.CancelFunc // the client ignores this if the record may have been sent
@@ -54,6 +55,7 @@ func (b *buffer) join(ctx context.Context, m *message, p *producer) (*delivery, 
 	ctx, withdraw := context.WithCancel(context.WithoutCancel(ctx))
 	fresh := &delivery{
 		id:       m.messageID,
+		bare:     m.optional == 0,
 		producer: p,
 		client:   client,
 		withdraw: withdraw,

@@ -38,7 +38,7 @@ func (s *settings) dial(ctx context.Context, network, address string) (net.Conn,
 	if s.tls == nil {
 		return dialer.DialContext(ctx, network, address)
 	}
-	return (&tls.Dialer{NetDialer: dialer, Config: s.tls}).DialContext(ctx, network, address)
+	return (&tls.Dialer{NetDialer: dialer, Config: s.currentTLS()}).DialContext(ctx, network, address)
 }
 
 // newClient returns a client that connects on its first use.
@@ -51,7 +51,8 @@ func (s *settings) newClient(dial dialFunc, brokers ...string) (*kgo.Client, err
 		kgo.DisableClientMetrics(),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.RecordPartitioner(partitioner()),
-		kgo.ProducerBatchMaxBytes(s.maxBytes),
+		kgo.ProducerBatchMaxBytes(s.limits.batchBytes),
+		kgo.BrokerMaxWriteBytes(s.limits.requestBytes),
 		kgo.MaxBufferedBytes(maxBufferedBytes),
 		kgo.MaxBufferedRecords(maxBufferedRecords),
 

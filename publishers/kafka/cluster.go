@@ -48,6 +48,9 @@ func (c *cluster) describe(ctx context.Context, names []string) (map[string]kmsg
 	if err != nil {
 		return nil, c.settings.connectionError(err)
 	}
+	if err := c.settings.recentLoginError(); err != nil {
+		return nil, c.settings.connectionError(err)
+	}
 	if err := c.checkAdvertised(ctx, first); err != nil {
 		return nil, err
 	}
@@ -106,7 +109,7 @@ func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (answe
 			return first, nil
 		case err := <-failures:
 			failed++
-			if failed == 1 || wrongSetting(err) != nil {
+			if failed == 1 || wrongSetting(err) != nil || isLoginError(err) {
 				cause = err
 			}
 		case <-time.After(hedgeAfter):

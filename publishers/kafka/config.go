@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -22,11 +23,16 @@ type Config struct {
 	//
 	//	sasl_mechanism     plain, scram-sha-256 or scram-sha-512; required with a user
 	//	cacertfile         a PEM file of the certificate authorities to trust instead of the system's
-	//	certfile, keyfile  the PEM files of a client certificate, which New reads once
+	//	certfile, keyfile  the PEM files of a client certificate
 	//	max_message_bytes  the limit of a record or batch, 1,024 to 16,777,216; the default is Kafka's, 1,048,588
 	//	topic              a Kafka topic for all events (topic=events), or for some (topic=order.*:orders)
 	//
 	// The parameter topic can be repeated, and the most specific match wins. An event without a match keeps its own topic.
+	//
+	// Each connection reads the certificate files again. While they are invalid, it uses their last valid contents.
+	//
+	// Setting max_message_bytes also limits a whole request, to 512 bytes more but at least 64 KiB. Requests to Azure Event Hubs
+	// have at most 1,046,528 bytes by default. If it has another host name, set max_message_bytes=1000000.
 	URL string `json:"-"`
 
 	// TLS is an alternative to cacertfile, certfile and keyfile. It requires the scheme kafkas.
@@ -62,8 +68,9 @@ type settings struct {
 	name     string
 	brokers  []string
 	tls      *tls.Config    // nil without TLS
+	tlsFiles *tlsFiles      // nil unless the URL names any
 	sasl     sasl.Mechanism // nil without a login
-	maxBytes int32
+	limits   limits
 	mapping  mapping
 	topicOf  func(notifyq.Event) string
 
@@ -76,6 +83,11 @@ func (c Config) parse() (*settings, error) {
 		return nil, err
 	}
 
+	// The client connects and logs in on its own goroutines.
+	if c.SASL != nil {
+		c.SASL = &guardedLogin{next: c.SASL, log: c.Logger}
+	}
+
 	s := &settings{name: address.String(), brokers: address.brokers, topicOf: c.Topic, requestTimeout: requestTimeout}
 	if s.tls, err = address.tlsConfig(c.TLS); err != nil {
 		return nil, err
@@ -83,17 +95,16 @@ func (c Config) parse() (*settings, error) {
 	if s.sasl, err = address.login(c.SASL); err != nil {
 		return nil, err
 	}
-	if s.maxBytes, err = address.maxMessageBytes(); err != nil {
+	if s.limits, err = address.limits(); err != nil {
 		return nil, err
 	}
 	if s.mapping, err = parseMapping(address.params["topic"]); err != nil {
 		return nil, err
 	}
 
-	// The client connects and logs in on its own goroutines.
 	guard.TLS(c.Logger, s.tls)
-	if c.SASL != nil {
-		s.sasl = guardedLogin{next: c.SASL, log: c.Logger}
+	if address.hasTLSFiles() {
+		s.tlsFiles = &tlsFiles{address: address, log: c.logger(), last: s.tls}
 	}
 
 	if c.Topic != nil && len(s.mapping) > 0 {
@@ -104,6 +115,8 @@ func (c Config) parse() (*settings, error) {
 	}
 	return s, nil
 }
+
+func (c Config) logger() *slog.Logger { return guard.Logger(cmp.Or(c.Logger, slog.Default())) }
 
 func invalid(field, rule string) error {
 	return &notifyq.InvalidError{Field: "kafka " + field, Rule: rule}

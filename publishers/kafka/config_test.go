@@ -23,6 +23,8 @@ func TestURLNamesTheBrokers(t *testing.T) {
 		"kafka://a":                               "kafka://a:9092",
 		"KAFKAS://a:9093/":                        "kafkas://a:9093",
 		"kafka://a:1,b,[::1]:3,[::1]":             "kafka://a:1,b:9092,[::1]:3,[::1]:9092",
+		"kafka://a:1,,b:2, /":                     "kafka://a:1,b:2",
+		" kafka://a,?topic=b,\n":                  "kafka://a:9092",
 		"kafka://a:1, b:2":                        "kafka://a:1,b:2",
 		"kafka://u:p@ss@a?sasl_mechanism=plain":   "kafka://a:9092",
 		"kafka://kafka_1/?topic=order.*:orders":   "kafka://kafka_1:9092",
@@ -48,7 +50,8 @@ func TestInvalidConfigNamesTheRule(t *testing.T) {
 		{Config{URL: "a:9092"}, "must begin with kafka://"},
 		{Config{URL: "SASL_SSL://a:9092"}, "must begin with kafka://"},
 		{Config{URL: "kafka://"}, "must include a host"},
-		{Config{URL: "kafka://a,"}, "must include a host"},
+		{Config{URL: "kafka:// ,"}, "must include a host"},
+		{Config{URL: "kafka://a,:1"}, "must include a host"},
 		{Config{URL: "kafka://a,kafka://b"}, "one scheme and no path"},
 		{Config{URL: "kafka://a/orders"}, "one scheme and no path"},
 		{Config{URL: "kafka://a:1 b:2"}, "separated by commas"},
@@ -72,6 +75,10 @@ func TestInvalidConfigNamesTheRule(t *testing.T) {
 		{Config{URL: "kafka://a?topic=b", Topic: func(notifyq.Event) string { return "c" }}, "must not be combined"},
 		{Config{URL: login}, "sasl_mechanism must be plain"},
 		{Config{URL: login + "?sasl_mechanism=gssapi"}, "sasl_mechanism must be plain"},
+		{Config{URL: login + "?sasl_mechanism=gssapi"}, "Config.SASL"},
+		{Config{URL: "kafka://a?sasl_mechanism=oauthbearer"}, "Config.SASL"},
+		{Config{URL: "kafka://a?sasl_mechanism=aws_msk_iam"}, "Config.SASL"},
+		{Config{URL: "kafka://a?sasl_mechanism=aws_msk_iam", SASL: plain.Auth{}.AsMechanism()}, "must not be combined"},
 		{Config{URL: "kafka://a?sasl_mechanism=plain"}, "both a user and a password"},
 		{Config{URL: "kafka://s3cret@a?sasl_mechanism=plain"}, "both a user and a password"},
 		{Config{URL: login, SASL: plain.Auth{}.AsMechanism()}, "must not be combined"},
@@ -122,7 +129,7 @@ func TestNetworkErrorsOmitAddresses(t *testing.T) {
 
 func TestMostSpecificMappingWins(t *testing.T) {
 	t.Parallel()
-	m, err := parseMapping([]string{"order.line.*:lines", "events", "order.*:orders", "order.viewed:views", "urn:x:*:urns"})
+	m, err := parseMapping([]string{"order.line.*:lines", " events", "order.*:orders, ", "order.viewed : views", "urn:x:*:urns"})
 	require.NoError(t, err)
 
 	for topic, want := range map[string]string{

@@ -2,18 +2,21 @@ package kafka
 
 import (
 	"bytes"
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"log/slog"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -251,5 +254,81 @@ func TestRevokedLoginPausesTheRelay(t *testing.T) {
 	require.Contains(t, log.String(), "refused the login")
 
 	cluster.Restart()
+	retry(t, p, e)
+}
+
+func copyFile(t *testing.T, from, to string) {
+	t.Helper()
+	text, err := os.ReadFile(from)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(to, text, 0o600))
+}
+
+func TestNewConnectionsUseRenewedCertificates(t *testing.T) {
+	t.Parallel()
+	old := newIdentity(t)
+	renewed := newIdentity(t)
+	var accepted atomic.Pointer[identity]
+	accepted.Store(&old)
+
+	cluster := kafkatest.Start(t, kfake.SeedTopics(1, "orders"), kfake.TLS(&tls.Config{
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			id := accepted.Load()
+			return &tls.Config{Certificates: []tls.Certificate{id.pair}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: id.pool}, nil
+		},
+	}))
+
+	var log bytes.Buffer
+	p := newPublisher(t, Config{
+		URL:    secure(cluster.URL()) + "?" + old.trusted() + "&" + old.presented(),
+		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	})
+
+	// The certificate is written before its key.
+	copyFile(t, renewed.certFile, old.certFile)
+	require.NoError(t, p.Ping(testContext(t)))
+	warning := log.String()
+	require.NoError(t, publish(t, p, newEvent("orders")))
+
+	copyFile(t, renewed.keyFile, old.keyFile)
+	accepted.Store(&renewed)
+	cluster.Disconnect()
+	require.NoError(t, p.Ping(testContext(t)))
+	retry(t, p, newEvent("orders"))
+
+	require.NoError(t, os.Remove(old.keyFile))
+	cluster.Disconnect()
+	require.NoError(t, p.Ping(testContext(t)))
+	require.Contains(t, warning, "kafka.tls_reload_failed")
+}
+
+func TestMissingCredentialsPauseTheRelay(t *testing.T) {
+	t.Parallel()
+	var missing atomic.Bool
+	login := plain.Plain(func(context.Context) (plain.Auth, error) {
+		if missing.Load() {
+			return plain.Auth{}, errors.New("the vault is sealed")
+		}
+		return plain.Auth{User: user, Pass: password}, nil
+	})
+
+	cluster := kafkatest.Start(t,
+		kfake.NumBrokers(2),
+		kfake.SeedTopics(1, "orders"),
+		kfake.EnableSASL(),
+		kfake.Superuser("PLAIN", user, password),
+	)
+	require.NoError(t, cluster.MoveTopicPartition("orders", 0, 0))
+	p := newPublisher(t, Config{URL: cluster.URL(), SASL: login})
+	require.NoError(t, publish(t, p, newEvent("orders")))
+
+	// The open connections keep working, but the new leader needs another.
+	missing.Store(true)
+	require.NoError(t, cluster.MoveTopicPartition("orders", 0, 1))
+	e := newEvent("orders")
+	require.EqualError(t, publish(t, p, e), "kafka: cannot log in: the vault is sealed")
+	require.Eventually(t, func() bool { return notifyq.IsUnavailable(publish(t, p, e)) }, patience, 10*time.Millisecond)
+
+	missing.Store(false)
 	retry(t, p, e)
 }

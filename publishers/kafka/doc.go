@@ -16,9 +16,14 @@
 // Each event is one record whose value is the event's body. The event's key chooses the partition as in the Java client
 // (murmur2), and an empty key is sent as null. The record has the event's headers, and these:
 //
-//	Notifyq-Id     the event's ID, the same on every attempt
-//	Notifyq-Topic  the event's topic, before any mapping
-//	Notifyq-Key    the key, if there is one
+//	Notifyq-Id          the event's ID, the same on every attempt
+//	Notifyq-Topic       the event's topic, before any mapping
+//	Notifyq-Key         the key, if there is one
+//	Notifyq-Tenant      the tenant, if there is one
+//	Notifyq-Created-At  when the event was written, in RFC 3339 and UTC
+//
+// The last two are omitted if the record is too large or invalid with them. The record's own timestamp, which governs
+// retention, is the time of sending.
 //
 // # Outcomes
 //

@@ -22,11 +22,12 @@ type mapping map[string]string
 func parseMapping(values []string) (mapping, error) {
 	m := mapping{}
 	for _, value := range values {
+		value = strings.Trim(value, ", ")
 		pattern := "*"
 		topic := value
 		if colon := strings.LastIndex(value, ":"); colon >= 0 {
-			pattern = value[:colon]
-			topic = value[colon+1:]
+			pattern = strings.TrimSpace(value[:colon])
+			topic = strings.TrimSpace(value[colon+1:])
 		}
 
 		switch {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 )
 
 // Record headers.
@@ -28,9 +29,10 @@ var (
 // message is an event in Kafka's form. It shares no memory with the event, because it can outlive the attempt.
 type message struct {
 	messageID
-	key     []byte
-	value   []byte
-	headers []kgo.RecordHeader
+	key      []byte
+	value    []byte
+	headers  []kgo.RecordHeader
+	optional int // how many of the last headers may be omitted
 }
 
 // messageID is equal for all attempts of an event. The event's ID is not enough: applications can choose it, and the relays of
@@ -65,7 +67,19 @@ func newMessage(e notifyq.Event, topic string, seed maphash.Seed) (*message, err
 		}
 		m.addHeader(name, e.Headers[name])
 	}
+
+	for name, value := range eventheader.Optional(e.Tenant, e.CreatedAt) {
+		m.addHeader(name, value)
+		m.optional++
+	}
 	return m, nil
+}
+
+func (m *message) withoutOptionalHeaders() *message {
+	bare := *m
+	bare.headers = m.headers[:len(m.headers)-m.optional]
+	bare.optional = 0
+	return &bare
 }
 
 func (m *message) addHeader(name, value string) {

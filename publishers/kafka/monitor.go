@@ -119,7 +119,7 @@ func (m *monitor) load(ctx context.Context, topic string, status *topicStatus) {
 // recordFailure forgets a topic's status if a record's error contradicts it.
 func (m *monitor) recordFailure(topic string, err error) {
 	switch {
-	case wrongSetting(err) != nil:
+	case wrongSetting(err) != nil, isLoginError(err):
 		m.cluster.disconnect() // open connections outlast a revoked login or an expired certificate
 	case !isMissingTopic(err):
 		return

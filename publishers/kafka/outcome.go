@@ -17,19 +17,29 @@ import (
 const noLeader = "has no leader; start a broker that holds an in-sync replica"
 
 var (
-	errClosed       = errors.New("kafka: the publisher is closed")
-	errBufferFull   = errors.New("kafka: too many records are waiting for an acknowledgement")
-	errNoAck        = errors.New("kafka: no acknowledgement; check that the partition's leader is reachable and has min.insync.replicas")
+	errClosed     = errors.New("kafka: the publisher is closed")
+	errBufferFull = errors.New("kafka: too many records are waiting for an acknowledgement")
+	errNoAck      = errors.New("kafka: no acknowledgement; check that the partition's leader is reachable and has min.insync.replicas, " +
+		"and set max_message_bytes if the broker limits the size of a request")
 	errBatchRefused = errors.New("kafka: the record's batch was refused; check that max_message_bytes is within the topic's limit")
 )
 
 // refusesBatch reports whether one record may have caused err for its whole batch.
 func refusesBatch(err error) bool {
-	return isTooLarge(err) || errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.CorruptMessage)
+	return refusesContent(err) || errors.Is(err, kerr.CorruptMessage)
+}
+
+// refusesContent reports whether the same records would be refused again.
+func refusesContent(err error) bool {
+	return isTooLarge(err) || errors.Is(err, kerr.InvalidRecord)
 }
 
 func isTooLarge(err error) bool {
 	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge)
+}
+
+func isLoginError(err error) bool {
+	return errors.As(err, new(*loginError))
 }
 
 func isMissingTopic(err error) bool {
@@ -46,11 +56,12 @@ func (s *settings) recordError(topic string, err error) error {
 	switch {
 	case errors.Is(err, kgo.ErrMaxBuffered):
 		return notifyq.NotSent(errBufferFull)
+	case isLoginError(err):
+		return s.connectionError(err)
 	case !ok:
 		return fmt.Errorf("kafka: publish: %w", withoutAddresses(err))
 	case isTooLarge(err):
-		const format = "kafka: the event is too large for topic %q; raise its max.message.bytes, and max_message_bytes (%d) in the URL"
-		return notifyq.Permanent(notifyq.Rejected(fmt.Errorf(format, topic, s.maxBytes)))
+		return notifyq.Permanent(notifyq.Rejected(s.limits.tooLargeError(topic)))
 	case errors.Is(err, kerr.InvalidRecord):
 		const format = "kafka: topic %q refused the record as invalid; it may require a key for compaction, or a schema"
 		return notifyq.Permanent(notifyq.Rejected(fmt.Errorf(format, topic)))
@@ -87,6 +98,9 @@ func (s *settings) connectionError(err error) error {
 	if crash := guard.Crash(err); crash != nil {
 		return notifyq.Unavailable(fmt.Errorf("kafka: %w", crash))
 	}
+	if failure, ok := errors.AsType[*loginError](err); ok {
+		return notifyq.Unavailable(failure)
+	}
 	if !isDisconnect(err) {
 		const remedy = "check the URL's scheme, hosts and ports, and that Kafka is running"
 		return notifyq.Unavailable(fmt.Errorf("kafka: no broker answers; %s: %w", remedy, withoutAddresses(err)))
@@ -119,7 +133,8 @@ func wrongSetting(err error) error {
 
 	switch {
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return errors.New("kafka: the broker refused the login; check the user, password and sasl_mechanism")
+		const remedy = "check the user, password and sasl_mechanism, or with IAM the credentials and the permission kafka-cluster:Connect"
+		return errors.New("kafka: the broker refused the login; " + remedy)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return errors.New("kafka: the broker does not offer this login; set sasl_mechanism to one of its sasl.enabled.mechanisms")
 	case errors.Is(err, kerr.IllegalSaslState):

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
@@ -69,6 +70,33 @@ func TestRecordHasTheKeyBodyAndHeaders(t *testing.T) {
 	require.Nil(t, records[1].Key)
 	require.NotNil(t, records[1].Value, "a null value is a tombstone")
 	require.Len(t, records[1].Headers, 2)
+}
+
+func TestRecordHasTheTenantAndTime(t *testing.T) {
+	t.Parallel()
+	s := openServer(t)
+	e := newEvent(s.createTopic(1, nil))
+	e.Tenant = "acme"
+	e.CreatedAt = time.Date(2020, 1, 2, 4, 4, 5, 123456000, time.FixedZone("", 3600))
+	require.NoError(t, publish(t, connect(t, s.url), e))
+
+	record := s.records(e.Topic)[0]
+	require.Equal(t, "acme", kafkatest.Header(record, "Notifyq-Tenant"))
+	require.Equal(t, "2020-01-02T03:04:05.123456Z", kafkatest.Header(record, "Notifyq-Created-At"))
+	require.WithinDuration(t, time.Now(), record.Timestamp, time.Hour, "retention would delete a late event at once")
+}
+
+func TestOnlyARecordsOwnFaultIsPermanent(t *testing.T) {
+	t.Parallel()
+	var permanent []error
+	for code := int16(1); code < 200; code++ {
+		err := kerr.ErrorForCode(code)
+		if notifyq.IsPermanent(new(settings).recordError("orders", err)) {
+			permanent = append(permanent, err)
+		}
+	}
+
+	require.Equal(t, []error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord}, permanent)
 }
 
 func TestEveryAttemptHasTheSameID(t *testing.T) {

@@ -1,19 +1,16 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"log/slog"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
 )
 
@@ -52,7 +49,7 @@ func New(cfg Config) (*Publisher, error) {
 		settings: s,
 		seed:     maphash.MakeSeed(),
 		cluster:  c,
-		monitor:  newMonitor(c, w, guard.Logger(cmp.Or(cfg.Logger, slog.Default()))),
+		monitor:  newMonitor(c, w, cfg.logger()),
 		buffer:   newBuffer(),
 		batched:  &producer{cluster: c, dial: w.dial},
 		single:   &producer{cluster: c, dial: w.dial},
