@@ -54,11 +54,18 @@ func TestSystemUpRestoresALostVersionOfAnOlderSchema(t *testing.T) {
 
 func TestSystemHostileRoleSettingsHaveNoEffect(t *testing.T) {
 	t.Parallel()
-	for _, set := range []string{
+	settings := []string{
 		"search_path = 'other', 'public'", "search_path = ''", "statement_timeout = 1", "lock_timeout = 1",
 		"idle_in_transaction_session_timeout = 1", "idle_session_timeout = 1", "default_transaction_isolation = 'serializable'",
-		"standard_conforming_strings = off", "check_function_bodies = off",
-	} {
+		"check_function_bodies = off",
+	}
+
+	// PostgreSQL 19 refuses this setting.
+	if count(t, dbtest.New(t).Pool, `select current_setting('server_version_num')::int / 10000`) < 19 {
+		settings = append(settings, "standard_conforming_strings = off")
+	}
+
+	for _, set := range settings {
 		t.Run(set, func(t *testing.T) {
 			t.Parallel()
 			checkRoleSetting(t, set)

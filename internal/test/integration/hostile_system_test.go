@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"maps"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -45,6 +46,11 @@ func TestSystemRoleSettingsDoNotMatter(t *testing.T) {
 	for name, set := range hostile {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			set := maps.Clone(set)
+			if set["standard_conforming_strings"] != "" && !newBundle(t).allowsOldStrings() {
+				delete(set, "standard_conforming_strings")
+			}
+
 			liveAsRole(t, set, pgx.QueryExecModeCacheStatement)
 		})
 	}

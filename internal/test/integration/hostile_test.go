@@ -145,11 +145,20 @@ func TestDatabaseThatIsNotUTF8IsRefused(t *testing.T) {
 func TestSimpleProtocolRequiresStandardConformingStrings(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
+	if !b.allowsOldStrings() {
+		t.Skip("this server always has standard-conforming strings")
+	}
+
 	pool := b.newPool(func(cfg *pgxpool.Config) {
 		cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 		cfg.ConnConfig.RuntimeParams["standard_conforming_strings"] = "off"
 	})
 	require.ErrorContains(t, b.runWorker(pool), "standard_conforming_strings")
+}
+
+// allowsOldStrings reports whether standard_conforming_strings can be turned off.
+func (b *bundle) allowsOldStrings() bool {
+	return one[int](b, `select current_setting('server_version_num')::int / 10000`) < 19
 }
 
 // requireRefused requires both a client and a worker to fail on this pool with an error that explains why.
