@@ -31,8 +31,23 @@ jobs:
       image: ${{ matrix.step != 'snapshot' && 'buildpack-deps:bookworm-scm' || '' }}
       # The step mail runs OpenSMTPD in a mount namespace.
       options: --init --shm-size=2g ${{ matrix.step == 'mail' && '--cap-add SYS_ADMIN --security-opt apparmor=unconfined' || '' }}
+    services:
+      kafka:
+        image: ${{ matrix.step == 'brokers' && 'apache/kafka:4.1.1' || '' }} # an empty name starts nothing
+        env:
+          KAFKA_NODE_ID: 1
+          KAFKA_PROCESS_ROLES: broker,controller
+          KAFKA_LISTENERS: PLAINTEXT://:9092,CONTROLLER://localhost:9093
+          KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka:9092
+          KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+          KAFKA_CONTROLLER_QUORUM_VOTERS: 1@localhost:9093
+          KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
+        options: >-
+          --health-cmd "/opt/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092 --list"
+          --health-interval 5s --health-timeout 30s --health-retries 20
     timeout-minutes: 360
     env:
+      NOTIFYQ_TEST_KAFKA_URL: ${{ matrix.step == 'brokers' && 'kafka://kafka:9092' || '' }}
       NOTIFYQ_POSTGRES_MAJORS: ${{ inputs.postgres-majors || '14 15 16 17 18 19' }}
     steps:
       - uses: actions/checkout@v5
