@@ -53,6 +53,7 @@ type claimRoom struct {
 	events int
 	bytes  int
 	probe  bool // claim the newest event, to test an endpoint whose circuit is open
+	spare  bool // only the spare slots are left
 }
 
 type claimResult struct {
@@ -120,14 +121,15 @@ func (c *claimer) step(ctx context.Context) bool {
 		return false
 	}
 
-	limit, bytes, recheckAt := c.relay.inFlight.room(now, allowed)
-	if limit == 0 {
+	room, recheckAt := c.relay.inFlight.room(now, allowed)
+	room.probe = probe
+	if room.events == 0 {
 		c.roomAlarm.Set(recheckAt)
 		return false
 	}
 
 	c.beginClaim()
-	result, err := c.claim(ctx, claimRoom{events: limit, bytes: bytes, probe: probe})
+	result, err := c.claim(ctx, room)
 	if err != nil {
 		c.noteFailure(err)
 		return false
@@ -146,7 +148,7 @@ func (c *claimer) step(ctx context.Context) bool {
 	for _, e := range result.events {
 		e.backlog = result.moreDue
 	}
-	ready, slow := c.prepareRuns(ctx, result.events, bytes-(maxBodyBytes-maxRunBytes))
+	ready, slow := c.prepareRuns(ctx, result.events, room.bytes-(maxBodyBytes-maxRunBytes))
 
 	c.relay.inFlight.add(result.events, result.moreDue)
 	for _, e := range ready {
@@ -176,10 +178,14 @@ func (c *claimer) claim(ctx context.Context, room claimRoom) (claimResult, error
 	}
 
 	claim := c.claimAnyTopic
-	if c.claimsByTopic(time.Now()) {
+	if room.spare || c.claimsByTopic(time.Now()) {
 		claim = c.claimByTopic
 	}
 	result, err := claim(ctx, room)
+	if room.spare && !result.moreDue { // a paced search may not have seen the backlog that filled the other slots
+		result.moreDue = true
+		result.full = true
+	}
 
 	if !promotes && c.relay.cfg.Store.OrderInUse() { // this claim has found the first ordered events
 		c.foundAll = false

@@ -23,7 +23,8 @@
 // A relay that takes every topic claims events in the order in which they fell due. If it has a filter, or a topic is failing, it
 // claims by topic instead: it searches for the topics with due events, and serves them in turn. Another topic's backlog then costs
 // one index entry. If an old snapshot or thousands of topics slow that search, it also follows new events with a cursor. Failing
-// topics get only part of the slots, because their events may hang until the timeout.
+// topics get only part of the slots, because their events may hang until the timeout. Before that first timeout, a few spare
+// slots serve the other topics.
 //
 // # Order
 //

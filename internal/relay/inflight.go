@@ -78,6 +78,7 @@ type inFlight struct {
 	clock    *timing.Clock
 	mu       sync.Mutex
 	size     int
+	spare    int // the last slots, which topics with a slow send may not take
 	events   map[*Event]struct{}
 	bytes    int
 	active   int           // events whose outcome the recorder does not have yet
@@ -134,25 +135,31 @@ const (
 // probeOverlap is how long a relay waits for an answer from an unavailable publisher before it tries another event too.
 const probeOverlap = 100 * time.Millisecond
 
-// room returns how many events, up to limit, and how many bytes to claim now. If no claim is possible or needed, events
-// is 0 and again is when to check next, if known.
+// room returns how many events, up to limit, and how many bytes to claim now. If no claim is possible or needed, the room
+// is empty and again is when to check next, if known.
 //
 // With a backlog, it waits until half of the capacity is free, or enough for an efficient claim. While the publisher is
 // unavailable, it allows one event in a claim. Abandoned sends use capacity once they outnumber the in-flight limit,
 // because nothing else bounds them.
-func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time.Time) {
+func (f *inFlight) room(now time.Time, limit int) (room claimRoom, again time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	free := f.freeSlots()
-	if now.Before(f.pausedUntil) || free <= 0 || f.bytes >= maxBodyBytes {
-		return 0, 0, f.pausedUntil
+	free := f.freeSlots() - f.spare
+	bytes := maxBodyBytes - f.bytes - f.spare*(maxBodyBytes/f.size)
+	spare := f.slow && (free <= 0 || bytes <= 0)
+	if spare {
+		free = f.freeSlots()
+		bytes = maxBodyBytes - f.bytes
+	}
+	if now.Before(f.pausedUntil) || free <= 0 || bytes <= 0 {
+		return claimRoom{}, f.pausedUntil
 	}
 
 	if f.pauses > 0 {
 		// The event in flight may get no answer because of its topic.
 		if next := f.claimedAt.Add(probeOverlap); len(f.events) > 0 && now.Before(next) {
-			return 0, 0, next
+			return claimRoom{}, next
 		}
 		free = 1
 	}
@@ -160,17 +167,17 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	// Unless a claim was requested, only a backlog needs one.
 	if !f.claimWanted {
 		if !f.moreDue {
-			return 0, 0, time.Time{}
+			return claimRoom{}, time.Time{}
 		}
 
 		lingerUntil := f.claimedAt.Add(linger)
 		if 2*free < f.size && free < efficientClaim && now.Before(lingerUntil) {
-			return 0, 0, lingerUntil
+			return claimRoom{}, lingerUntil
 		}
 	}
 
 	f.claimWanted = false
-	return min(free, limit), maxBodyBytes - f.bytes, time.Time{}
+	return claimRoom{events: min(free, limit), bytes: bytes, spare: spare}, time.Time{}
 }
 
 func (f *inFlight) freeSlots() int { return f.size - len(f.events) - max(f.abandoned-f.size, 0) }

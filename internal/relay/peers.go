@@ -64,7 +64,7 @@ func (f *inFlight) hasRoom(now time.Time) bool {
 	if f.draining || f.moreDue || f.slow || f.pauses > 0 || now.Sub(f.failedAt) < suspectFor {
 		return false
 	}
-	return f.freeSlots() > 0 && f.bytes < maxRunBytes
+	return f.freeSlots() > f.spare && f.bytes < maxRunBytes
 }
 
 func (f *inFlight) noteFailedSend(now time.Time) {
@@ -75,6 +75,11 @@ func (f *inFlight) noteFailedSend(now time.Time) {
 	signal(f.kick)
 }
 
+// isSlow requires the lock of inFlight.
+func (e *Event) isSlow(now time.Time) bool {
+	return !e.outcomeKnown && !e.startedAt.IsZero() && now.Sub(e.startedAt) > promptSend
+}
+
 // checkSlowSends notes whether any send has run for longer than promptSend.
 func (f *inFlight) checkSlowSends(now time.Time) {
 	f.mu.Lock()
@@ -82,7 +87,7 @@ func (f *inFlight) checkSlowSends(now time.Time) {
 
 	slow := false
 	for e := range f.events {
-		if !e.outcomeKnown && !e.startedAt.IsZero() && now.Sub(e.startedAt) > promptSend {
+		if e.isSlow(now) {
 			slow = true
 			break
 		}

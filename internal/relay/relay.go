@@ -140,6 +140,7 @@ type Relay struct {
 func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg, log: cfg.Logger.With("relayId", cfg.ID), background: semaphore.NewWeighted(1)}
 	r.inFlight = newInFlight(cfg.Concurrency, cfg.Clock)
+	r.inFlight.spare = spareSlots(&cfg)
 	r.claimer = newClaimer(r)
 	r.slowKeys = newSlowKeys()
 	r.recorder = newRecorder(r)

@@ -95,8 +95,11 @@ func (q *topicQueue) add(due []store.DueTopic) {
 	}
 }
 
-// divide shares limit events equally among the topics whose turn it is. allow may lower a topic's share.
-func (q *topicQueue) divide(limit int, allow func(topic topics.Topic, share int) int) []store.DueTopic {
+// A shareLimit may lower the number of events that a topic gets in one claim.
+type shareLimit func(topic topics.Topic, events int) int
+
+// divide shares limit events equally among the topics whose turn it is.
+func (q *topicQueue) divide(limit int, allow shareLimit) []store.DueTopic {
 	var shares []store.DueTopic
 	for i, topic := range q.turns {
 		if limit == 0 {
@@ -154,7 +157,12 @@ func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult
 		return claimResult{}, err
 	}
 
-	shares := c.topics.divide(room.events, c.relay.failing.limiter(c.relay.inFlight))
+	allow := c.relay.failing.limiter(c.relay.inFlight)
+	if room.spare {
+		allow = c.relay.inFlight.exceptSlowTopics(allow, time.Now())
+	}
+
+	shares := c.topics.divide(room.events, allow)
 	if len(shares) == 0 {
 		return claimResult{moreDue: len(c.topics.turns) > 0, full: true}, nil
 	}
@@ -168,6 +176,30 @@ func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult
 
 	c.topics.advance(shares, events, totalSize(events) >= room.bytes, room.probe)
 	return claimResult{events: events, moreDue: len(c.topics.turns) > 0}, nil
+}
+
+// spareSlots keeps a backlog from taking all slots, because a topic that hangs is known to fail only after its first timeout. A small
+// relay cannot afford that.
+func spareSlots(cfg *Config) int {
+	if cfg.Tenants || cfg.Concurrency < 256 {
+		return 0
+	}
+	return cfg.Concurrency / 16
+}
+
+// exceptSlowTopics gives no slot to a topic that has a slow send.
+func (f *inFlight) exceptSlowTopics(allow shareLimit, now time.Time) shareLimit {
+	slow := make(map[topics.Topic]bool)
+	for _, e := range f.pick(func(e *Event) bool { return e.isSlow(now) }) {
+		slow[e.Source()] = true
+	}
+
+	return func(topic topics.Topic, events int) int {
+		if slow[topic] {
+			return 0
+		}
+		return allow(topic, events)
+	}
 }
 
 // findTopics queues the topics that have due events.
@@ -319,8 +351,8 @@ const (
 // such as a change of permissions, may break more of them.
 const healthyShare = 7.0 / 8
 
-// limiter returns a function that lowers the number of events that a topic gets in one claim.
-func (f *failingTopics) limiter(inFlight *inFlight) func(topic topics.Topic, events int) int {
+// limiter applies these shares to one claim.
+func (f *failingTopics) limiter(inFlight *inFlight) shareLimit {
 	if !f.exist(time.Now()) {
 		return func(_ topics.Topic, events int) int { return events }
 	}

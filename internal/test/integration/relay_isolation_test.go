@@ -95,3 +95,28 @@ func TestEndpointIsNotDisabledByRetriesOfPoisonEvents(t *testing.T) {
 	require.NoError(t, r.stop()) // writes the last report
 	require.Zero(t, b.count("@webhook_endpoints where disabled_at is not null"))
 }
+
+func TestBacklogThatBeginsToHangDelaysNoOtherTopic(t *testing.T) {
+	t.Parallel()
+	for _, topics := range []string{"", "@application"} {
+		b := newBundle(t)
+		b.backlog(600, "silent")
+
+		answer := make(chan struct{})
+		p := newPost(func(_ context.Context, e notifyq.Event) error {
+			if e.Topic == "silent" {
+				<-answer
+			}
+			return nil
+		})
+		r := b.relay(p, taking(topics), func(c *notifyq.RelayConfig) { c.Concurrency = 500 })
+		b.next(p)
+
+		b.awaitPublished(b.publish(100)...)
+		b.awaitPublished(b.publish(3, orderedBy("a"))...)
+		require.Zero(t, r.relay.Stats().Failed)
+
+		close(answer)
+		require.Eventually(t, func() bool { return r.relay.Stats().Published == 703 }, patience, poll)
+	}
+}
