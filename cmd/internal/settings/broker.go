@@ -33,7 +33,7 @@ func brokerRows(s *Settings) []setting {
 	return group(
 		groupBroker,
 		row("OUTBOX_BROKER_URL", "", brokerURL(&s.BrokerURL),
-			"NATS, Kafka or RabbitMQ server that receives the application's events; without a provider, the worker only publishes events").asSecret(),
+			"NATS, Kafka or RabbitMQ server that receives the application's events; without a provider, the worker only publishes events and purges tenants").asSecret(),
 		row("OUTBOX_BROKER_TOPICS", "", brokerTopics(&s.BrokerTopics),
 			"topics that go to the broker and not to WEBHOOK_URL; defaults to @application with OUTBOX_BROKER_URL; set it on workers without that URL too"),
 	)
@@ -90,7 +90,11 @@ func brokerTopics(into *string) value {
 		// These indicate a placeholder, another syntax for lists or a pasting error. The parser has dropped the spaces around items.
 		items := filter.String()
 		if strings.ContainsAny(items, `<[;|"'`) || strings.ContainsFunc(items, func(r rune) bool { return !strconv.IsPrint(r) }) {
-			return errors.New("must separate topics with commas, and have no quotes, brackets or invisible characters")
+			rule := "must separate topics with commas, and have no quotes, brackets or invisible characters"
+			if mistakes := filter.Mistakes(); len(mistakes) > 0 && strings.Contains(items, "|") {
+				rule += "; " + mistakes[0]
+			}
+			return errors.New(rule)
 		}
 		if takesNothing(filter) {
 			return errors.New("must not exclude every topic that it lists; the last pattern that matches decides")
@@ -139,6 +143,10 @@ func (c *checker) checkBroker() {
 		s.BrokerURL = ""
 		s.BrokerTopics = ""
 		return
+	}
+
+	for _, mistake := range s.brokerFilter().Mistakes() {
+		c.warn("OUTBOX_BROKER_TOPICS: " + mistake)
 	}
 
 	if s.WebhookURL != "" {

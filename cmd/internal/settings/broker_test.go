@@ -25,6 +25,7 @@ func TestBrokerAndWebhookDivideTheTopics(t *testing.T) {
 		{toBroker, "@application", "*,-@application", false},
 		{"OUTBOX_BROKER_TOPICS=@application", "@application", "*,-@application", false},
 		{"OUTBOX_BROKER_TOPICS=order.*,-order.viewed" + toBroker, "order.*,-order.viewed", "*,-order.*,order.viewed", false},
+		{"OUTBOX_BROKER_TOPICS=order.*,", "order.*,", "*,-order.*", false},
 		{"OUTBOX_BROKER_TOPICS=notification.failed" + toBroker, "notification.failed", "*,-notification.failed", true},
 	} {
 		s, _ := loadFields(t, RoleWorker, c.environ+toWebhook)
@@ -100,6 +101,10 @@ func TestMistakesWithABrokerNameTheRemedy(t *testing.T) {
 		"OUTBOX_TOPICS=x":                             "did you mean OUTBOX_BROKER_TOPICS?",
 		list + "order.>":                              "error: OUTBOX_BROKER_TOPICS: must use * as the wildcard",
 		list + "nats://u:canary*x@h":                  "belongs in OUTBOX_BROKER_URL",
+		list + ",,":                                   "error: OUTBOX_BROKER_TOPICS: must list at least one topic",
+		list + `order\..*` + toBroker:                 "did you mean `order.*`?",
+		list + "^order" + toWebhook:                   "did you mean `order*`?",
+		list + "(a|b)":                                "did you mean `a,b`?",
 		list + "order.paid,-order.*":                  "must not exclude every topic",
 		list + strings.Repeat("x", 2049):              "must be at most 2048 bytes",
 		list + "order.*":                              "is ignored because neither",

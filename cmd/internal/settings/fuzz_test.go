@@ -20,6 +20,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add("PROVIDER_EMAIL", "ses", false)
 	f.Add("PROVIDER_SMS_RATE_PER_SECOND", "0.5", false)
 	f.Add("PROVIDER_URL", "https://u:p@h/x", true)
+	f.Add("OUTBOX_BROKER_TOPICS", `order\..*,(a|b),`, false)
 	f.Fuzz(func(t *testing.T, name, value string, api bool) {
 		o := Options{Role: RoleWorker}
 		if api {

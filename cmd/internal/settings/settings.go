@@ -30,9 +30,10 @@ type Settings struct {
 	DatabaseHints   notifyq.DatabaseHints
 	DatabasePoolMax int
 
-	// The files that supplied DatabaseURL and DatabaseReadURL, if they can be read again.
+	// The files that supplied DatabaseURL, DatabaseReadURL and BrokerURL, if they can be read again.
 	DatabaseURLFile     string
 	DatabaseReadURLFile string
+	BrokerURLFile       string
 
 	Host     string
 	Port     int // 0 picks a free port
@@ -222,6 +223,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	s := &Settings{
 		DatabaseURLFile:     rereadableFile(given, "DATABASE_URL"),
 		DatabaseReadURLFile: rereadableFile(given, "DATABASE_READ_URL"),
+		BrokerURLFile:       rereadableFile(given, "OUTBOX_BROKER_URL"),
 	}
 
 	rows := table(s)

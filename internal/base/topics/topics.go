@@ -45,7 +45,8 @@ type rule struct {
 	excludes bool
 }
 
-// Parse reads a list such as "order.*, -order.viewed". Its errors state a rule, and follow the name of the field.
+// Parse reads a list such as "order.*, -order.viewed". A line break also separates items, and empty ones are skipped.
+// Its errors state a rule, and follow the name of the field.
 func Parse(text string) (Filter, error) {
 	if text == "" {
 		return Filter{}, nil
@@ -58,24 +59,34 @@ func Parse(text string) (Filter, error) {
 	}
 
 	var filter Filter
-	for item := range strings.SplitSeq(text, ",") {
-		pattern, excludes := strings.CutPrefix(strings.TrimSpace(item), "-")
+	for item := range strings.FieldsFuncSeq(text, isSeparator) {
+		item = strings.TrimSpace(item)
+		if item == "" {
+			continue
+		}
+
+		pattern, excludes := strings.CutPrefix(item, "-")
 		if err := checkPattern(pattern); err != nil {
 			return Filter{}, err
 		}
 		filter.rules = append(filter.rules, rule{pattern: pattern, excludes: excludes})
 	}
 
+	if filter.IsZero() { // it would take every topic
+		return Filter{}, errors.New("must list at least one topic, or * for all")
+	}
 	if filter.rules[0].excludes {
 		return Filter{}, errors.New(`must start with the topics to take, as in "*,-order.viewed"`)
 	}
 	return filter, nil
 }
 
+func isSeparator(r rune) bool { return r == ',' || r == '\n' || r == '\r' }
+
 func checkPattern(pattern string) error {
 	switch {
 	case pattern == "":
-		return errors.New("must not have an empty item")
+		return errors.New("must have a topic after each -")
 	case pattern[0] == '-':
 		return errors.New("must not have an item that starts with --")
 	case strings.ContainsFunc(pattern, unicode.IsControl):
@@ -85,7 +96,7 @@ func checkPattern(pattern string) error {
 	case strings.Contains(strings.TrimSuffix(pattern, "*"), "*"):
 		return fmt.Errorf("may have * only at the end of a topic, unlike %q", pattern)
 	case strings.HasSuffix(pattern, ">") || strings.HasSuffix(pattern, "#"): // the wildcards of NATS and RabbitMQ
-		return fmt.Errorf("must use * as the wildcard, unlike %q", pattern)
+		return fmt.Errorf("must use * as the wildcard, unlike %q; write %q", pattern, respell(pattern))
 	case pattern[0] == '@' && pattern != Own && pattern != Application:
 		return fmt.Errorf("may use %s or %s, but not %q", Own, Application, pattern)
 	}
@@ -119,7 +130,7 @@ func (r rule) matches(topic Topic) bool {
 	return topic.Name == r.pattern
 }
 
-// String returns the filter in the form that Parse reads.
+// String returns the filter in the form that Parse reads. Relays register it, so 0.7.0 must be able to parse it too.
 func (f Filter) String() string {
 	items := make([]string, len(f.rules))
 	for i, r := range f.rules {

@@ -41,10 +41,50 @@ func TestTheLastMatchingPatternDecides(t *testing.T) {
 
 func TestLikelyMistakesAreRefused(t *testing.T) {
 	t.Parallel()
-	for _, text := range []string{" ", "a,", "a b", "*.paid", "order.>", "order.#", "-a", "@app", "a\x00", "\xff", strings.Repeat("a", MaxBytes+1)} {
+	for _, text := range []string{" ", ",", " ,\n,", ",-a", "a,-", "a b", "*.paid", "order.>", "order.#", "-a", "@app", "a\x00", "\xff", strings.Repeat("a", MaxBytes+1)} {
 		_, err := Parse(text)
 		require.Error(t, err, "%q", text)
 	}
+}
+
+func TestEmptyItemsAreSkipped(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"a*,-ab,", ",a*,,-ab", " a* , -ab , ", "a*,\r\n-ab,\r\n", "a*\n-ab\n"} {
+		require.Equal(t, "a*,-ab", parse(t, text).String(), "%q", text)
+	}
+}
+
+func TestForeignSyntaxGetsOurSpelling(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`order\..*`:     "order.*",
+		`order\\..*`:    "order*",
+		`order..*`:      "order.*",
+		`order-.*`:      "order-*",
+		`.*`:            "*",
+		`^order`:        "order*",
+		`^order\.paid$`: "order.paid",
+		`order.+`:       "order.*",
+		`order.\w+`:     "order.*",
+		`order.[a-z]*`:  "order.*",
+		`(a|b)`:         "a,b",
+		`(a|b)\..*`:     "a.*,b.*",
+		`*,-a|b`:        "-a,-b",
+		`order.#.paid`:  "order.*",
+		`order/+`:       "order/*",
+		`order.%`:       "order.*",
+	} {
+		filter := parse(t, text)
+		require.Equal(t, text, filter.String())
+		require.Len(t, filter.Mistakes(), 1, text)
+		require.Contains(t, filter.Mistakes()[0], "did you mean `"+want+"`?")
+	}
+
+	right := `*,order.*,order*,-order.viewed,@notifyq,a/b:c,App\Events\*,App\Shipped,Order+Paid,$SYS.*,c#.built,заказ.*`
+	require.Empty(t, parse(t, right).Mistakes())
+
+	_, err := Parse("order.>")
+	require.ErrorContains(t, err, `write "order.*"`)
 }
 
 func TestOverlaps(t *testing.T) {
@@ -67,11 +107,17 @@ func FuzzAFilterAndItsRestDivideAllTopics(f *testing.F) {
 	f.Add("@notifyq", "a", true)
 	f.Add("*,--a", "-a", false)
 	f.Add("", "a", false)
+	f.Add(",a,\n-b,", "a", false)
+	f.Add(`^(a|b)\..*`, "a", false)
 	f.Fuzz(func(t *testing.T, text, name string, own bool) {
 		filter, err := Parse(text)
 		if err != nil || len(text) > MaxBytes/2 {
 			return
 		}
+
+		require.Equal(t, text == "", filter.IsZero())
+		require.NotRegexp(t, `^,|,,|,$|\s`, filter.String(), "0.7.0 could not parse it")
+		require.Len(t, filter.Rest().Mistakes(), len(filter.Mistakes()))
 
 		rest := parse(t, filter.Rest().String())
 		topic := Topic{Name: name, Own: own}
