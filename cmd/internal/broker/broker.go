@@ -30,7 +30,7 @@ type publisher interface {
 // Broker is a publisher that logs why events fail. A relay does not, because it cannot know that a publisher's errors are free of
 // secrets and personal data.
 type Broker struct {
-	publisher
+	*rotating
 	registration.Slot // the publisher's, by which Health tells brokers apart
 
 	log *slog.Logger
@@ -50,7 +50,7 @@ func Open(url string, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 
-	return &Broker{publisher: p, Slot: destinationOf(p), log: log}, nil
+	return &Broker{rotating: newRotating(p, url, log), Slot: destinationOf(p), log: log}, nil
 }
 
 func destinationOf(p notifyq.Publisher) registration.Slot {
@@ -76,7 +76,7 @@ func open(url string, log *slog.Logger) (publisher, error) {
 
 // Start implements notifyq.Publisher.
 func (b *Broker) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
-	sent, err := b.publisher.Start(ctx, e)
+	sent, err := b.rotating.Start(ctx, e)
 	if err != nil {
 		b.logFailure(ctx, e.Topic, err)
 		return nil, err

@@ -42,6 +42,8 @@ func TestInvalidURLGetsARuleWithoutItsText(t *testing.T) {
 		"nats://u:1?canary@127.0.0.1:1":                   "percent-encoded",
 		"nats://u:1#canary@127.0.0.1:1":                   "percent-encoded",
 		"nats://u:1,canary@127.0.0.1:1":                   "percent-encoded",
+		"nats://,":                                        "must include a host",
+		"nats://u:canary@127.0.0.1:1,::1":                 "in brackets",
 		"nats://127.0.0.1:65536":                          "ports from 1 to 65535",
 		"nats://127.0.0.1:1?subject_prefix=a.?stream=A":   "with &",
 		"nats://127.0.0.1:1/canary":                       "use ?stream=",
@@ -79,6 +81,7 @@ func TestFailuresAreLoggedOnceForEachTopicAndInterval(t *testing.T) {
 func FuzzParseNATS(f *testing.F) {
 	f.Add("nats://u:p@a:4222,tls://b?stream=SHOP&subject_prefix=shop.")
 	f.Add("nats://u:1?x@a")
+	f.Add("tls://u:p@a, [::1]:4222,?stream=SHOP")
 	f.Fuzz(func(t *testing.T, address string) {
 		if strings.Contains(address, "file") || strings.Contains(address, "%") { // it could name any file
 			return
@@ -88,9 +91,20 @@ func FuzzParseNATS(f *testing.F) {
 		if err != nil {
 			return
 		}
-		require.True(t, strings.HasPrefix(address, cfg.URL))
+
+		again, err := parseNATS(cfg.URL)
+		require.NoError(t, err)
+		require.Equal(t, cfg.URL, again.URL)
+
+		list, query, _ := strings.Cut(address, "?")
+		if strings.Count(list, "://") == 1 {
+			first, _, _ := strings.Cut(cfg.URL, ",")
+			for server := range strings.SplitSeq(cfg.URL, ",") {
+				require.Equal(t, userInfo.FindString(first), userInfo.FindString(server))
+			}
+		}
 		require.False(t, strings.ContainsAny(cfg.URL, "?#"))
-		require.NotContains(t, address[len(cfg.URL):], "@", "a part of the login was taken for a parameter")
+		require.NotContains(t, query, "@", "a part of the login was taken for a parameter")
 	})
 }
 

@@ -31,7 +31,7 @@ const (
 var (
 	natsParameters = []string{"stream", "subject_prefix", "credsfile", "cacertfile", "certfile", "keyfile"}
 
-	errMalformedNATS = errors.New("is malformed; write nats://user:password@host:4222,nats://… with special characters percent-encoded")
+	errMalformedNATS = errors.New("is malformed; write nats://user:password@host-1:4222,host-2:4222 with special characters percent-encoded")
 
 	errNATSNotConnected = errors.New("nats: not connected")
 	errNATSFiles        = errors.New("nats: a file that the URL names has become unreadable; restore it")
@@ -148,9 +148,9 @@ func natsFieldError(invalid *notifyq.InvalidError) error {
 	}
 }
 
-// parseNATS reads a URL such as nats://a:4222,nats://b:4222?stream=SHOP. Its errors never quote it.
+// parseNATS reads a URL such as nats://a:4222,b:4222?stream=SHOP. Its errors never quote it.
 func parseNATS(address string) (nats.Config, error) {
-	servers, query, _ := strings.Cut(address, "?")
+	list, query, _ := strings.Cut(address, "?")
 	if strings.Contains(query, "@") || strings.Contains(address, "#") {
 		return nats.Config{}, errMalformedNATS
 	}
@@ -158,10 +158,9 @@ func parseNATS(address string) (nats.Config, error) {
 		return nats.Config{}, errors.New("must separate its parameters with &")
 	}
 
-	for server := range strings.SplitSeq(servers, ",") {
-		if err := checkNATSServer(strings.TrimSpace(server)); err != nil {
-			return nats.Config{}, err
-		}
+	servers, err := natsServers(list)
+	if err != nil {
+		return nats.Config{}, err
 	}
 
 	params, err := url.ParseQuery(query)
@@ -184,11 +183,41 @@ func parseNATS(address string) (nats.Config, error) {
 	}
 
 	return nats.Config{
-		URL:           servers,
+		URL:           strings.Join(servers, ","),
 		Options:       options,
 		SubjectPrefix: params.Get("subject_prefix"),
 		Stream:        params.Get("stream"),
 	}, nil
+}
+
+// natsServers returns a complete URL for each server. In tls://user:password@a,b, the host b gets the scheme and the login of the
+// URL before it. A server with its own scheme has only its own login.
+func natsServers(list string) ([]string, error) {
+	var servers []string
+	var schemeAndLogin string
+	for server := range strings.SplitSeq(list, ",") {
+		server = strings.TrimSpace(server)
+		scheme, rest, isComplete := strings.Cut(server, "://")
+
+		switch {
+		case server == "":
+			continue
+		case isComplete:
+			schemeAndLogin = scheme + "://" + rest[:strings.LastIndex(rest, "@")+1]
+		case len(servers) == 0 || strings.Contains(server, "@"): // the comma may be a part of a password
+			return nil, errMalformedNATS
+		case strings.Count(server, ":") > 1 && server[0] != '[':
+			return nil, errors.New("must have IPv6 addresses in brackets, as in [::1]:4222")
+		default:
+			server = schemeAndLogin + server
+		}
+
+		if err := checkNATSServer(server); err != nil {
+			return nil, err
+		}
+		servers = append(servers, server)
+	}
+	return servers, nil
 }
 
 // checkNATSServer is stricter than the client, which ignores a path, and would take a part of a password for a host.

@@ -170,10 +170,53 @@ func TestNATSUsesTheCertificatesInItsURL(t *testing.T) {
 		trusting: "client certificate if it requires one",
 		trusting + "&certfile=" + file("client.pem") + "&keyfile=" + file("client.key"): "JetStream is off", // so it has connected
 	} {
-		b, err := Open("tls://"+running.Addr().String()+query, slog.New(slog.DiscardHandler))
+		b, err := Open("tls://"+running.Addr().String()+","+query, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		err = b.Ping(t.Context())
 		b.Close()
 		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestNATSHostsShareTheSchemeAndLogin(t *testing.T) {
+	t.Parallel()
+	for address, want := range map[string]string{
+		"nats://a,b":                       "nats://a,nats://b",
+		"tls://u:p%2C@a:1 , b:2,?stream=S": "tls://u:p%2C@a:1,tls://u:p%2C@b:2",
+		"nats://token@[::1]:1,,[::2]/":     "nats://token@[::1]:1,nats://token@[::2]/",
+		"nats://u:p@a,nats://b":            "nats://u:p@a,nats://b",
+		"nats://u:p@a,tls://v:q@b,c":       "nats://u:p@a,tls://v:q@b,tls://v:q@c",
+	} {
+		cfg, err := parseNATS(address)
+		require.NoError(t, err, address)
+		require.Equal(t, want, cfg.URL)
+	}
+}
+
+func TestNATSLogsInAtTheSecondHostWhileTheFirstIsDown(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, rabbittest.WriteCertificates(dir))
+	secure, err := server.GenTLSConfig(&server.TLSConfigOpts{
+		CertFile: filepath.Join(dir, "server.pem"),
+		KeyFile:  filepath.Join(dir, "server.key"),
+	})
+	require.NoError(t, err)
+
+	for address, options := range map[string]*server.Options{
+		"nats://ann:secret@HOSTS": {Username: "ann", Password: "secret"},
+		"tls://token@HOSTS?cacertfile=" + filepath.Join(dir, "ca.pem"): {
+			Authorization: "token",
+			TLSConfig:     secure,
+			TLSTimeout:    time.Minute.Seconds(),
+		},
+	} {
+		first := runNATS(t, &server.Options{})
+		hosts := first.Addr().String() + ", " + runNATS(t, options).Addr().String()
+		first.Shutdown()
+
+		cfg, err := parseNATS(strings.Replace(address, "HOSTS", hosts, 1))
+		require.NoError(t, err)
+		requireConnects(t, startPatiently(t, cfg))
 	}
 }
