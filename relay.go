@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
@@ -42,7 +43,8 @@ type RelayConfig struct {
 	// them. Each event goes to one relay, so give different publishers different topics.
 	//
 	// A final * matches any text, and a leading - excludes. "@application" matches the application's events, and "@notifyq"
-	// the others. The last pattern that matches decides. The limit is 4,096 bytes.
+	// the others. The last pattern that matches decides. The limit is 4,096 bytes. A pattern that looks like a regular
+	// expression is logged as a warning.
 	Topics string
 
 	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is the Client's, or else "notifyq".
@@ -106,7 +108,10 @@ type RelayConfig struct {
 	// clock replaces the system clock in tests.
 	clock *timing.Clock
 	testOptions
+	relayOptions
 }
+
+type relayOptions = core.Hidden[core.RelayOptions]
 
 // Relay publishes events from the transactional outbox: job outcomes recorded by workers, and application events from
 // [Client.PublishTx]. Any number of relays can share a database. Delivery is at least once, because an event is marked
@@ -120,6 +125,7 @@ type Relay struct {
 	log                  *slog.Logger
 	engine               atomic.Pointer[relay.Relay]     // nil before Run
 	listener             atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
+	newPurge             chan struct{}
 	started              atomic.Bool
 	embedded             bool // it runs inside a worker, which registers its settings
 	usesEndpointSchedule bool // Retry is unset, so Endpoint.Schedule applies
@@ -158,10 +164,22 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 		pool:                 pool,
 		store:                s,
 		log:                  cfg.Logger.With("relayId", cfg.ID),
+		newPurge:             make(chan struct{}, 1),
 		usesEndpointSchedule: schedule,
 	}
 	r.peer = listen.NewPeer(store.KindEvents, "outbox "+filter.String(), relayLoop{r})
+	r.warnOfTopicMistakes()
 	return r, nil
+}
+
+func (r *Relay) warnOfTopicMistakes() {
+	if core.Of(&r.cfg).TopicsReviewed {
+		return
+	}
+
+	for _, mistake := range r.topics.Mistakes() {
+		r.log.Warn("operation.warning", "action", "check topics", "warning", "RelayConfig.Topics: "+mistake)
+	}
 }
 
 // relayLoop implements listen.Loop. A worker may listen before its relays have started.
@@ -268,6 +286,10 @@ func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) rela
 		removeWaker := r.cfg.Client.relayWakers.addPeer(r.peer)
 		defer removeWaker()
 	}
+	if r.cfg.Client != nil && r.runsPurges() {
+		removeWaker := r.cfg.Client.redriveWakers.add(r.wakePurges)
+		defer removeWaker()
+	}
 	if !r.cfg.PollOnly {
 		waitForListener := r.listen(ctx, ownPool)
 		defer waitForListener()
@@ -321,6 +343,7 @@ func (r *Relay) settings() []registration.Setting {
 	return append(all, registration.Outbox(&registration.Relay{
 		Topics:    r.topics.String(),
 		Publisher: cleanText(publisherType, maxTextBytes),
+		Purges:    r.runsPurges(),
 	}))
 }
 
@@ -338,11 +361,17 @@ func eventRetentionSettings(published, parked time.Duration) []registration.Sett
 
 // listen wakes the relay on a NOTIFY from another process.
 func (r *Relay) listen(ctx context.Context, ownPool *pgxpool.Pool) (wait func()) {
+	wake := map[string]func(){}
+	if r.runsPurges() {
+		wake[store.KindRedrives] = r.wakePurges
+	}
+
 	e := r.engine.Load()
 	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{
 		Store:  r.store,
 		Logger: r.log,
 		Send:   dbpool.Notifier(e.BackgroundCall, r.store, ownPool),
+		Wake:   wake,
 		Peers:  []*listen.Peer{r.peer},
 	})
 
@@ -355,6 +384,20 @@ func (r *Relay) wake() {
 	if e := r.engine.Load(); e != nil {
 		e.Wake()
 	}
+}
+
+func (r *Relay) runsPurges() bool { return core.Of(&r.cfg).PurgeEvery > 0 }
+
+func (r *Relay) wakePurges() {
+	select {
+	case r.newPurge <- struct{}{}:
+	default:
+	}
+}
+
+func (r *Relay) tasksWithPurges(db maintenance.Database) []maintenance.Task {
+	keep := retention.Policy{Events: r.cfg.EventRetention, ParkedEvents: r.cfg.ParkedRetention}
+	return append(keep.Tasks(db), maintenance.PurgeTask(db, core.Of(&r.cfg).PurgeEvery, r.newPurge))
 }
 
 // wakeOthers wakes all relays, for events that this one does not take.
@@ -407,6 +450,9 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Clock:           r.cfg.clock,
 	}
 
+	if r.runsPurges() {
+		cfg.Tasks = r.tasksWithPurges
+	}
 	if p, ok := r.cfg.Publisher.(EndpointPublisher); ok {
 		cfg.Endpoint = func(e *relay.Event) relay.Endpoint { return r.engineEndpoint(p.Endpoint(eventOf(e))) }
 		cfg.Only = r.engineEndpoint(onlyEndpoint(r.cfg.Publisher))

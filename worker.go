@@ -160,6 +160,9 @@ func (w *Worker) Run(ctx context.Context) error {
 	if !w.started.CompareAndSwap(false, true) {
 		return invalid("Worker", "must be run only once")
 	}
+	if w.cfg.outboxOnly() {
+		return w.runOutboxOnly(ctx)
+	}
 
 	ownPool, closeOwn, err := w.openPool(ctx, w.poolSize())
 	if err != nil {
@@ -181,6 +184,14 @@ func (w *Worker) Run(ctx context.Context) error {
 
 	w.detectEngine(ctx, ownPool)
 	return w.workWithRelays(ctx, ownPool)
+}
+
+func (w *Worker) runOutboxOnly(ctx context.Context) error {
+	stopWatching := context.AfterFunc(ctx, func() { w.stopped.Store(true) })
+	defer stopWatching()
+
+	w.log.InfoContext(ctx, "worker.outbox_only")
+	return w.relay.Run(ctx)
 }
 
 // poolSize returns the number of connections in the worker's main pool.
@@ -684,6 +695,16 @@ type DeliveryCounts struct {
 
 // Stats returns the worker's counters without querying the database.
 func (w *Worker) Stats() WorkerStats {
+	if w.cfg.outboxOnly() {
+		relay := w.relay.Stats()
+		return WorkerStats{
+			PolledAt:  relay.PolledAt,
+			Draining:  w.stopped.Load(),
+			Listening: relay.Listening,
+			Relay:     relay,
+		}
+	}
+
 	stats := WorkerStats{Draining: w.stopped.Load(), Listening: w.listening()}
 	if w.tenantRelay != nil {
 		stats.TenantWebhooks = w.tenantRelay.Stats()

@@ -62,7 +62,7 @@ type ProviderConfig struct {
 	Name string
 }
 
-// WorkerConfig configures a [Worker]. Only Providers is required.
+// WorkerConfig configures a [Worker]. It needs Providers, a Publisher or MaintenanceOnly.
 type WorkerConfig struct {
 	// Providers maps each channel to its provider. Jobs of other channels are left to other workers.
 	Providers map[Channel]ProviderConfig
@@ -210,6 +210,9 @@ type WorkerConfig struct {
 	RequestEvents bool
 
 	// Publisher, if set, runs a [Relay] inside the worker. It turns on RecordEvents, unless Relay.Topics excludes those events.
+	//
+	// Without Providers and MaintenanceOnly, the worker only publishes events, deletes old ones and purges tenants. It never
+	// recovers or expires a job, and [Client.Health] counts it as a relay.
 	Publisher Publisher
 
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
@@ -303,14 +306,25 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 	}
 
 	relayCfg.Publisher = cfg.Publisher
+	if cfg.outboxOnly() {
+		relayCfg.PollOnly = cfg.PollOnly
+		relayCfg.EventRetention = cfg.EventRetention
+		relayCfg.ParkedRetention = cfg.ParkedRetention
+		core.Of(&relayCfg).PurgeEvery = cfg.RecoveryInterval
+	}
+
 	relay, err := NewRelay(pool, relayCfg)
 	if err != nil {
 		return nil, fmt.Errorf("Relay: %w", err)
 	}
 
-	relay.embedded = true
+	relay.embedded = !cfg.outboxOnly()
 	return relay, nil
 }
+
+// outboxOnly reports whether the worker runs only its relay. An engine would recover and expire other workers' jobs, and
+// might not record their events.
+func (cfg *WorkerConfig) outboxOnly() bool { return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly }
 
 // maxBatch is the largest BatchSize.
 const maxBatch = 10_000
@@ -509,8 +523,8 @@ func (cfg *WorkerConfig) validateProviders() error {
 	switch {
 	case cfg.MaintenanceOnly && len(cfg.Providers) > 0:
 		return invalid("Providers", "must be empty when MaintenanceOnly is set")
-	case !cfg.MaintenanceOnly && len(cfg.Providers) == 0:
-		return invalid("Providers", "must name at least one channel")
+	case cfg.outboxOnly():
+		return cfg.validateOutboxOnly()
 	}
 
 	for channel, provider := range cfg.Providers {
@@ -528,6 +542,21 @@ func (cfg *WorkerConfig) validateProviders() error {
 		}
 	}
 
+	return nil
+}
+
+// validateOutboxOnly refuses work that the relay would not do, and the signs of a forgotten provider.
+func (cfg *WorkerConfig) validateOutboxOnly() error {
+	const rule = "must name at least one channel"
+
+	switch {
+	case cfg.Publisher == nil:
+		return invalid("Providers", rule+", unless Publisher or MaintenanceOnly is set")
+	case cfg.hasPrepareHook() || cfg.hasResolveHook() || len(cfg.RateLimits) > 0:
+		return invalid("Providers", rule+" to use Prepare, Resolve or RateLimits")
+	case cfg.Retention != 0 || cfg.AuditRetention != 0 || cfg.RequestEvents || cfg.TenantWebhooks != nil || len(cfg.Settings) > 0:
+		return invalid("Providers", rule+" to use Retention, AuditRetention, RequestEvents, TenantWebhooks or Settings, unless MaintenanceOnly is set")
+	}
 	return nil
 }
 

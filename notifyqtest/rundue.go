@@ -41,6 +41,9 @@ const (
 // jobs unless cfg.Prepare renders them. Events stay pending if cfg.Relay.Topics excludes them, or if they are ordered
 // behind an event that is not published.
 //
+// With only a Publisher, RunDue publishes events and finishes tenants' purges, and neither delivers nor expires jobs. If jobs are
+// due and the schema has no event or purge, it returns an error for the missing provider.
+//
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
 	if pool == nil {
@@ -67,6 +70,10 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 		return err
 	}
 
+	if err := checkForgottenProvider(ctx, pool, &cfg); err != nil {
+		return err
+	}
+
 	workerCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -76,6 +83,25 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	err = awaitIdle(ctx, pool, cfg, done)
 	cancel()
 	return errors.Join(err, <-done)
+}
+
+func isOutboxOnly(cfg *notifyq.WorkerConfig) bool {
+	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly
+}
+
+func checkForgottenProvider(ctx context.Context, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) error {
+	if !isOutboxOnly(cfg) {
+		return nil
+	}
+
+	forgotten, err := storeOf(cfg.Schema).OnlyJobsDue(ctx, pool)
+	if err != nil {
+		return fmt.Errorf("notifyqtest: look for due jobs: %w", err)
+	}
+	if forgotten {
+		return &notifyq.InvalidError{Field: "Providers", Rule: "must name at least one channel, because jobs are due and there are no events"}
+	}
+	return nil
 }
 
 // sequentialConfig returns cfg for a worker that polls quickly and runs one job at a time.
@@ -90,6 +116,10 @@ func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
 	if cfg.Publisher != nil {
 		cfg.Relay.PollInterval = pollEvery
 		cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
+
+		options := testmode.Get(&cfg.Relay)
+		options.DisableHeartbeat = true
+		testmode.Set(&cfg.Relay, options)
 	}
 
 	cfg.Providers = maps.Clone(cfg.Providers)
@@ -199,18 +229,27 @@ func awaitIdle(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig
 	}
 }
 
-// anythingDue reports whether a worker with cfg has a job or an event to work on.
-func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) (bool, error) {
+// countQueueWork counts the due jobs, or the purges for a worker that leaves jobs alone.
+func countQueueWork(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) (int, error) {
+	if isOutboxOnly(cfg) {
+		purges, err := queue.PurgingTenants(ctx, pool)
+		return len(purges), err
+	}
+
 	channels := make([]string, 0, len(cfg.Providers))
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))
 	}
+	return countDueJobs(ctx, queue, pool, channels, hooksOf(cfg))
+}
 
-	jobs, err := countDueJobs(ctx, queue, pool, channels, hooksOf(cfg))
+// anythingDue reports whether a worker with cfg has anything to work on.
+func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) (bool, error) {
+	work, err := countQueueWork(ctx, queue, pool, cfg)
 	if err != nil {
 		return false, err
 	}
-	if jobs > 0 {
+	if work > 0 {
 		return true, nil
 	}
 

@@ -2,6 +2,9 @@ package e2e_test
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -214,6 +217,14 @@ func TestSystemWorkerWithoutAProviderOnlyRelays(t *testing.T) {
 		return err == nil && health.Level == notifyq.HealthOK
 	})
 
+	_, err = db.Pool.Exec(t.Context(), "select "+s.table("publish")+"('order.paid', '1', tenant => 'dune')")
+	require.NoError(t, err)
+	_, err = client.PurgeTenant(t.Context(), "dune", notifyq.Operation{Actor: "ann", Reason: "left"})
+	require.NoError(t, err)
+	_, err = db.Pool.Exec(t.Context(), "update "+s.table("tenant_purges")+" set started_at = started_at - interval '1 minute'")
+	require.NoError(t, err)
+	until(t, "the tenant is purged", func() bool { return s.events("tenant = 'dune'") == 0 })
+
 	worker.stopping()
 	require.Zero(t, worker.code())
 	require.Equal(t, 1, worker.logged("relay.drained", ""))
@@ -223,6 +234,32 @@ func TestSystemWorkerWithoutAProviderOnlyRelays(t *testing.T) {
 	require.NoError(t, err)
 	s.worker(broker.setting(), "EVENT_RETENTION_DAYS=1")
 	until(t, "old events are deleted", func() bool { return s.events("true") == 0 })
+}
+
+func TestSystemWorkerFollowsTheBrokersLogin(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	s := withoutAPI(t, dbtest.New(t))
+	file := filepath.Join(t.TempDir(), "url")
+	write := func(password string) {
+		require.NoError(t, os.WriteFile(file, []byte(broker.url(password)+"?subject_prefix=shop.\n"), 0o600))
+	}
+
+	write("canary-revoked")
+	worker := s.worker("OUTBOX_BROKER_URL_FILE="+file, `OUTBOX_BROKER_TOPICS=order.*,cart\..*,`)
+	s.publish("order.paid", 5)
+	worker.awaitLine("broker.check_failed")
+
+	write(natsPassword)
+	s.awaitPublished(5)
+	for n := uint64(1); n <= 5; n++ {
+		stored, err := broker.stream.GetMsg(t.Context(), n)
+		require.NoError(t, err)
+		require.Equal(t, strconv.FormatUint(n, 10), string(stored.Data))
+	}
+
+	require.NotContains(t, worker.log(), "canary")
+	require.Equal(t, 1, strings.Count(worker.log(), "did you mean `cart.*`?"))
 }
 
 func TestSystemWrongBrokerSettingsGetARemedyWithoutTheSecret(t *testing.T) {

@@ -159,7 +159,7 @@ func (s *snapshot) workerProblems() []Problem {
 			Code:   ProblemNoWorker,
 			Level:  LevelCritical,
 			Text:   "A tenant's purge is waiting for a worker, because a relay does not run purges.",
-			Advice: Advice{Do: "Run a worker with a provider until the purge has finished."},
+			Advice: Advice{Do: "Run a worker of this release until the purge has finished. It needs no provider."},
 		})
 	}
 

@@ -118,7 +118,7 @@ type snapshot struct {
 	// These are read only if a rule needs them.
 	schemaBytes        int64 // 0 if unknown
 	outboxOnly         bool  // a relay runs, and the schema has no jobs
-	purgeNeedsWorker   bool  // outboxOnly, and a purge is unfinished
+	purgeNeedsWorker   bool  // outboxOnly, and a purge is unfinished that no relay runs
 	firstWrittenDue    time.Time
 	usesHeadersOrOrder bool
 	dueTopics          map[topics.Topic]time.Time
@@ -360,10 +360,17 @@ func (r Reader) loadProcesses(ctx context.Context, snap *snapshot) error {
 		return nil
 	}
 	snap.outboxOnly = true
+	if slices.ContainsFunc(snap.processes, runsPurges) {
+		return nil
+	}
 
 	purging, err := r.Store.PurgingTenants(ctx, r.Pool)
 	snap.purgeNeedsWorker = len(purging) > 0
 	return err
+}
+
+func runsPurges(p store.Process) bool {
+	return slices.ContainsFunc(p.Settings, func(s registration.Setting) bool { return s.Relay != nil && s.Relay.Purges })
 }
 
 func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {

@@ -249,7 +249,9 @@ func (q Queue) runBatches(ctx context.Context, failure string, statement func(ct
 			return nil
 		})
 		if err != nil {
-			q.Logger.Warn(failure, "error", store.Describe(err))
+			if ctx.Err() == nil { // a relay's shutdown cancels its calls
+				q.Logger.Warn(failure, "error", store.Describe(err))
+			}
 			return
 		}
 	}

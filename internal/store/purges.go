@@ -251,13 +251,14 @@ var purgeSteps = []purgeStep{
 
 // Nothing is deleted until every worker knows of the pause and has ended the tenant's attempts. Otherwise a fallback could be
 // sent because its primary is gone, and a sent job would be missing from the usage. The delay also outlasts
-// the API's cache of revoked keys.
+// the API's cache of revoked keys. An expired lease counts as ended, because a worker without providers recovers none.
 var lockPurgeSQL = register(`
 select p.step, p.after_at, p.after_id, p.actor
   from @tenant_purges p
  where p.tenant = $1 and p.finished_at is null and p.started_at < statement_timestamp() - interval '6 seconds'
    and (p.step <> '{first_step}' or not exists (
-           select from @notification_queue q where q.status = {processing} and (q.tenant = $1) is true))
+           select from @notification_queue q
+            where q.status = {processing} and (q.tenant = $1 and q.leased_until >= statement_timestamp()) is true))
    for update of p skip locked`, "{first_step}", jobsStep)
 
 var advancePurgeSQL = register(`

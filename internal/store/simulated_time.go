@@ -214,6 +214,18 @@ func (s *Store) DueSoon(
 	return n, err
 }
 
+var onlyJobsDueSQL = register(`
+select not exists (select from @outbox_events) and not exists (select from @tenant_purges)
+   and exists (select from @notification_queue q
+                where q.status = {pending} and q.next_attempt_at <= statement_timestamp()
+                  and exists (select from @notifications n where n.id = q.id and ` + jobUnexpiredSQL + `))`)
+
+// OnlyJobsDue reports whether a job is due in a schema without any event or purge. It scans the whole queue, so use it only in tests.
+func (s *Store) OnlyJobsDue(ctx context.Context, q Querier) (due bool, err error) {
+	err = q.QueryRow(ctx, s.sql(onlyJobsDueSQL)).Scan(&due)
+	return due, err
+}
+
 // One snapshot covers both tables, because a relay exchanges a signal for a due event, and that event for a signal.
 var eventsDueSoonSQL = register(`
 select exists (select from @outbox_signals),

@@ -5555,7 +5555,8 @@ select p.step, p.after_at, p.after_id, p.actor
   from "notifyq".tenant_purges p
  where p.tenant = $1 and p.finished_at is null and p.started_at < statement_timestamp() - interval '6 seconds'
    and (p.step <> 'jobs' or not exists (
-           select from "notifyq".notification_queue q where q.status = 1 and (q.tenant = $1) is true))
+           select from "notifyq".notification_queue q
+            where q.status = 1 and (q.tenant = $1 and q.leased_until >= statement_timestamp()) is true))
    for update of p skip locked;
 
 -- name: store.lockPurgedJobsSQL
@@ -5832,6 +5833,18 @@ select k.id, q.id from unnest($1::uuid[]) k (id)
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) = k.id order by q.next_attempt_at, q.id limit 1) q;
+
+-- name: store.onlyJobsDueSQL
+select not exists (select from "notifyq".outbox_events) and not exists (select from "notifyq".tenant_purges)
+   and exists (select from "notifyq".notification_queue q
+                where q.status = 0 and q.next_attempt_at <= statement_timestamp()
+                  and exists (select from "notifyq".notifications n where n.id = q.id and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)));
 
 -- name: store.openCircuitsSQL
 select h.kind, h.tenant, h.destination, h.recipient, h.wide, h.cooldowns,

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 // Broker publishes to the server at OUTBOX_BROKER_URL. Ping's error states a remedy, and has no secret.
 type Broker interface {
 	notifyq.Publisher
 	Ping(ctx context.Context) error
+	FollowLogin(file string)
 	Close()
 }
 
@@ -33,7 +35,11 @@ func (n *Node) initRelays() error {
 	if err != nil {
 		return fmt.Errorf("OUTBOX_BROKER_URL: %w", err)
 	}
+
 	n.broker = broker
+	if s.BrokerURLFile != "" {
+		broker.FollowLogin(s.BrokerURLFile)
+	}
 
 	cfg := notifyq.RelayConfig{
 		Publisher:    broker,
@@ -46,10 +52,11 @@ func (n *Node) initRelays() error {
 	}
 
 	// A worker would also recover and expire other workers' jobs, and might not record their events. So none runs here, and
-	// this relay deletes old events.
+	// this relay deletes old events and purges tenants.
 	n.log.Info("worker.outbox_only")
 	cfg.EventRetention = time.Duration(s.EventRetentionDays) * day
 	cfg.ParkedRetention = time.Duration(s.ParkedEventRetentionDays) * day
+	core.Of(&cfg).PurgeEvery = s.RecoveryInterval
 	if err := n.addRelay(cfg); err != nil {
 		return err
 	}
@@ -79,6 +86,7 @@ func (n *Node) addRelay(cfg notifyq.RelayConfig) error {
 	cfg.ShutdownTimeout = n.cfg.Settings.WorkerShutdownTimeout
 	cfg.Client = n.client
 	cfg.Logger = n.log
+	core.Of(&cfg).TopicsReviewed = true // by settings.Load
 
 	r := &relay{pollInterval: cfg.PollInterval}
 	r.create = func() (*notifyq.Relay, error) { return notifyq.NewRelay(n.pool, cfg) }

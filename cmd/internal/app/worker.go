@@ -80,6 +80,7 @@ func newWorker(
 		}
 		w.cfg.Relay = webhookRelay(s)
 		w.cfg.Relay.Topics = s.WebhookTopics()
+		core.Of(&w.cfg.Relay).TopicsReviewed = true // by settings.Load
 	}
 
 	w.cfg.TenantWebhooks, err = tenantWebhooks(s)

@@ -120,7 +120,8 @@ var (
 // Relay describes the relay of a process.
 type Relay struct {
 	Topics    string `json:"topics,omitempty"`
-	Publisher string `json:"publisher"` // its Go type
+	Publisher string `json:"publisher"`        // its Go type
+	Purges    bool   `json:"purges,omitempty"` // it runs tenants' purges
 }
 
 // Outbox returns the setting which shows that a process knows topics, headers and order. relay is nil if it runs none.

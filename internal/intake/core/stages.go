@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/store"
@@ -54,6 +55,15 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
+}
+
+// RelayOptions are hidden in notifyq.RelayConfig, which must stay comparable.
+type RelayOptions struct {
+	// PurgeEvery is how often the relay looks for tenants' purges. It is zero unless the relay stands for a worker without providers.
+	PurgeEvery time.Duration
+
+	// TopicsReviewed is set if the caller has reported the mistakes in the list of topics.
+	TopicsReviewed bool
 }
 
 // UserStages are the steps that package users adds around the application's Resolve and Prepare hooks.

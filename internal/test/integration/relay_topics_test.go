@@ -146,3 +146,18 @@ func TestProbeWithoutAnAnswerDoesNotProlongAnOutage(t *testing.T) {
 	<-probed
 	b.awaitPublished(b.publish(20)...)
 }
+
+func TestRelayWarnsOfARegularExpression(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	logOf := func(topics string) string {
+		cfg := b.relayConfig(acknowledging())
+		cfg.Topics = topics
+		_, err := notifyq.NewRelay(b.Pool, cfg)
+		require.NoError(t, err)
+		return b.logs.written()
+	}
+
+	require.NotContains(t, logOf("order.*,"), "operation.warning")
+	require.Contains(t, logOf(`order\..*`), "did you mean `order.*`?")
+}
