@@ -182,6 +182,10 @@ func parseNATS(address string) (nats.Config, error) {
 		return nats.Config{}, err
 	}
 
+	if !params.Has("credsfile") {
+		shareFirstLogin(servers)
+	}
+
 	return nats.Config{
 		URL:           strings.Join(servers, ","),
 		Options:       options,
@@ -191,7 +195,7 @@ func parseNATS(address string) (nats.Config, error) {
 }
 
 // natsServers returns a complete URL for each server. In tls://user:password@a,b, the host b gets the scheme and the login of the
-// URL before it. A server with its own scheme has only its own login.
+// URL before it.
 func natsServers(list string) ([]string, error) {
 	var servers []string
 	var schemeAndLogin string
@@ -218,6 +222,21 @@ func natsServers(list string) ([]string, error) {
 		servers = append(servers, server)
 	}
 	return servers, nil
+}
+
+// shareFirstLogin completes the servers that have no login as the publisher would, because Ping connects without the publisher.
+func shareFirstLogin(servers []string) {
+	first := slices.IndexFunc(servers, userInfo.MatchString)
+	if first < 0 {
+		return
+	}
+
+	login := userInfo.FindString(servers[first])
+	for i, server := range servers {
+		if !userInfo.MatchString(server) {
+			servers[i] = strings.Replace(server, "://", login, 1)
+		}
+	}
 }
 
 // checkNATSServer is stricter than the client, which ignores a path, and would take a part of a password for a host.

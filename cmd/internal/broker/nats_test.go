@@ -184,7 +184,7 @@ func TestNATSHostsShareTheSchemeAndLogin(t *testing.T) {
 		"nats://a,b":                       "nats://a,nats://b",
 		"tls://u:p%2C@a:1 , b:2,?stream=S": "tls://u:p%2C@a:1,tls://u:p%2C@b:2",
 		"nats://token@[::1]:1,,[::2]/":     "nats://token@[::1]:1,nats://token@[::2]/",
-		"nats://u:p@a,nats://b":            "nats://u:p@a,nats://b",
+		"nats://u:p@a,nats://b":            "nats://u:p@a,nats://u:p@b",
 		"nats://u:p@a,tls://v:q@b,c":       "nats://u:p@a,tls://v:q@b,tls://v:q@c",
 	} {
 		cfg, err := parseNATS(address)
