@@ -185,3 +185,15 @@ func FuzzURL(f *testing.F) {
 		}
 	})
 }
+
+func TestMappingWithARegularExpressionGetsAWarning(t *testing.T) {
+	t.Parallel()
+	for pattern, warns := range map[string]bool{`order\..*`: true, "order.*": false} {
+		var logged strings.Builder
+		p, err := New(Config{URL: "kafka://127.0.0.1:1?topic=" + pattern + ":orders", Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+		require.NoError(t, err)
+		p.Close()
+
+		require.Equal(t, warns, strings.Contains(logged.String(), "order.*"), pattern)
+	}
+}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -51,6 +52,16 @@ func isPattern(pattern string) bool {
 
 	_, err := topics.Parse(pattern)
 	return err == nil
+}
+
+// warnOfMistakes logs the patterns that seem to be regular expressions.
+func (m mapping) warnOfMistakes(log *slog.Logger) {
+	for pattern := range m {
+		filter, _ := topics.Parse(pattern) // isPattern has checked it
+		for _, mistake := range filter.Mistakes() {
+			log.Warn("operation.warning", "action", "check topics", "warning", "The Kafka URL's topic: "+mistake)
+		}
+	}
 }
 
 func (m mapping) topicOf(e notifyq.Event) string {

@@ -42,6 +42,7 @@ func New(cfg Config) (*Publisher, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.mapping.warnOfMistakes(cfg.logger())
 
 	c := &cluster{settings: s, answered: s.brokers[0], clients: map[string]*kgo.Client{}}
 	w := &watchdog{cluster: c, brokers: map[string]*watchedBroker{}}

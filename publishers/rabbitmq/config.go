@@ -2,7 +2,6 @@ package rabbitmq
 
 import (
 	"cmp"
-	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -17,12 +16,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/publishers/internal/tlsfiles"
 )
 
 const (
-	urlField = "rabbitmq URL"
-
 	maxURLBytes   = 8192
 	maxNameBytes  = 255  // the length of an AMQP short string
 	maxChannels   = 2047 // RabbitMQ's default channel_max
@@ -69,7 +65,7 @@ type target struct {
 	password   string
 	mechanisms []string // in order of preference
 
-	files      tlsfiles.Files
+	files      tlsFiles
 	serverName string
 	verifyPeer bool
 
@@ -267,11 +263,6 @@ func (t *target) logins() []amqp.Authentication {
 	return logins
 }
 
-// loadTLS reads the certificates that the URL names.
-func (t *target) loadTLS() (*tls.Config, error) {
-	return t.files.Load(urlField, cmp.Or(t.serverName, t.host))
-}
-
 func invalidURL(rule string) error {
-	return &notifyq.InvalidError{Field: urlField, Rule: rule}
+	return &notifyq.InvalidError{Field: "rabbitmq URL", Rule: rule}
 }

@@ -191,6 +191,10 @@ func (c *checker) warnOfUnusedDelivery() {
 
 	var unused []string
 	for _, row := range table(c.settings) {
+		if strings.HasPrefix(row.name, "AWS_") {
+			continue // Kafka may log in with these
+		}
+
 		isSet := c.given[row.name] != "" && c.given[row.name] != row.defaultText
 		if isSet && (row.belongsToProvider() || slices.Contains(needWorker, row.name)) {
 			unused = append(unused, row.name)
