@@ -107,6 +107,7 @@
 //   - Add your own event to the outbox: [Client.PublishTx], [Client.PublishSQLTx], [Client.PublishManyTx], [Client.PublishManySQLTx]
 //   - Retry the events that a relay gave up on: [Client.ListParked], [Client.RedriveEvent], [Client.RedriveEvents]
 //   - Free a key whose first ordered event fails: [Client.ListBlocked], [Client.DiscardEvent]
+//   - Discard a topic's failing events: [Client.DiscardEvents]
 //   - Check and enable the relay's endpoints: [Client.Endpoints], [Client.EnableEndpoint]
 //
 // To monitor the queue:

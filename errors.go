@@ -25,7 +25,7 @@ var (
 	// ErrNotRedrivable means that the job is neither failed nor dead-lettered, has expired, was erased or is sensitive, or
 	// that its fallback has started. The current job is returned with the error.
 	ErrNotRedrivable = errors.New("only a failed or dead-lettered notification that has neither expired nor been erased can be redriven")
-	// ErrNotParked means that the event is pending or already published.
+	// ErrNotParked means that the event is pending or already published, or that no event of the topic has failed.
 	ErrNotParked = errors.New("only a parked event can be redriven")
 	// ErrRedriveOver means that the redrive is already done or cancelled. The redrive is returned with the error.
 	ErrRedriveOver = errors.New("the redrive has ended")
@@ -38,8 +38,8 @@ var (
 
 // Errors of the actions on one event.
 var (
-	// ErrNotDiscardable means that the event is published, or has neither failed nor been parked.
-	ErrNotDiscardable = errors.New("only an unpublished event that has failed or is parked can be discarded")
+	// ErrNotDiscardable means that the event is published, or has not failed, is not parked and blocks no key.
+	ErrNotDiscardable = errors.New("only an unpublished event that has failed, is parked or blocks its key can be discarded")
 	// ErrEventInFlight means that a relay is sending the event. Try again when the attempt has ended, within RelayConfig.Lease.
 	ErrEventInFlight = errors.New("a relay is sending the event")
 )

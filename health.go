@@ -97,6 +97,7 @@ type Problem struct {
 	Group    string
 	Category string
 	Endpoint string
+	Topic    string
 	Status   Status    // as in FailureKind
 	Error    string    // as in FailureKind
 	JobID    uuid.UUID // a job that shows the problem
@@ -124,6 +125,9 @@ type Problem struct {
 //     half a budget outside the reserve. A tenant sees it only while its own jobs wait, and without figures.
 //   - events_lagging also appears if a finished request has waited a minute for its event. With a publisher that has no
 //     endpoint, it also counts a due event's age, because retries during an outage reset the due time.
+//   - events_failing lists up to 20 topics with their masked last errors, and events_parked names five. Each examines 1,000
+//     topics, which share a sample of 10,000 events. A topic is failing if one event has failed three times, or if 1,000
+//     have failed and one of them is a minute old.
 //   - no_relay examines 1,000 topics and the 1,000 events that have been due longest. If no relay runs at all, it appears once
 //     an event is a minute old.
 //   - workers_outdated needs a relay with topics, or an event with headers or order. It examines the first 1,000 pending events
@@ -310,6 +314,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 			JobID:    p.JobID,
 			Group:    p.Group,
 			Category: p.Category,
+			Topic:    p.Topic,
 		})
 	}
 

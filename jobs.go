@@ -360,6 +360,7 @@ type AuditEntry struct {
 	Group    string
 	Category string
 	Endpoint string
+	Topic    string
 	KeyName  string // of an API key
 	User     string // whose data was revealed or exported; empty once they are erased
 }
@@ -446,6 +447,7 @@ func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
 		Group:      row.Group,
 		Category:   row.Category,
 		Endpoint:   row.Endpoint,
+		Topic:      row.Topic,
 		KeyName:    row.KeyName,
 		User:       row.User,
 	}

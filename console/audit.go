@@ -56,6 +56,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"add_suppressions":      {text: "Suppressions added", counts: "suppression"},
 	"remove_suppressions":   {text: "Suppressions removed", counts: "suppression"},
 	"discard_event":         {text: "Event discarded"},
+	"discard_events":        {text: "Events discarded in bulk", counts: "event"},
 	"redrive_event":         {text: "Event redriven"},
 	"redrive_events":        {text: "Events redriven in bulk", counts: "event"},
 	"enable_endpoint":       {text: "Operator endpoint enabled"},
@@ -94,6 +95,7 @@ func (e auditRow) Subject() string {
 	add("Channel", string(e.Channel))
 	add("Category", e.Category)
 	add("Endpoint", e.Endpoint)
+	add("Topic", e.Topic)
 	add("Key", e.KeyName)
 	add("User", maskedReason(e.User))
 

@@ -250,6 +250,12 @@ func (s *site) webhookRoutes() map[string]func(*request) error {
 		"POST /receivers/blocked/{id}/discard": requireAllTenants(requireOperator(s.discardBlockingEvent)),
 		"GET /receivers/blocked/{id}/{action}": redirectUp(2),
 
+		"GET /receivers/topic":          requireAllTenants(s.serveTopic),
+		"POST /receivers/topic/resend":  requireAllTenants(requireOperator(onTopic(redriveTopic))),
+		"POST /receivers/topic/count":   requireAllTenants(requireOperator(onTopic(countTopic))),
+		"POST /receivers/topic/discard": requireAllTenants(requireOperator(onTopic(discardTopic))),
+		"GET /receivers/topic/{action}": redirectToTopic,
+
 		"GET /receivers/enable":             redirectUp(1),
 		"GET /receivers/events/resend":      redirectUp(1),
 		"GET /receivers/events/{id}/resend": redirectUp(2),

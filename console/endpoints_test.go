@@ -3,6 +3,7 @@ package console_test
 import (
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -148,4 +149,38 @@ func TestBlockedKeysAreShownAndFreed(t *testing.T) {
 	_, body = b.post(second+"/resend", nil)
 	require.Contains(t, body, "No key is blocked")
 	require.Contains(t, b.get("audit"), "Event discarded")
+}
+
+func TestFailingTopicIsShownRedrivenAndDiscarded(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	const query = "?name=a%26b"
+	const fail = `update @outbox_events set failure_count = 3, last_error = 'no route to ' || key, next_attempt_at = now() + interval '1 hour'`
+	b.exec(`select @publish('a&b', 'b', key) from unnest(array['k', 'ann' || chr(64) || 'example.com']) key`)
+	b.exec(fail)
+	require.Contains(t, b.get(""), "receivers/topic"+query)
+
+	body := b.get("receivers/topic" + query)
+	require.Regexp(t, `(?s)2 events.*resend\?name=a%26b.*retrying.*no route`, body)
+	require.NotContains(t, body, "ann@")
+
+	status, _ := b.post("receivers/topic/resend", nil)
+	require.Equal(t, http.StatusBadRequest, status)
+	_, body = b.post("receivers/topic/resend"+query, nil)
+	require.Contains(t, body, "2 events redriven.")
+
+	b.exec(fail)
+	_, body = b.post("receivers/topic/count"+query, nil)
+	require.Contains(t, body, "Discard 2 events")
+	form := url.Values{"confirmation": regexp.MustCompile(`name="confirmation" value="(.+?)"`).FindStringSubmatch(body)[1:]}
+
+	b.exec(`update @outbox_events set claim_token = id, locked_by = 'r' where key = 'k'`)
+	_, body = b.post("receivers/topic/discard"+query, form)
+	require.Regexp(t, `(?s)Discarded 1 of 2.*Not discarded: 1 event.*Discard 1 event`, body)
+
+	b.exec(`update @outbox_events set claim_token = null, locked_by = null`)
+	_, body = b.post("receivers/topic/discard"+query, form)
+	require.Contains(t, body, "No events of this topic are failing")
+	status, _ = b.post("receivers/topic/discard"+query, form)
+	require.Equal(t, http.StatusConflict, status)
 }

@@ -92,6 +92,9 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	if viewer.Tenant != nil && p.Endpoint != "" {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
+	if p.Topic != "" {
+		return topicURL(p.Topic)
+	}
 
 	switch p.Code {
 	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked, notifyq.ProblemReportsRejected, notifyq.ProblemTemplateMissing:

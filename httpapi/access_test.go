@@ -272,6 +272,9 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		keys(t, acmeAll+":acme"+allScopes+","+allSystem+":*"+allScopes+"+tenants")(c)
 		c.RequireReason = true
 	})
+	_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".outbox_discards values ($1, now(), 0, 't', '{}')", nobodysID)
+	require.NoError(t, err)
+
 	asked := 0
 	for _, e := range httpapi.OperatorActions() {
 		asked++
@@ -294,6 +297,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 			"/webhook-endpoints":               `"name":"x","url":"https://example.test",`,
 			"/webhook-endpoints/{name}":        `"events":[],`,
 			"/webhook-endpoints/{name}/replay": `"state":"parked",`,
+			"/events/discard":                  `"topic":"t","confirmation":"` + nobodysID + `",`,
 			"/suppressions/remove":             `"address":"r",`,
 			"/policies/{category}":             `"limits":[],`,
 			"/notifications/cancel-by-key":     `"idempotencyKey":"k",`,

@@ -325,7 +325,7 @@ func (a *apiHandler) pathParameters(path string) []*huma.Param {
 func queryParameters(known []route.Parameter) []*huma.Param {
 	params := make([]*huma.Param, len(known))
 	for i, p := range known {
-		params[i] = &huma.Param{Name: p.Name, In: "query", Description: p.Doc, Schema: p.Schema}
+		params[i] = &huma.Param{Name: p.Name, In: "query", Description: p.Doc, Schema: p.Schema, Required: p.Required}
 	}
 	return params
 }

@@ -133,7 +133,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"DELETE /policies/{category}", "POST /policies/{category}/dry-run",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
-		"GET /events/blocked", "POST /events/{id}/discard",
+		"GET /events/blocked", "POST /events/{id}/discard", "GET /events/failing", "POST /events/discard",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
 		"POST /notifications/{id}/reveal", "POST /recipients/erase",
 		"POST /notifications/cancel-by-key", "GET /groups", "GET /groups/{group}", "POST /groups/{group}/pause", "POST /groups/{group}/resume", "POST /groups/{group}/cancel",
@@ -167,7 +167,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 38, tried)
+	require.Equal(t, 39, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

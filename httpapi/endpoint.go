@@ -125,7 +125,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.R
 	defer held.releaseSlot()
 
 	// The usual timeout has limited the wait for a slot. These routes get a longer one for the work itself.
-	if rt.Transfer || rt.Slow {
+	if rt.Transfer || rt.Slow || (rt.SlowIf != nil && rt.SlowIf(call)) {
 		ctx, cancel = context.WithTimeout(r.Context(), transferTimeout)
 		defer cancel()
 		call.Response = w

@@ -170,9 +170,9 @@ func problemFor(err error) *problem {
 		return conflict(codeNotConfigured,
 			"The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.")
 	case errors.Is(err, notifyq.ErrNotParked):
-		return conflict(codeNotParked, "Only a parked event, or one that blocks its key, can be redriven.")
+		return conflict(codeNotParked, "Nothing was redriven. An event must be parked, or have failed and be ordered or selected by topic.")
 	case errors.Is(err, notifyq.ErrNotDiscardable):
-		return conflict(codeNotDiscardable, "Only an unpublished event that has failed or is parked can be discarded.")
+		return conflict(codeNotDiscardable, "Only an unpublished event that has failed, is parked or blocks its key can be discarded.")
 	case errors.Is(err, notifyq.ErrEventInFlight):
 		return conflict(codeEventInFlight, "A relay is sending the event. Try again when the attempt has ended.")
 	case errors.Is(err, notifyq.ErrNotPending):

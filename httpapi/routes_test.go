@@ -144,6 +144,8 @@ POST   /webhook-endpoints/{name}/replay        -       401    401     403      4
 GET    /events/parked                          -       401    401     403      403* 403     403* 403*  403*  200
 GET    /events/blocked                         -       401    401     403      403* 403     403* 403*  403*  200
 POST   /events/{id}/discard                    -       401    401     403      403  403*    403* 403*  403*  404
+GET    /events/failing                         -       401    401     403      403* 403     403* 403*  403*  400
+POST   /events/discard                         -       401    401     403      403  403*    403* 403*  403*  200
 POST   /events/retry                           -       401    401     403      403  403*    403* 403*  403*  200
 POST   /replay?vendorLog=true                  -       401    401     403      403  403*    403* 403*  403*  200
 POST   /events/{id}/retry                      -       401    401     403      403  403*    403* 403*  403*  404
@@ -243,6 +245,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 		"/notifications/{id}/reveal":   `{"reason":"ticket"}`,
 		"/notifications/cancel":        `{"recipient":"{recipient}","until":"` + c.prepared + `"}`,
 		"/recipients/erase":            `{"recipient":"{recipient}"}`,
+		"/events/discard":              `{"topic":"t","dryRun":true}`,
 
 		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,
 

@@ -130,6 +130,7 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 			JobID:    api.OptionalID(p.JobID),
 			Group:    api.Text(p.Group),
 			Category: api.Text(p.Category),
+			Topic:    api.Text(p.Topic),
 		}
 	}
 

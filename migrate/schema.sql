@@ -419,6 +419,7 @@ CREATE TABLE operations (
     tenant_endpoint text,
     key_name        text,
     user_ref        uuid,
+    topic           text,
 
     CONSTRAINT operations_pkey PRIMARY KEY (id),
     CONSTRAINT operations_subject CHECK ((what = ANY (ARRAY['cancel'::text, 'redrive'::text, 'reveal'::text, 'send_now'::text])) = (job_id IS NOT NULL) AND (what = ANY (ARRAY['pause'::text, 'resume'::text, 'set_budget'::text, 'delete_budget'::text])) = (channel IS NOT NULL) AND (what = ANY (ARRAY['redrive_event'::text, 'discard_event'::text])) = (event_id IS NOT NULL) AND CASE what WHEN 'enable_endpoint'::text THEN endpoint IS NOT NULL WHEN 'redrive_events'::text THEN true ELSE endpoint IS NULL END),
@@ -430,6 +431,17 @@ CREATE INDEX operations_job ON operations (job_id, id) WHERE job_id IS NOT NULL;
 CREATE INDEX operations_paced ON operations (paced_until) WHERE paced_until IS NOT NULL;
 CREATE INDEX operations_reason ON operations USING gin (reason_terms(reason)) WITH (gin_pending_list_limit='64') WHERE reason ~ '[0-9@#:_]'::text;
 CREATE INDEX operations_tenant ON operations (tenant, id) WHERE tenant IS NOT NULL AND isfinite(at);
+
+-- The IDs that a discard by topic has counted.
+CREATE TABLE outbox_discards (
+    id         uuid NOT NULL,
+    counted_at timestamptz NOT NULL DEFAULT statement_timestamp(),
+    batch      integer NOT NULL,
+    topic      text NOT NULL,
+    event_ids  uuid[] NOT NULL,
+
+    CONSTRAINT outbox_discards_pkey PRIMARY KEY (id, batch)
+);
 
 -- Pending, published and parked events.
 CREATE TABLE outbox_events (
@@ -477,6 +489,7 @@ CREATE TABLE outbox_events (
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
 CREATE INDEX outbox_events_blocking ON outbox_events (id) WHERE order_key IS NOT NULL AND published_at IS NULL AND (parked_at IS NOT NULL OR failure_count > 0);
 CREATE INDEX outbox_events_deferred ON outbox_events (deferred_for, failure_count, created_at DESC) WHERE deferred_for IS NOT NULL AND num_nonnulls(claim_token, published_at, parked_at) = 0;
+CREATE INDEX outbox_events_failed_topic ON outbox_events (num_nonnulls(parked_at), ( CASE status WHEN 2 THEN 'notification.sent'::text WHEN 3 THEN 'notification.failed'::text WHEN 4 THEN 'notification.dead_lettered'::text ELSE topic END) COLLATE "C", id) WHERE (parked_at IS NOT NULL OR failure_count > 0) AND num_nonnulls(published_at) = 0;
 CREATE INDEX outbox_events_failing ON outbox_events (failure_count) WHERE published_at IS NULL AND parked_at IS NULL AND failure_count > 0;
 CREATE INDEX outbox_events_held ON outbox_events (endpoint) WHERE parked_reason = 'disabled'::text;
 CREATE INDEX outbox_events_order ON outbox_events (order_key, seq, id) WHERE order_key IS NOT NULL AND published_at IS NULL;

@@ -693,9 +693,9 @@ func failureAdvice(problem *Problem, rows []*store.FailureRow) Advice {
 }
 
 func (s *snapshot) eventProblems() []Problem {
-	problems := s.endpointProblems()
+	problems := append(s.endpointProblems(), s.failingTopicProblems()...)
 
-	for _, n := range s.outbox.Failing { // message brokers have no endpoint row
+	for _, n := range s.outbox.Failing { // the samples of the topics can miss these events
 		if n > 0 && len(problems) == 0 {
 			problems = append(problems, Problem{
 				Code:   ProblemEventsFailing,
@@ -737,7 +737,7 @@ func (s *snapshot) eventProblems() []Problem {
 			Code:  ProblemEventsParked,
 			Level: LevelWarning,
 			Count: int(parked),
-			Text:  countEvents(parked, "parked event") + " will not be retried.",
+			Text:  countEvents(parked, "parked event") + " will not be retried." + s.parkedTopicsText(),
 			Advice: Advice{
 				Do:      "Fix the cause, then redrive the events.",
 				Command: "notifyq events redrive -all",

@@ -29,6 +29,7 @@ type Problem struct {
 	Channel  string
 	Tenant   string
 	Endpoint string
+	Topic    string
 	Status   string
 	Error    string
 	Group    string

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -143,6 +144,18 @@ func (r Reader) checkRelays(ctx context.Context, snap *snapshot) error {
 		}
 	}
 
+	if snap.outbox.HasOrdered && len(snap.dueTopics) > 0 {
+		recent, err := r.loadCoverage(ctx)
+		if err != nil {
+			return err
+		}
+
+		snap.untakenKeys, err = r.Store.UntakenKeys(ctx, r.Pool, recent.untaken(slices.Collect(maps.Keys(snap.dueTopics))))
+		if err != nil {
+			return err
+		}
+	}
+
 	hasBroker := slices.ContainsFunc(relays, func(g relayGroup) bool { return !g.hasEndpoint })
 	if hasBroker && snap.outbox.OldestPending >= snap.eventLagWarning() {
 		snap.firstWrittenDue, err = r.Store.FirstWrittenDueEvent(ctx, r.Pool, repeatedFailures)
@@ -174,7 +187,8 @@ func (s *snapshot) relayProblems() []Problem {
 		competitionProblems(relays),
 		s.noRelayProblems(relays),
 		s.outdatedProblems(relays),
-		s.blockedKeyProblems(),
+		blockedKeyProblems(s.blockedKeys, "is parked or keeps failing", "Fix the cause and redrive the blocking events, or discard them."),
+		blockedKeyProblems(s.untakenKeys, "no relay takes", "Start a relay for the topics of the blocking events, or discard them."),
 	)
 }
 
@@ -265,8 +279,7 @@ func (s *snapshot) outdatedProblems(relays []relayGroup) []Problem {
 }
 
 // blockedKeyProblems names no key, because keys may be personal and monitors store the report.
-func (s *snapshot) blockedKeyProblems() []Problem {
-	keys := s.blockedKeys
+func blockedKeyProblems(keys store.BlockedKeys, cause, advice string) []Problem {
 	if keys.Count == 0 {
 		return nil
 	}
@@ -281,9 +294,9 @@ func (s *snapshot) blockedKeyProblems() []Problem {
 		Level: LevelWarning,
 		Count: keys.Count,
 		Since: keys.Since,
-		Text:  "Ordered events are blocked for " + count + ", whose first event is parked or keeps failing.",
+		Text:  "Ordered events are blocked for " + count + ", whose first event " + cause + ".",
 		Advice: Advice{
-			Do:      "Fix the cause and redrive the blocking events, or discard them.",
+			Do:      advice,
 			Command: "notifyq events -blocked",
 		},
 	}}

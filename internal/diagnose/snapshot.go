@@ -123,6 +123,9 @@ type snapshot struct {
 	usesHeadersOrOrder bool
 	dueTopics          map[topics.Topic]time.Time
 	blockedKeys        store.BlockedKeys
+	untakenKeys        store.BlockedKeys
+	retriedTopics      []store.FailedTopic
+	parkedTopics       []store.FailedTopic
 
 	requestsOverdue bool
 	reputations     []store.Reputation
@@ -383,6 +386,13 @@ func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {
 	snap.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures})
 	if err != nil {
 		return err
+	}
+
+	if snap.outbox.Pending > 0 || snap.outbox.Parked > 0 {
+		snap.retriedTopics, snap.parkedTopics, err = r.Store.FailedTopics(ctx, r.Pool, repeatedFailures)
+		if err != nil {
+			return err
+		}
 	}
 
 	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)

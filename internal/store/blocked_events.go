@@ -24,13 +24,13 @@ const (
 	isInFlightSQL = `(e.claim_token is not null and e.next_attempt_at > statement_timestamp())`
 )
 
-// BlockingEvent is an ordered event that has failed or is parked.
+// BlockingEvent is an ordered event that has failed, is parked or is an untaken head.
 type BlockingEvent struct {
 	ID        uuid.UUID
 	Tenant    string
 	Topic     string
 	Key       string
-	Reason    string // why it is parked
+	Reason    string // why it is parked, or no_relay
 	LastError string
 	Failures  int
 	Waiting   int // at most WaitingCap
@@ -41,20 +41,26 @@ type BlockingEvent struct {
 const WaitingCap = 1000
 
 var blockingSQL = register(`
-select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''), e.failure_count,
+with page as materialized (
+    (select e.id from @outbox_events e where ` + isBlockingSQL + ` and e.id > $1 order by e.id limit $2)
+    union all (` + untakenPageSQL + `) order by id limit $2
+)
+select e.id, coalesce(e.tenant, ''), e.topic, e.key, ` + stuckReasonSQL + `,
+       e.failure_count,
        (select count(*) from (select from @outbox_events w
                                where w.order_key = e.order_key and (w.seq, w.id) > (e.seq, e.id) and w.published_at is null
                                order by w.seq, w.id limit $3) w),
        e.created_at
-  from @outbox_events e
- where ` + isBlockingSQL + ` and e.id > $1
- order by e.id limit $2`)
+  from page p cross join lateral (select * from @outbox_events e where e.id = p.id offset 0) e
+ order by p.id`)
 
 // Blocking returns up to limit events after the given ID, in ID order.
-func (s *Store) Blocking(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) ([]BlockingEvent, error) {
+func (s *Store) Blocking(
+	ctx context.Context, pool *pgxpool.Pool, untaken []topics.Topic, after uuid.UUID, limit int,
+) ([]BlockingEvent, error) {
 	var events []BlockingEvent
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(blockingSQL), pgUUID(after), limit, WaitingCap).Query(collectInto(&events, scanBlocking))
+		b.Queue(s.sql(blockingSQL), pgUUID(after), limit, WaitingCap, indexedTopics(untaken)).Query(collectInto(&events, scanBlocking))
 	})
 	return events, err
 }
@@ -107,14 +113,20 @@ with target as materialized (
 select (select count(*) from @outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
        (select count(*) from changed) > 0`
 
-// A redriven event is due immediately, with a new retry budget. It keeps its last error.
+// A redriven event gets a new retry budget, and keeps its last error.
+const resetEventSQL = `parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
+           claim_token = null, locked_by = null, failure_count = 0`
+
+const signalChangedSQL = `signalled as (
+    insert into @outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from changed where order_key is not null
+)`
+
 var redriveEventSQL = register(changeEventTemplate,
 	"{what}", "redrive_event",
 	"{applies}", `e.parked_at is not null or `+isBlockingSQL,
 	"{change}", `changed as (
-    update @outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, claim_token = null, locked_by = null,
-           failure_count = 0, next_attempt_at = statement_timestamp()
+    update @outbox_events e set `+resetEventSQL+`, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 )`)
@@ -122,27 +134,25 @@ var redriveEventSQL = register(changeEventTemplate,
 // The row is deleted, so no release can count it as published or redrive it.
 var discardEventSQL = register(changeEventTemplate,
 	"{what}", "discard_event",
-	"{applies}", hasFailedSQL,
+	"{applies}", isDiscardableTemplate,
+	"{untaken}", "$4",
 	"{change}", `changed as (
     delete from @outbox_events e using target t where e.id = $1 and not t.in_flight returning e.id, e.order_key
-), signalled as (
-    insert into @outbox_signals (created_at, event_id, order_key)
-    select statement_timestamp(), id, order_key from changed where order_key is not null
-)`)
+), `+signalChangedSQL)
 
 // RedriveEvent redrives an event that is parked, or is ordered and has failed.
 func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (EventChange, error) {
-	return s.changeEvent(ctx, q, redriveEventSQL, id, by)
+	return scanEventChange(q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason))
 }
 
-// DiscardEvent deletes an unpublished event that is parked or has failed.
-func (s *Store) DiscardEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (EventChange, error) {
-	return s.changeEvent(ctx, q, discardEventSQL, id, by)
+// DiscardEvent deletes an unpublished event that is parked, has failed or is an untaken head.
+func (s *Store) DiscardEvent(ctx context.Context, q Querier, id uuid.UUID, untaken []topics.Topic, by By) (EventChange, error) {
+	return scanEventChange(q.QueryRow(ctx, s.sql(discardEventSQL), pgUUID(id), by.Actor, by.Reason, indexedTopics(untaken)))
 }
 
-func (s *Store) changeEvent(ctx context.Context, q Querier, st statement, id uuid.UUID, by By) (EventChange, error) {
+func scanEventChange(row pgx.Row) (EventChange, error) {
 	var change EventChange
-	err := q.QueryRow(ctx, s.sql(st), pgUUID(id), by.Actor, by.Reason).Scan(&change.Found, &change.InFlight, &change.Done)
+	err := row.Scan(&change.Found, &change.InFlight, &change.Done)
 	return change, err
 }
 
@@ -176,20 +186,6 @@ select coalesce(` + indexedTopicSQL + `, ''), coalesce(e.status, 0), e.next_atte
 // due longest. An event that no relay takes soon becomes one of those.
 func (s *Store) TopicsDueSince(ctx context.Context, pool *pgxpool.Pool) (map[topics.Topic]time.Time, error) {
 	since := map[topics.Topic]time.Time{}
-	scanTopic := func(row pgx.CollectableRow) error {
-		var name string
-		var dueAt time.Time
-		var isDue bool
-		if err := row.Scan(&name, timeScanner{&dueAt}, &isDue); err != nil {
-			return err
-		}
-
-		if isDue {
-			since[topicFromIndex(name)] = dueAt
-		}
-		return nil
-	}
-
 	scanEvent := func(row pgx.CollectableRow) error {
 		var name string
 		var status int16
@@ -209,10 +205,27 @@ func (s *Store) TopicsDueSince(ctx context.Context, pool *pgxpool.Pool) (map[top
 	}
 
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		queueForEachRow(b, s.sql(dueTopicsSQL), []any{"", topicPageSize}, scanTopic)
+		s.queueDueTopics(b, topicPageSize, func(topic topics.Topic, dueAt time.Time) { since[topic] = dueAt })
 		queueForEachRow(b, s.sql(oldestDueEventsSQL), []any{eventSample}, scanEvent)
 	})
 	return since, err
+}
+
+// queueDueTopics examines up to limit topics, and calls found for those that have a due event.
+func (s *Store) queueDueTopics(b *pgx.Batch, limit int, found func(topic topics.Topic, dueAt time.Time)) {
+	queueForEachRow(b, s.sql(dueTopicsSQL), []any{"", limit}, func(row pgx.CollectableRow) error {
+		var name string
+		var dueAt time.Time
+		var isDue bool
+		if err := row.Scan(&name, timeScanner{&dueAt}, &isDue); err != nil {
+			return err
+		}
+
+		if isDue {
+			found(topicFromIndex(name), dueAt)
+		}
+		return nil
+	})
 }
 
 var firstWrittenDueEventSQL = register(`

@@ -209,6 +209,7 @@ type AuditEntry struct {
 	Group    string
 	Category string
 	Endpoint string
+	Topic    string
 	KeyName  string
 	User     string
 }
@@ -227,7 +228,7 @@ const AuditScan = 20_000
 const auditLogTemplate = `
 select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.affected,
        coalesce(o.channel, ''), coalesce(o.group_name, ''), coalesce(o.category, ''), coalesce(o.endpoint, o.tenant_endpoint, ''),
-       coalesce(o.key_name, ''), coalesce((select u.id from @users u where u.ref = o.user_ref and not u.erasing), '')
+       coalesce(o.topic, ''), coalesce(o.key_name, ''), coalesce((select u.id from @users u where u.ref = o.user_ref and not u.erasing), '')
   from (select o.*, $3::text in ('', o.what) and $4::text in ('', o.actor) as matches, row_number() over (order by {order}) as n
           from (select * from @operations o where {older} order by {order} limit $6::int) o) o
  where o.matches or o.n = $6::int
@@ -273,6 +274,7 @@ func (s *Store) AuditLog(
 				&entry.Group,
 				&entry.Category,
 				&entry.Endpoint,
+				&entry.Topic,
 				&entry.KeyName,
 				&entry.User,
 			)

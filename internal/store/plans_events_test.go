@@ -203,7 +203,8 @@ func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
 		"signal lag": {sql: sql(signalLagSQL), args: []any{signalLagCap}, reads: []string{byKey, "outbox_signals_pkey"}, pages: 80},
 		"count":      {sql: sql(blockedKeysSQL), args: []any{3, blockedKeysCap}, reads: []string{blocking}, pages: 10},
 		"list": {
-			sql: sql(blockingSQL), args: []any{pgUUID(uuid.Nil), planBatch, planBatch}, reads: []string{blocking, byKey}, pages: 120,
+			sql: sql(blockingSQL), args: []any{pgUUID(uuid.Nil), planBatch, planBatch, indexedTopics(nil)},
+			reads: []string{blocking, byKey, byID, "outbox_events_topic"}, pages: 120, sorts: 2, // of untaken heads, and of the page
 		},
 		"oldest due":    {sql: sql(oldestDueEventsSQL), args: []any{planBatch}, reads: []string{byTime}, pages: 120},
 		"first written": {sql: sql(firstWrittenDueEventSQL), args: []any{planBatch, 3}, reads: []string{byTime}, pages: 120},
@@ -213,7 +214,49 @@ func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
 		},
 		"any job": {sql: sql(hasAnyJobSQL), reads: []string{"notifications_pkey"}, pages: 10},
 		"redrive": {sql: sql(redriveEventSQL), args: action, reads: []string{byID}, pages: 100},
-		"discard": {sql: sql(discardEventSQL), args: action, reads: []string{byID}, pages: 100},
+		"discard": {sql: sql(discardEventSQL), args: append(action, indexedTopics(nil)), reads: []string{byID}, pages: 100},
+	}
+
+	p.check(t, "stale", plans)
+	p.analyze(t)
+	p.check(t, "analyzed", plans)
+}
+
+// A small topic must not cost more beside large ones, whether they are healthy, failing or parked.
+func TestSystemPlansOfAFailingTopic(t *testing.T) {
+	t.Parallel()
+	p := newPlanTables(t)
+	p.analyze(t)
+
+	p.exec(t, `insert into @outbox_events (id, topic, key, body, failure_count, parked_at, parked_reason)
+		select gen_random_uuid(), t.topic, 'k', 'b', t.failures, t.parked_at, t.reason
+		  from (values ('healthy', 0, null, null), ('failing', 5, null, null), ('was refused', 1, now(), 'refused')) t(topic, failures, parked_at, reason),
+		       generate_series(1, $1::int)`, level.Size(4000, 100_000))
+	p.exec(t, `insert into @outbox_events (id, topic, key, body, failure_count, order_key, seq, next_attempt_at)
+		select md5(i::text)::uuid, 'small', 'k', 'b', i % 2, md5(i::text)::uuid, i, now() - interval '1 hour' from generate_series(1, 10) i`)
+	p.exec(t, `insert into @outbox_discards select md5(i::text)::uuid, now(), 0, 'small', '{}' from generate_series(1, 1000) i`)
+
+	const byID, failed, byTopic, discards = "outbox_events_pkey", "outbox_events_failed_topic", "outbox_events_topic", "outbox_discards_pkey"
+	first := uuid.MustParse("c4ca4238a0b923820dcc509a6f75849b") // md5('1')
+	ids := uuids([]uuid.UUID{first})
+	start := pgUUID(uuid.Nil)
+	untaken := indexedTopics([]topics.Topic{{Name: "small"}})
+	plan := func(st statement, args []any, sorts int, reads ...string) planned {
+		return planned{sql: p.store.sql(st), args: args, reads: reads, pages: 250, sorts: sorts}
+	}
+
+	plans := map[string]planned{
+		"health":       plan(failedTopicsSQL, []any{0, 3, topicPageSize, planBatch}, 0, failed),
+		"small topic":  plan(failedIDsSQL, []any{start, planBatch, "small"}, 1, failed),
+		"large topic":  plan(failedIDsSQL, []any{pgUUID(first), planBatch, "failing"}, 1, failed),
+		"list":         plan(failingSQL, []any{start, planBatch, "small", untaken}, 3, failed, byTopic, byID),
+		"untaken keys": plan(untakenKeysSQL, []any{untaken, planBatch}, 0, byTopic),
+		"overdue":      plan(overdueEventsSQL, []any{"small", cursorTime(Cursor{}), start, planBatch}, 0, byTopic),
+		"redrive":      plan(redriveTopicSQL, []any{ids, "small", "actor", "reason", 0, 0}, 0, byID),
+		"discard":      plan(discardTopicSQL, []any{ids, "small", "actor", "reason", time.Now(), untaken}, 0, byID),
+		"find":         plan(findDiscardSQL, []any{pgUUID(first), "small"}, 0, discards),
+		"batch":        plan(discardBatchSQL, []any{pgUUID(first), 0}, 0, discards),
+		"prune":        plan(pruneDiscardsSQL, nil, 0, discards),
 	}
 
 	p.check(t, "stale", plans)

@@ -177,6 +177,9 @@ select u.tenant from generate_series($3::int, $4::int) d
 -- name: store.addAdvanceSQL
 insert into "notifyq".notifyqtest_advances values ($1);
 
+-- name: store.addDiscardBatchSQL
+insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::uuid, $2::int, $3::text, $4::uuid[]);
+
 -- name: store.addFallbacksSQL
 with queued as (
     update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
@@ -588,7 +591,7 @@ values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + 
 -- name: store.auditLogOfTenantSQL
 select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.affected,
        coalesce(o.channel, ''), coalesce(o.group_name, ''), coalesce(o.category, ''), coalesce(o.endpoint, o.tenant_endpoint, ''),
-       coalesce(o.key_name, ''), coalesce((select u.id from "notifyq".users u where u.ref = o.user_ref and not u.erasing), '')
+       coalesce(o.topic, ''), coalesce(o.key_name, ''), coalesce((select u.id from "notifyq".users u where u.ref = o.user_ref and not u.erasing), '')
   from (select o.*, $3::text in ('', o.what) and $4::text in ('', o.actor) as matches, row_number() over (order by o.tenant desc, o.id desc) as n
           from (select * from "notifyq".operations o where (o.tenant, o.id) < ($1::text, $2::bigint) and o.tenant >= $1::text and isfinite(o.at) order by o.tenant desc, o.id desc limit $6::int) o) o
  where o.matches or o.n = $6::int
@@ -597,7 +600,7 @@ select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant
 -- name: store.auditLogSQL
 select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.affected,
        coalesce(o.channel, ''), coalesce(o.group_name, ''), coalesce(o.category, ''), coalesce(o.endpoint, o.tenant_endpoint, ''),
-       coalesce(o.key_name, ''), coalesce((select u.id from "notifyq".users u where u.ref = o.user_ref and not u.erasing), '')
+       coalesce(o.topic, ''), coalesce(o.key_name, ''), coalesce((select u.id from "notifyq".users u where u.ref = o.user_ref and not u.erasing), '')
   from (select o.*, $3::text in ('', o.what) and $4::text in ('', o.actor) as matches, row_number() over (order by o.id desc) as n
           from (select * from "notifyq".operations o where $1::text is null and o.id < $2::bigint order by o.id desc limit $6::int) o) o
  where o.matches or o.n = $6::int
@@ -772,14 +775,28 @@ select count(*) filter (where e.blocked), count(*) >= $2, min(e.created_at) filt
           from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0) order by e.id limit $2) e;
 
 -- name: store.blockingSQL
-select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''), e.failure_count,
+with page as materialized (
+    (select e.id from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0) and e.id > $1 order by e.id limit $2)
+    union all (
+select e.id from unnest($4::text[]) as t(topic)
+ cross join lateral (
+     select e.id, e.created_at, e.order_key is not null and e.failure_count = 0 as is_head from "notifyq".outbox_events e
+      where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
+      order by e.next_attempt_at, e.id limit 200000) e
+ where e.is_head and e.id > $1::uuid
+ order by e.id limit $2) order by id limit $2
+)
+select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, case when e.failure_count = 0 then 'no_relay' else '' end),
+       case when e.parked_at is null and e.failure_count = 0 then 'no running relay takes this topic' else coalesce(e.last_error, '') end,
+       e.failure_count,
        (select count(*) from (select from "notifyq".outbox_events w
                                where w.order_key = e.order_key and (w.seq, w.id) > (e.seq, e.id) and w.published_at is null
                                order by w.seq, w.id limit $3) w),
        e.created_at
-  from "notifyq".outbox_events e
- where e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0) and e.id > $1
- order by e.id limit $2;
+  from page p cross join lateral (select * from "notifyq".outbox_events e where e.id = p.id offset 0) e
+ order by p.id;
 
 -- name: store.bouncingScopesOfTenantSQL
 with recent as materialized (
@@ -2519,12 +2536,18 @@ select current_setting('citus.version', true) is not null;
 -- name: store.digestTimeoutsSQL
 select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_session_timeout', '10000', true), set_config('statement_timeout', '0', true);
 
+-- name: store.discardBatchSQL
+select unnest(d.event_ids) from "notifyq".outbox_discards d where d.id = $1 and d.batch = $2;
+
 -- name: store.discardContentsSQL
 delete from "notifyq".contents c where c.id = any($1::uuid[]);
 
 -- name: store.discardEventSQL
 with target as materialized (
-    select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
+    select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+       and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($4::text[])) is true for update
 ), changed as (
     delete from "notifyq".outbox_events e using target t where e.id = $1 and not t.in_flight returning e.id, e.order_key
 ), signalled as (
@@ -2539,7 +2562,10 @@ select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select
 
 -- name: store.discardEventSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), target as materialized (
-    select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
+    select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
+       and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($4::text[])) is true for update
 ), changed as (
     delete from "notifyq".outbox_events e using target t where e.id = $1 and not t.in_flight returning e.id, e.order_key
 ), signalled_rows (created_at, event_id, order_key) as materialized (
@@ -2557,6 +2583,64 @@ with shared_clock as materialized (select statement_timestamp() as now), target 
     )
 select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
        (select count(*) from changed) > 0;
+
+-- name: store.discardTopicSQL
+with eligible as materialized (
+    select e.id from unnest($1::uuid[]) as given(id)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+       and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
+), target as materialized (
+    select e.id from eligible
+     cross join lateral (select e.id from "notifyq".outbox_events e
+                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+       and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
+                            for update skip locked) e
+), changed as (
+    delete from "notifyq".outbox_events e using target t where e.id = any(array[t.id]) returning e.id, e.order_key
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select statement_timestamp(), id, order_key from changed where order_key is not null
+), operation as (
+    insert into "notifyq".operations (id, what, topic, actor, reason, affected) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+)
+select count(*), (select count(*) from eligible) - count(*) from changed;
+
+-- name: store.discardTopicSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), eligible as materialized (
+    select e.id from unnest($1::uuid[]) as given(id)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
+       and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
+), target as materialized (
+    select e.id from eligible
+     cross join lateral (select e.id from "notifyq".outbox_events e
+                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
+       and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
+                            for update skip locked) e
+), changed as (
+    delete from "notifyq".outbox_events e using target t where e.id = any(array[t.id]) returning e.id, e.order_key
+), signalled_rows (created_at, event_id, order_key) as materialized (
+    select * from (select (select now from shared_clock), id, order_key from changed where order_key is not null
+) r (created_at, event_id, order_key)
+), signalled as (
+    insert into "notifyq".outbox_signals (created_at, event_id, order_key)
+    select * from signalled_rows where not exists (select from "notifyq".schema_version limit 0)
+    ), operation_rows (id, what, topic, actor, reason, affected, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+) r (id, what, topic, actor, reason, affected)
+), operation as (
+    insert into "notifyq".operations (id, what, topic, actor, reason, affected, at) overriding system value
+    select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select count(*), (select count(*) from eligible) - count(*) from changed;
 
 -- name: store.dropAttemptsSQL
 with cleared as materialized (
@@ -3633,6 +3717,74 @@ select k.name, k.tenant, k.expires_at from "notifyq".api_keys k
 -- name: store.failRedriveSQL
 update "notifyq".redrives r set state = 'failed', failure = $3, passed = $2 where r.id = $1 and r.state = 'running';
 
+-- name: store.failedIDsSQL
+select e.id
+  from (values (0), (1)) as state(parked)
+ cross join lateral (
+     select e.id from "notifyq".outbox_events e
+      where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = state.parked
+        and ((case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id) > ($3::text, $1::uuid)
+        and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" <= $3::text
+      order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit $2) e
+ order by e.id limit $2;
+
+-- name: store.failedTopicsSQL
+with recursive walk (topic) as (
+    select ''::text collate "C"
+    union all
+    select e.topic from walk w
+     cross join lateral (select (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" as topic from "notifyq".outbox_events e where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = $1::int and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" > w.topic order by 1 limit 1) e
+), found as materialized (
+    select topic from walk where topic <> '' limit $3
+)
+select f.topic, s.events, s.repeated, s.events = f.share, coalesce(s.last_error, ''), s.since
+  from (select topic, $4::bigint / count(*) over () as share from found) f
+ cross join lateral (
+     select count(*) as events, count(*) filter (where e.failure_count >= $2) as repeated, min(e.created_at) as since,
+            (array_agg(e.last_error order by e.at desc) filter (where e.last_error is not null))[1] as last_error
+       from (select e.failure_count, e.created_at, e.last_error, coalesce(e.parked_at, e.next_attempt_at) as at
+               from "notifyq".outbox_events e
+              where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = $1::int and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" between f.topic and f.topic
+              order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit f.share) e) s;
+
+-- name: store.failingSQL
+with page as materialized (
+    (
+select e.id
+  from (values (0), (1)) as state(parked)
+ cross join lateral (
+     select e.id from "notifyq".outbox_events e
+      where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = state.parked
+        and ((case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id) > ($3::text, $1::uuid)
+        and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" <= $3::text
+      order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit $2) e
+ order by e.id limit $2) union all (
+select e.id from unnest($4::text[]) as t(topic)
+ cross join lateral (
+     select e.id, e.created_at, e.order_key is not null and e.failure_count = 0 as is_head from "notifyq".outbox_events e
+      where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
+      order by e.next_attempt_at, e.id limit 200000) e
+ where e.is_head and e.id > $1::uuid
+ order by e.id limit $2) order by id limit $2
+)
+select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, coalesce(e.parked_reason, case when e.failure_count = 0 then 'no_relay' else '' end),
+       case when e.parked_at is null and e.failure_count = 0 then 'no running relay takes this topic' else coalesce(e.last_error, '') end,
+       e.failure_count, e.created_at, e.parked_at
+  from page p cross join lateral (select * from "notifyq".outbox_events e where e.id = p.id offset 0) e
+ order by p.id;
+
 -- name: store.fallbacksOfSQL
 select unnest(coalesce(n.shared_fallbacks, array[n.fallback_id])) from "notifyq".notifications n
  where n.id = any($1::uuid[]) and num_nonnulls(n.fallback_id, n.shared_fallbacks) > 0;
@@ -3827,6 +3979,10 @@ select b.position - 1, x.id, x.bytes
       order by n.scheduled_at, n.id
       limit $1) x
  limit $1;
+
+-- name: store.findDiscardSQL
+select sum(cardinality(d.event_ids)), count(*), max(d.counted_at) from "notifyq".outbox_discards d where d.id = $1 and d.topic = $2
+having max(d.counted_at) > statement_timestamp() - interval '1 hour';
 
 -- name: store.findMatchingOfTenantSQL
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
@@ -5656,6 +5812,26 @@ update "notifyq".notifications n set expires_at = mine.expiry from mine where n.
 insert into "notifyq".channel_states (channel, urgent_at) values ($1, statement_timestamp())
 on conflict (channel) do update set urgent_at = excluded.urgent_at;
 
+-- name: store.markLastWorkersSQL
+with
+locks as materialized (
+    select l.classid::bigint as high, l.objid::bigint as low, l.objsubid as keys
+      from pg_catalog.pg_locks l
+     where l.locktype = 'advisory' and l.granted
+       and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
+), signs as (
+    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected,
+           greatest(w.seen_at, p.pulse) as last_seen
+      from "notifyq".workers w
+      left join (select high, to_timestamp(max(low)) as pulse from locks where keys = 2 group by high) p on p.high = w.lock_key & 4294967295
+), observed as (
+    select s.*, (s.connected or s.beats) and s.last_seen > statement_timestamp() - interval '75 seconds' as alive
+      from signs s
+)
+update "notifyq".workers w set gone_at = statement_timestamp()
+  from observed o
+ where o.id = w.id and o.seen_at = w.seen_at and w.gone_at is null and not exists (select from observed where alive);
+
 -- name: store.markSecretSQL
 insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
 
@@ -6143,6 +6319,14 @@ select date_bin($3::bigint * interval '1 microsecond', m.minute, timestamptz '20
  group by 1, 2
  order by 1, 2;
 
+-- name: store.overdueEventsSQL
+select e.next_attempt_at, e.id, e.order_key is not null and e.failure_count = 0 from "notifyq".outbox_events e
+ where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+   and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = $1::text
+   and (e.next_attempt_at, e.id) > ($2::timestamptz, $3::uuid)
+ order by e.next_attempt_at, e.id limit $4;
+
 -- name: store.oversizedJobsSQL
 select q.tenant, c.channel, count(*)
   from unnest($1::text[]) c (channel) cross join generate_series(1, 3) p (priority)
@@ -6403,6 +6587,13 @@ with mine as materialized (
     delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[mine.id]) returning e.id
 )
 select (select count(*) from gone), (select max(ended_at) from mine);
+
+-- name: store.pruneDiscardsSQL
+with oldest as materialized (
+    select d.id, d.batch, d.counted_at from "notifyq".outbox_discards d order by d.id, d.batch limit 10 for update skip locked
+)
+delete from "notifyq".outbox_discards d using oldest o
+ where d.id = any(array[o.id]) and d.batch = o.batch and o.counted_at < statement_timestamp() - 2 * interval '1 hour';
 
 -- name: store.pruneEventsSQL
 with walk as materialized (
@@ -7092,6 +7283,30 @@ select distinct n.category from (select x.tenant, x.category from "notifyq".noti
 select distinct n.category from (select x.tenant, x.category from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
  where n.category is not null and ($1::text is null or n.tenant = $1);
 
+-- name: store.recentProcessesSQL
+with
+locks as materialized (
+    select l.classid::bigint as high, l.objid::bigint as low, l.objsubid as keys
+      from pg_catalog.pg_locks l
+     where l.locktype = 'advisory' and l.granted
+       and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
+), signs as (
+    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected,
+           greatest(w.seen_at, p.pulse) as last_seen
+      from "notifyq".workers w
+      left join (select high, to_timestamp(max(low)) as pulse from locks where keys = 2 group by high) p on p.high = w.lock_key & 4294967295
+), observed as (
+    select s.*, (s.connected or s.beats) and s.last_seen > statement_timestamp() - interval '75 seconds' as alive
+      from signs s
+)
+select r.settings::text, bool_or(r.running and r.started_at <= statement_timestamp() - interval '30 seconds')
+  from (select w.settings, w.started_at, w.alive and not w.draining as running from observed w
+         where w.alive or w.gone_at is null or w.gone_at > statement_timestamp() - interval '30 seconds'
+         union all
+        select p.settings, p.started_at, p.seen_at > statement_timestamp() - interval '30 seconds' from "notifyq".processes p
+         where p.role = 'relay' and p.seen_at > statement_timestamp() - 2 * interval '30 seconds') r
+ group by 1;
+
 -- name: store.recentReportsSQL
 select exists (select from "notifyq".report_counts c where c.channel >= ''), coalesce(sum(c.bounced), 0), coalesce(sum(c.complained), 0)
   from (select c.bounced, c.complained from "notifyq".bounce_counts c
@@ -7386,9 +7601,8 @@ select count(*) from (select from "notifyq".notification_outcomes x where (x.sta
 with target as materialized (
     select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
 ), changed as (
-    update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, claim_token = null, locked_by = null,
-           failure_count = 0, next_attempt_at = statement_timestamp()
+    update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
+           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation as (
@@ -7402,9 +7616,8 @@ select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select
 with shared_clock as materialized (select statement_timestamp() as now), target as materialized (
     select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
 ), changed as (
-    update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, claim_token = null, locked_by = null,
-           failure_count = 0, next_attempt_at = statement_timestamp()
+    update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
+           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation_rows (id, what, event_id, actor, reason, at) as materialized (
@@ -7775,6 +7988,53 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
 select count(*) from (select from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7) t;
 
+-- name: store.redriveTopicSQL
+with eligible as materialized (
+    select e.id from unnest($1::uuid[]) as given(id)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true offset 0) e
+), target as materialized (
+    select e.id from eligible
+     cross join lateral (select e.id from "notifyq".outbox_events e
+                          where e.id = eligible.id and ((e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
+                            for update skip locked) e
+), paced as materialized (
+    select id, statement_timestamp() + ($5::bigint + row_number() over () - 1) * $6::bigint * interval '1 microsecond' as due from target
+), changed as (
+    update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
+           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
+      from paced p where e.id = any(array[p.id])
+    returning e.id
+), operation as (
+    insert into "notifyq".operations (id, what, topic, actor, reason, affected) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+)
+select count(*), (select count(*) from eligible) - count(*) from changed;
+
+-- name: store.redriveTopicSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), eligible as materialized (
+    select e.id from unnest($1::uuid[]) as given(id)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true offset 0) e
+), target as materialized (
+    select e.id from eligible
+     cross join lateral (select e.id from "notifyq".outbox_events e
+                          where e.id = eligible.id and ((e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
+                            for update skip locked) e
+), paced as materialized (
+    select id, (select now from shared_clock) + ($5::bigint + row_number() over () - 1) * $6::bigint * interval '1 microsecond' as due from target
+), changed as (
+    update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
+           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
+      from paced p where e.id = any(array[p.id])
+    returning e.id
+), operation_rows (id, what, topic, actor, reason, affected, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+) r (id, what, topic, actor, reason, affected)
+), operation as (
+    insert into "notifyq".operations (id, what, topic, actor, reason, affected, at) overriding system value
+    select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select count(*), (select count(*) from eligible) - count(*) from changed;
+
 -- name: store.redrivesSQL
 select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
        coalesce(r.error, ''), r.per_second, r.state, coalesce(r.failure, ''), r.total, r.more, r.done, r.started_at, r.ended_at, r.actor, r.reason,
@@ -7928,6 +8188,29 @@ with unsent as materialized (
                             for update skip locked) r
 )
 delete from "notifyq".quota_reservations r using k where r.tenant = any(array[k.tenant]) and r.channel = k.channel and r.claim_token = k.claim_token and r.job_id = k.job_id;
+
+-- name: store.rememberRelaySQL
+with stopped as materialized (
+    select r.name, r.settings, statement_timestamp() - interval '30 seconds' as seen_at
+      from (select name, settings from "notifyq".processes where id = $1 union all select name, settings from "notifyq".workers where id = $1) r
+     where jsonb_path_exists(r.settings, '$[*].relay')
+       and (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
+             order by e.order_key limit 1) is not null
+)
+insert into "notifyq".processes (id, role, name, settings, seen_at)
+select $2::uuid, 'relay', name, settings, seen_at from stopped;
+
+-- name: store.rememberRelaySQL on Citus
+with stopped as materialized (
+    select r.name, r.settings, statement_timestamp() - interval '30 seconds' as seen_at
+      from (select name, settings from "notifyq".processes where id = $1 union all select name, settings from "notifyq".workers where id = $1) r
+     where jsonb_path_exists(r.settings, '$[*].relay')
+       and (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
+             order by e.order_key limit 1) is not null
+)
+insert into "notifyq".processes (id, role, name, settings, seen_at)
+select $2::uuid, 'relay', name, settings, seen_at from stopped
+returning 1;
 
 -- name: store.removeProcessSQL
 delete from "notifyq".processes where id = $1;
@@ -9985,6 +10268,18 @@ select x.id, j.tenant, j.status = 1
                      select o.tenant, o.status from "notifyq".notification_outcomes o where o.id = x.id offset 0) j
  where j.status = 1 or (j.status <> 2 and (select coalesce(bool_or(coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) and bool_or(a.effect = 'sent') is not true, false) from "notifyq".notification_attempts a where a.id = x.id));
 
+-- name: store.untakenKeysSQL
+select coalesce(sum(s.heads), 0)::bigint, coalesce(bool_or(s.heads > 0 and s.events = $2::bigint), false), min(s.since)
+  from unnest($1::text[]) as t(topic)
+ cross join lateral (
+     select count(*) as events, count(*) filter (where e.is_head) as heads, min(e.created_at) filter (where e.is_head) as since
+       from (
+     select e.id, e.created_at, e.order_key is not null and e.failure_count = 0 as is_head from "notifyq".outbox_events e
+      where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
+      order by e.next_attempt_at, e.id limit $2::bigint) e) s;
+
 -- name: store.upkeepSQL
 select (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '"notifyq".notification_outcomes'::regclass),
        (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '"notifyq".outbox_events'::regclass),
@@ -10161,8 +10456,10 @@ select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
                           else current_setting('synchronous_commit') end, true), set_config('transaction_timeout', '0', true);
 
 -- name: store.writeProcessSQL
-insert into "notifyq".processes (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
-on conflict (id) do update set seen_at = excluded.seen_at;
+insert into "notifyq".processes as p (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
+on conflict (id) do update
+   set seen_at = excluded.seen_at,
+       started_at = case when excluded.seen_at - p.seen_at > interval '30 seconds' then excluded.seen_at else p.started_at end;
 
 -- name: store.writeWALSQL
 select pg_logical_emit_message(true, 'notifyq', '');

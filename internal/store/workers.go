@@ -108,6 +108,7 @@ func (s *Store) Registration(ctx context.Context, pool *pgxpool.Pool, id uuid.UU
 // RemoveWorker deletes the row of a worker that has stopped.
 func (s *Store) RemoveWorker(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
 	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
+		s.queueRememberRelay(b, id)
 		b.Queue(s.sql(removeWorkerSQL), pgUUID(id))
 	})
 }

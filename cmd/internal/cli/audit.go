@@ -76,7 +76,7 @@ func (s *session) listAudit(ctx context.Context, query url.Values, limit int) er
 
 func (s *session) auditRow(e *api.AuditEntry) []string {
 	tenant := string(e.Tenant)
-	subject := string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.KeyName, e.User))
+	subject := string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.Topic, e.KeyName, e.User))
 
 	if e.AllTenants {
 		tenant = "(all)"

@@ -132,6 +132,16 @@ func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
 	require.Contains(t, got.err, "the redrive failed: a job can't be changed. To continue: notifyq redrives resume r1")
 }
 
+func TestTopicIsNotSentToAnAPIWithoutTopics(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, map[string]string{"POST /events/retry": `{"retried":7}`, "GET /events/parked": `{"items":[]}`})
+	for _, action := range []string{"", "redrive", "discard"} {
+		got := api.run(t, strings.Fields("events "+action+" -topic a -yes -reason x")...)
+		require.Equal(t, exitFailed, got.code, action)
+		require.Contains(t, got.err, "use a notifyq-api version at least as new")
+	}
+}
+
 func TestRedriveAdvisesUpgradingAnAPIWithoutTheRoute(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{})

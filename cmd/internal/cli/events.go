@@ -15,12 +15,12 @@ import (
 func eventsCommand() command {
 	return command{
 		name:    "events",
-		args:    "[redrive [ID…] | discard ID…]",
-		summary: "list, redrive or discard parked events and those that block a key",
+		args:    "[redrive [ID…] | discard [ID…]]",
+		summary: "list, redrive or discard events that are parked, fail or block a key",
 		details: "Without arguments, lists the first 50 parked events and blocked keys. A key is blocked while its first ordered event\n" +
-			"has failed or is parked. With -o json, blocked keys need -blocked. redrive takes event IDs, or filters or -all for\n" +
-			"parked events. For the events of a disabled endpoint, use notifyq enable instead. discard deletes events that have\n" +
-			"failed or are parked, which frees their keys.",
+			"has failed, is parked or is taken by no relay. With -o json, blocked keys need -blocked. redrive takes event IDs,\n" +
+			"-topic, or filters or -all for parked events. For the events of a disabled endpoint, use notifyq enable instead.\n" +
+			"discard deletes failing events, which frees their keys. With -topic, it counts them first and deletes only those.",
 		example: `notifyq events redrive -endpoint default -per-second 20 -yes -reason "endpoint fixed"`,
 		access:  "access to all tenants with the scope read, or operate to redrive or discard",
 		prepare: func(flags *flag.FlagSet) runFunc {
@@ -31,17 +31,36 @@ func eventsCommand() command {
 			bindTime(flags, &req.Since, "since",
 				"redrive only events parked since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 			flags.Float64Var(&req.PerSecond, "per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
+			topic := flags.String("topic", "", "list, redrive or discard the failing events of the topic with this exact `name`")
+			dryRun := flags.Bool("dry-run", false, "with discard -topic, only count the events")
+			confirmation := flags.String("confirm", "", "with discard -topic, discard the events of the earlier count with this `ID`")
 			all := flags.Bool("all", false, "list or redrive all matching events")
 			blocked := flags.Bool("blocked", false, "list only blocked keys")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
+				if err := rejectEmpty(flags, "topic", "confirm"); err != nil {
+					return err
+				}
+
 				bulk := *all || req != api.RetryEvents{}
 				hasIDs := len(args) > 1
+				discardsTopic := *topic != "" && len(args) > 0 && args[0] == "discard"
 				switch {
 				case len(args) == 0 && req != api.RetryEvents{Endpoint: req.Endpoint}:
 					return usageError("-parked-reason, -since and -per-second apply only to notifyq events redrive")
+				case (*dryRun || *confirmation != "") && !discardsTopic:
+					return usageError("-dry-run and -confirm apply only to notifyq events discard -topic")
+				case *topic != "" && (*blocked || req != api.RetryEvents{PerSecond: req.PerSecond}):
+					return usageError("-topic cannot be combined with other filters or -blocked")
+				case *topic != "":
+					return s.operateTopic(ctx, args, topicOptions{
+						DiscardEvents: api.DiscardEvents{Topic: *topic, DryRun: *dryRun, Confirmation: *confirmation, Reason: *reason},
+						perSecond:     req.PerSecond,
+						all:           *all,
+						yes:           *yes,
+					})
 				case *blocked && (len(args) > 0 || req.Endpoint != ""):
 					return usageError("-blocked cannot be combined with an action or -endpoint")
 				case *blocked:
@@ -49,7 +68,7 @@ func eventsCommand() command {
 				case len(args) == 0:
 					return s.listEvents(ctx, req.Endpoint, *all)
 				case args[0] == "discard" && (bulk || !hasIDs):
-					return usageError("discard takes only event IDs. To find them: notifyq events")
+					return usageError("discard takes event IDs or -topic. To find them: notifyq events")
 				case args[0] == "discard":
 					return s.discardEvents(ctx, args[1:], reason, *yes)
 				case args[0] != "redrive":
@@ -170,22 +189,28 @@ func (s *session) printBlockedKeys(found []json.RawMessage, more bool) error {
 		{name: "ERROR", minWidth: 16},
 	}
 	err := printItems(s, found, "No keys are blocked.", header, func(k *api.BlockedKey) []string {
-		state := "parked"
-		if k.ParkedReason == "" {
-			state = countNoun(k.Failures, "failure")
-		}
-
 		waiting := strconv.Itoa(k.Waiting)
 		if k.Waiting == waitingCap {
 			waiting += "+"
 		}
-		return []string{k.EventID, string(k.Tenant), k.Key, k.Topic, state, waiting, string(k.LastError)}
+		return []string{k.EventID, string(k.Tenant), k.Key, k.Topic, eventState(k.ParkedReason, k.Failures), waiting, string(k.LastError)}
 	})
 
 	if more {
 		s.warn("More keys may be blocked. Add -all to list them.")
 	}
 	return err
+}
+
+func eventState(parkedReason api.Text, failures int) string {
+	switch parkedReason {
+	case "":
+		return countNoun(failures, "failure")
+	case "no_relay":
+		return "no relay"
+	default:
+		return "parked"
+	}
 }
 
 // waitingCap is the API's limit for BlockedKey.Waiting.

@@ -229,6 +229,39 @@ func TestBlockedKeysAreListedAndFreed(t *testing.T) {
 	require.NotEqual(t, exitDone, l.run(t, discard...).code)
 }
 
+func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	events := func(args string) output { return l.run(t, strings.Fields("events -reason x "+args)...) }
+	const fail = `update @outbox_events set failure_count = 4, last_error = 'denied', next_attempt_at = now() + interval '1 hour'`
+	l.exec(t, `select @publish(topic, 'b', key) from unnest('{a,b}'::text[]) topic, unnest('{k1,k2}'::text[]) key;`+fail)
+	require.Contains(t, l.run(t, "status").out, "notifyq events -topic a")
+	require.Regexp(t, `k1 +4 failures +denied`, events("-topic a").out)
+
+	for _, args := range []string{
+		"redrive -topic= -all -yes", "redrive -topic a -dry-run -yes", "redrive -topic a -endpoint e -yes",
+		"discard -topic a -confirm= -yes", "discard -dry-run -yes " + jobID, "discard -topic a -yes " + jobID,
+	} {
+		require.Equal(t, exitUsage, events(args).code, args)
+	}
+	require.Equal(t, exitNotFound, events("redrive -topic c -yes").code)
+	require.Equal(t, exitNotFound, events("discard -topic c -yes").code)
+	require.Contains(t, events("discard -topic a").err, `Discard 2 failing events of topic "a"?`)
+	require.Contains(t, events("discard -topic a -dry-run").out, "would be discarded")
+	require.Equal(t, "2 events redriven.\n", events("redrive -topic a -yes").out)
+
+	l.exec(t, fail+`; update @outbox_events set claim_token = id, locked_by = 'r' where key = 'k1'`)
+	partial := events("discard -topic a -yes")
+	require.Equal(t, exitRemain, partial.code)
+	resume := "discard -topic a " + regexp.MustCompile(`-confirm\s+\S+`).FindString(partial.err)
+	require.Contains(t, events(resume).err, "-confirm")
+
+	l.exec(t, `update @outbox_events set claim_token = null, locked_by = null`)
+	require.Contains(t, events(resume).out, "1 event discarded.")
+	require.NotEqual(t, exitDone, events(resume).code)
+	require.Regexp(t, `discard_events .*\ba\b`, l.ok(t, "audit"))
+}
+
 func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)

@@ -136,8 +136,10 @@ var operations = [][4]string{
 	{"ListParked", "GET /events/parked", "events", "/receivers/events"},
 	{"ListBlocked", "GET /events/blocked", "events -blocked", "/receivers/blocked"},
 	{"DiscardEvent", "POST /events/{id}/discard", "events discard", "/receivers/blocked/{id}/discard"},
+	{"DiscardEvents", "POST /events/discard", "events discard -topic", "/receivers/topic/count, /receivers/topic/discard"},
+	{"ListParked", "GET /events/failing", "events -topic", "/receivers/topic"},
 	{"RedriveEvent", "POST /events/{id}/retry", "events redrive", "/receivers/events/{id}/resend, /receivers/blocked/{id}/resend"},
-	{"RedriveEvents", "POST /events/retry", "events redrive -all", "/receivers/events/resend"},
+	{"RedriveEvents", "POST /events/retry", "events redrive -all", "/receivers/events/resend, /receivers/topic/resend"},
 }
 
 // exceptions are the operations that some interface lacks on purpose. docs/reference/cli.md tells users about them.

@@ -74,6 +74,8 @@ usage | -month 2026-01
 bounce |
 events |
 events -blocked |
+events -topic | t
+events discard -topic | t -dry-run
 events discard | {head} -yes -reason r
 events redrive ID | events redrive {event} -reason r
 events redrive | -all -yes -reason r

@@ -76,6 +76,9 @@ type Route struct {
 	// Slow gives a change that cannot be split the timeout of a transfer.
 	Slow bool
 
+	// SlowIf is like Slow, for only some of the route's requests.
+	SlowIf func(c *Call) bool
+
 	// HealthCheck reports every timeout as database_unavailable, which `notifyq check` treats as CRITICAL.
 	HealthCheck bool
 
@@ -105,9 +108,10 @@ func Hidden(method, path string, handler http.HandlerFunc) Route {
 
 // Parameter describes a query parameter. It cannot be empty or repeated. Serve checks the rest, because Schema only documents it.
 type Parameter struct {
-	Name   string
-	Doc    string
-	Schema *huma.Schema
+	Name     string
+	Doc      string
+	Schema   *huma.Schema
+	Required bool
 }
 
 // Text returns a parameter that is a string.

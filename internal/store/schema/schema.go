@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 62
+	Version = 63
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -34,7 +34,7 @@ const (
 func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
-		"rate_limit_reservations", "outbox_events", "outbox_signals", "channel_states", "webhook_endpoints", "workers",
+		"rate_limit_reservations", "outbox_events", "outbox_signals", "outbox_discards", "channel_states", "webhook_endpoints", "workers",
 		redrivesTable, "outcome_minutes", "holds",
 		"processes", "provider_rates", "contents", "delivery_reports", "report_counts", "worker_options", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret", "job_owners", "report_rejections", "bounce_counts",

@@ -180,6 +180,7 @@ func (m *incident) scenes() map[string]*scene {
 		"redrive":           {path: "redrives/" + m.redrive.String()},
 		"endpoints":         {path: "receivers"},
 		"endpoint-disabled": {path: "receivers/events?of=shop", opens: "#endpoint"},
+		"failing-topic":     {path: "receivers/topic?name=order.paid"},
 		"blocked-keys":      {path: "receivers/blocked"},
 		"parked-events":     {path: "receivers/events?of=books"},
 		"error":             {path: "jobs/invalid"},

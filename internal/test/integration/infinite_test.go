@@ -85,6 +85,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @job_owners values ($1, now(), 'acme', 'EMAIL')`, ids[0])
 	b.exec(`insert into @bounce_counts values ($1, $1, 1, 1, 0, 0, 'acme', 'EMAIL', '', '')`, ids[0])
 	b.exec(`insert into @processes (id, role, name, settings) values ($1, 'API', 'a', '[]')`, ids[0])
+	b.exec(`insert into @outbox_discards values ($1, now(), 0, 't', '{}')`, ids[0])
 	b.exec(`insert into @report_rejections values ('', 'ses', now(), now())`)
 	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[0])
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, gone_at)

@@ -17,6 +17,7 @@ import (
 )
 
 // addOutbox makes some scripts publish ordered events beside their requests. A relay runs once on the way, and blocks a key.
+// In half of them, an operator then discards by topic.
 func (g *generator) addOutbox() {
 	if g.IntN(3) > 0 {
 		return
@@ -24,6 +25,9 @@ func (g *generator) addOutbox() {
 
 	g.script[0].args = append(g.script[0].args, "outbox")
 	relay := newStep("relay refuse=%s", g.request("tx").text("key"))
+	if len(g.script)%2 == 0 {
+		relay.args = append(relay.args, "discard")
+	}
 	g.script = slices.Insert(g.script, 1+g.IntN(len(g.script)-1), relay)
 }
 
@@ -82,8 +86,43 @@ func (r *runner) relay(ctx context.Context, s step) error {
 	go func() { stopped <- relay.Run(running) }()
 
 	err = r.awaitRelay(ctx)
+	if err == nil && s.has("discard") {
+		err = r.discardRefused(ctx)
+	}
+
 	stop()
 	return errors.Join(err, <-stopped)
+}
+
+// discardRefused discards the parked heads. It confirms again once their successors are parked too, which must keep those.
+func (r *runner) discardRefused(ctx context.Context) error {
+	const topic = "order.created"
+	page, err := r.operator.ListParked(ctx, notifyq.ParkedParams{Topic: topic})
+	if err != nil || len(page.Events) == 0 {
+		return err
+	}
+
+	count, err := r.operator.DiscardEvents(ctx, notifyq.DiscardEventsParams{Topic: topic, DryRun: true})
+	if err != nil {
+		return err
+	}
+
+	for range 2 {
+		_, err := r.operator.DiscardEvents(ctx, notifyq.DiscardEventsParams{Topic: topic, Confirmation: count.Confirmation, Operation: op})
+		if err != nil && !errors.Is(err, notifyq.ErrNotDiscardable) {
+			return err
+		}
+		if err := r.awaitRelay(ctx); err != nil {
+			return err
+		}
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, discarded := range page.Events {
+		r.published = slices.DeleteFunc(r.published, func(e notifyq.Event) bool { return e.ID == discarded.ID })
+	}
+	return nil
 }
 
 func (r *runner) awaitRelay(ctx context.Context) error {
@@ -103,6 +142,11 @@ func (r *runner) awaitRelay(ctx context.Context) error {
 func (r *runner) drainOutbox(ctx context.Context) error {
 	if !r.setup.has("outbox") {
 		return nil
+	}
+
+	_, err := r.operator.RedriveEvents(ctx, notifyq.RedriveEventsParams{Topic: "order.paid", Operation: op})
+	if err != nil && !errors.Is(err, notifyq.ErrNotParked) {
+		return err
 	}
 
 	if _, err := r.operator.RedriveEvents(ctx, notifyq.RedriveEventsParams{Operation: op}); err != nil {

@@ -202,6 +202,7 @@ type AuditEntry struct {
 	Group      Text     `json:"group"`
 	Category   Text     `json:"category"`
 	Endpoint   Text     `json:"endpoint" doc:"The name of a webhook endpoint"`
+	Topic      Text     `json:"topic" doc:"The topic whose events were redriven or discarded"`
 	KeyName    Text     `json:"keyName" doc:"The name of an API key"`
 	User       Text     `json:"user" doc:"The user whose data was revealed or exported; null once they are erased, or if the caller may not list them"`
 }

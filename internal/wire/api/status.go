@@ -33,6 +33,7 @@ type QueueProblem struct {
 	Tenant   Text     `json:"tenant"`
 	Group    Text     `json:"group"`
 	Category Text     `json:"category"`
+	Topic    Text     `json:"topic"`
 	Endpoint Text     `json:"endpoint"`
 	Status   Text     `json:"status" doc:"The status of a group of failed jobs"`
 	Error    Text     `json:"error" doc:"The error pattern of a group of failed jobs"`

@@ -1,0 +1,171 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/notifyq/notifyq/internal/base/shell"
+	"github.com/notifyq/notifyq/internal/wire/api"
+)
+
+// topicOptions holds the flags of notifyq events -topic.
+type topicOptions struct {
+	api.DiscardEvents
+	perSecond float64
+	all       bool
+	yes       bool
+}
+
+func (s *session) operateTopic(ctx context.Context, args []string, o topicOptions) error {
+	switch {
+	case len(args) > 1:
+		return usageError("pass either event IDs or -topic")
+	case len(args) == 0:
+		return s.listFailingEvents(ctx, o.Topic, o.all)
+	case args[0] != "redrive" && args[0] != "discard":
+		return usageError("unknown action %s: expected redrive or discard", args[0])
+	case args[0] == "discard" && o.perSecond != 0:
+		return usageError("-per-second applies only to notifyq events redrive")
+	case o.DryRun && o.Confirmation != "":
+		return usageError("pass either -dry-run or -confirm")
+	}
+
+	if !o.DryRun {
+		if err := s.requireReason(ctx, &o.Reason); err != nil {
+			return err
+		}
+	}
+
+	s.http.Timeout = transferTimeout
+	if args[0] == "redrive" {
+		return s.redriveTopic(ctx, o)
+	}
+	if o.Confirmation != "" {
+		return s.discardCounted(ctx, o.DiscardEvents)
+	}
+	return s.discardTopic(ctx, o)
+}
+
+func (s *session) listFailingEvents(ctx context.Context, topic string, all bool) error {
+	found, more, err := s.eventPages(ctx, "/events/failing", url.Values{"topic": {topic}}, all)
+	if err != nil {
+		return explainMissingRoute(err)
+	}
+
+	header := []column{
+		{name: "ID"},
+		{name: "WRITTEN", dropOrder: 1},
+		{name: "KEY", minWidth: 8},
+		{name: "STATE", dropOrder: 2},
+		{name: "ERROR", minWidth: 16},
+	}
+	err = printItems(s, found, "No events of this topic are failing.", header, func(e *api.FailingEvent) []string {
+		return []string{e.ID, s.ago(e.CreatedAt.Time), e.Key, eventState(e.ParkedReason, e.Failures), string(e.LastError)}
+	})
+
+	if more {
+		s.warn("More events may be failing. Add -all to list them.")
+	}
+	return err
+}
+
+func (s *session) redriveTopic(ctx context.Context, o topicOptions) error {
+	// An API without this route does not know topics.
+	found, _, err := s.eventPages(ctx, "/events/failing", url.Values{"topic": {o.Topic}, "limit": {"1"}}, false)
+	if err != nil {
+		return explainMissingRoute(err)
+	}
+	if len(found) == 0 {
+		return noFailingEvents(o.Topic)
+	}
+
+	if !o.yes {
+		if err := s.confirm(ctx, fmt.Sprintf("Redrive all failed events of topic %q?", o.Topic)); err != nil {
+			return err
+		}
+	}
+
+	var result api.EventsRetried
+	raw, err := s.post(ctx, "/events/retry", api.RetryEvents{Topic: o.Topic, PerSecond: o.perSecond, Reason: o.Reason}, &result)
+	if err != nil {
+		return err
+	}
+
+	text := countNoun(result.Retried, "event") + " redriven."
+	if result.Remaining > 0 {
+		text += " A relay was already sending " + countNoun(result.Remaining, "other event") + "."
+	}
+	return s.printResult(raw, text)
+}
+
+func (s *session) discardTopic(ctx context.Context, o topicOptions) error {
+	var count api.EventsDiscarded
+	raw, err := s.post(ctx, "/events/discard", api.DiscardEvents{Topic: o.Topic, DryRun: true}, &count)
+	if err != nil {
+		return explainMissingRoute(err)
+	}
+	if count.Counted == 0 && o.DryRun {
+		return s.printResult(raw, "No events of this topic are failing.")
+	}
+	if count.Counted == 0 {
+		return noFailingEvents(o.Topic)
+	}
+
+	o.Confirmation = string(count.Confirmation)
+	events := fmt.Sprintf("%s of topic %q", countNoun(count.Counted, "failing event"), o.Topic)
+	switch {
+	case o.DryRun:
+		return s.printResult(raw, events+" would be discarded. To confirm: "+confirmCommand(o.DiscardEvents))
+	case o.yes:
+		s.warn("Discarding " + events + ".")
+	default:
+		if err := s.confirm(ctx, "Discard "+events+"? This cannot be undone."); err != nil {
+			return err
+		}
+	}
+
+	return s.discardCounted(ctx, o.DiscardEvents)
+}
+
+// discardCounted says how to continue, because a new count would include the events that waited behind the discarded ones.
+func (s *session) discardCounted(ctx context.Context, req api.DiscardEvents) error {
+	resume := "To discard the remaining counted events: " + confirmCommand(req)
+
+	var result api.EventsDiscarded
+	raw, err := s.post(ctx, "/events/discard", req, &result)
+	if err != nil {
+		if canResumeDiscard(err) {
+			s.warn(resume)
+		}
+		return explainMissingRoute(err)
+	}
+
+	text := countNoun(result.Discarded, "event") + " discarded."
+	if others := result.Counted - result.Discarded - result.InFlight; others > 0 {
+		text += " Already gone or no longer failing: " + countNoun(others, "event") + "."
+	}
+	if err := s.printResult(raw, text); err != nil {
+		return err
+	}
+
+	if result.InFlight > 0 {
+		return &exitError{code: exitRemain, text: "a relay is sending " + countNoun(result.InFlight, "event") + ". " + resume}
+	}
+	return nil
+}
+
+func canResumeDiscard(err error) bool {
+	response, ok := errors.AsType[*apiError](err)
+	return !ok || response.status == 0 || response.status >= http.StatusTooManyRequests || response.code == "event_in_flight"
+}
+
+func confirmCommand(req api.DiscardEvents) string {
+	return shell.Join("notifyq", "events", "discard", "-topic="+req.Topic, "-confirm", req.Confirmation)
+}
+
+func noFailingEvents(topic string) error {
+	return &exitError{code: exitNotFound, text: fmt.Sprintf("no events of topic %q are failing, so nothing was changed", topic)}
+}

@@ -1,0 +1,687 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// ParkedReason explains why an event is parked.
+type ParkedReason string
+
+// Reasons for parking an event.
+const (
+	ParkedExhausted ParkedReason = "exhausted" // the event reached its attempt limit
+	ParkedRefused   ParkedReason = "refused"   // the publisher returned a permanent error
+	ParkedDisabled  ParkedReason = "disabled"  // the event's endpoint is disabled
+)
+
+// ParkedNoRelay is the reason of an ordered event that has been due for 30 s, in which relays ran and none took its topic. The event
+// needs no redrive: it is published as soon as a relay takes the topic. Lists examine the oldest 200,000 events of such a topic.
+const ParkedNoRelay ParkedReason = "no_relay"
+
+// ParkedEvent is an event that is no longer retried. Redrive it to publish it again.
+//
+// The list of a topic also has events that are not parked. Their ParkedAt is zero, and their Reason is empty or [ParkedNoRelay].
+type ParkedEvent struct {
+	ID        uuid.UUID
+	Topic     string
+	Key       string
+	JobID     uuid.UUID // zero for application events
+	Endpoint  string    // empty if the publisher has no endpoints
+	Reason    ParkedReason
+	Failures  int
+	LastError string // sanitized and truncated to 4 KB
+	CreatedAt time.Time
+	ParkedAt  time.Time
+}
+
+// ParkedParams holds the filter and pagination options for [Client.ListParked].
+type ParkedParams struct {
+	Endpoint string // empty means all endpoints
+	Limit    int    // default 50, 1 to 1,000
+	Cursor   string // ParkedPage.Next from the previous page
+
+	// Topic lists all failing events of one topic instead: those that are parked, are retried after a failure, or have
+	// [ParkedNoRelay]. It is an exact name, and cannot be combined with Endpoint.
+	Topic string
+}
+
+// ParkedPage is one page of parked events, ordered by ID.
+type ParkedPage struct {
+	Events []ParkedEvent
+	Next   string
+}
+
+// ListParked returns one page of parked events. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, error) {
+	if err := c.checkOutboxAccess(); err != nil {
+		return ParkedPage{}, err
+	}
+
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := checkPageSize(p.Limit); err != nil {
+		return ParkedPage{}, err
+	}
+
+	if err := checkText("Endpoint", p.Endpoint, maxEndpointBytes); err != nil {
+		return ParkedPage{}, err
+	}
+
+	if err := checkText("Topic", p.Topic, MaxTopicBytes); err != nil {
+		return ParkedPage{}, err
+	}
+	if p.Topic != "" && p.Endpoint != "" {
+		return ParkedPage{}, invalid("Endpoint", notWithTopic)
+	}
+
+	after, err := parkedCursor.decode(p.Cursor)
+	if err != nil {
+		return ParkedPage{}, err
+	}
+
+	rows, err := c.parkedRows(ctx, p, after)
+	if err != nil {
+		return ParkedPage{}, databaseError("list", err)
+	}
+
+	page := ParkedPage{Events: fromRows(rows, parkedFromRow)}
+	if len(rows) == p.Limit {
+		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
+	}
+	return page, nil
+}
+
+func (c *Client) parkedRows(ctx context.Context, p ParkedParams, after uuid.UUID) ([]store.ParkedEvent, error) {
+	if p.Topic == "" {
+		return c.store.Parked(ctx, c.pool, p.Endpoint, after, p.Limit)
+	}
+
+	untaken, err := c.diagnosticReader().UntakenTopics(ctx, p.Topic)
+	if err != nil {
+		return nil, err
+	}
+	return c.store.Failing(ctx, c.pool, p.Topic, untaken, after, p.Limit)
+}
+
+const (
+	maxEndpointBytes = 255
+	notWithTopic     = "must not be combined with a topic"
+)
+
+var parkedCursor = cursorFormat[uuid.UUID]{
+	marshal: func(id uuid.UUID) []byte { return id[:] },
+	unmarshal: func(b []byte) (uuid.UUID, bool) {
+		id, err := uuid.FromBytes(b)
+		return id, err == nil
+	},
+}
+
+func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
+	e := ParkedEvent{
+		ID:        r.ID,
+		Topic:     r.Topic,
+		Key:       r.Key,
+		JobID:     r.JobID,
+		Endpoint:  r.Endpoint,
+		Reason:    ParkedReason(r.Reason),
+		Failures:  int(r.Failures),
+		LastError: r.LastError,
+		CreatedAt: utc(r.CreatedAt),
+		ParkedAt:  utc(r.ParkedAt),
+	}
+
+	if r.JobID != uuid.Nil {
+		e.Topic = topicOf(r.Status)
+		e.Key = r.JobID.String()
+	}
+	return e
+}
+
+// BlockedKey is a key whose first ordered event has failed, is parked or has [ParkedNoRelay]. Its later events wait until that
+// event is published or discarded.
+type BlockedKey struct {
+	Tenant  string
+	Key     string
+	Waiting int // the number of later events, capped at 1,000
+
+	// The remaining fields describe the first event.
+	EventID   uuid.UUID
+	Topic     string
+	Reason    ParkedReason // empty while the event is still retried
+	Failures  int
+	LastError string // sanitized and truncated to 4 KB
+	CreatedAt time.Time
+}
+
+// BlockedParams holds the pagination options for [Client.ListBlocked].
+type BlockedParams struct {
+	Limit  int    // default 50, 1 to 1,000
+	Cursor string // BlockedPage.Next from the previous page
+}
+
+// BlockedPage is one page of blocked keys, ordered by EventID.
+type BlockedPage struct {
+	Keys []BlockedKey
+	Next string
+}
+
+// ListBlocked returns one page of blocked keys. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) ListBlocked(ctx context.Context, p BlockedParams) (BlockedPage, error) {
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := cmp.Or(c.checkOutboxAccess(), checkPageSize(p.Limit)); err != nil {
+		return BlockedPage{}, err
+	}
+
+	after, err := parkedCursor.decode(p.Cursor)
+	if err != nil {
+		return BlockedPage{}, err
+	}
+
+	untaken, err := c.diagnosticReader().UntakenTopics(ctx, "")
+	if err != nil {
+		return BlockedPage{}, databaseError("list", err)
+	}
+
+	rows, err := c.store.Blocking(ctx, c.pool, untaken, after, p.Limit)
+	if err != nil {
+		return BlockedPage{}, databaseError("list", err)
+	}
+
+	page := BlockedPage{Keys: fromRows(rows, blockedFromRow)}
+	if len(rows) == p.Limit {
+		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
+	}
+	return page, nil
+}
+
+func blockedFromRow(r *store.BlockingEvent) BlockedKey {
+	return BlockedKey{
+		Tenant:    r.Tenant,
+		Key:       r.Key,
+		Waiting:   r.Waiting,
+		EventID:   r.ID,
+		Topic:     r.Topic,
+		Reason:    ParkedReason(r.Reason),
+		Failures:  r.Failures,
+		LastError: r.LastError,
+		CreatedAt: utc(r.CreatedAt),
+	}
+}
+
+// RedriveEvent makes an event due immediately, with the same ID and a reset attempt count. The event must be parked, or be
+// ordered and have failed. Otherwise it returns [ErrNotParked]. It can also return [ErrNotFound] or [ErrEventInFlight].
+func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
+	_, err := perform(ctx, c, ownTx, action[none]{
+		name:          "redrive",
+		op:            op,
+		validationErr: c.checkOutboxAccess(),
+		run: func(q store.Querier) (none, error) {
+			change, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
+			if err != nil {
+				return none{}, err
+			}
+			return none{}, eventChangeError(change, ErrNotParked)
+		},
+		onCommit: func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
+		wakes:    c.relayWakers,
+	})
+
+	return err
+}
+
+// DiscardEvent deletes an event that has failed, is parked or has [ParkedNoRelay]. If the event is ordered, the next one of its
+// key is published. An earlier attempt with an unknown outcome may still have reached the broker.
+//
+// It returns [ErrNotFound], [ErrNotDiscardable] or [ErrEventInFlight] if it changed nothing.
+func (c *Client) DiscardEvent(ctx context.Context, id uuid.UUID, op Operation) error {
+	if err := cmp.Or(c.checkOutboxAccess(), checkOperation(op)); err != nil {
+		return err
+	}
+
+	untaken, err := c.diagnosticReader().UntakenTopics(ctx, "")
+	if err != nil {
+		return databaseError("discard", err)
+	}
+
+	_, err = perform(ctx, c, ownTx, action[none]{
+		name: "discard",
+		op:   op,
+		run: func(q store.Querier) (none, error) {
+			change, err := c.store.DiscardEvent(ctx, q, id, untaken, store.By(op))
+			if err != nil {
+				return none{}, err
+			}
+			return none{}, eventChangeError(change, ErrNotDiscardable)
+		},
+		onCommit: func(none) { c.log.Info("event.discarded", "eventId", id, "actor", op.Actor) },
+		wakes:    c.relayWakers,
+	})
+
+	return err
+}
+
+// eventChangeError returns wrongState if the action does not apply to the event.
+func eventChangeError(change store.EventChange, wrongState error) error {
+	switch {
+	case change.Done:
+		return nil
+	case change.InFlight:
+		return ErrEventInFlight
+	case change.Found:
+		return wrongState
+	default:
+		return ErrNotFound
+	}
+}
+
+// RedriveEventsParams selects events for [Client.RedriveEvents]. The zero value redrives the first 100 parked events
+// immediately.
+type RedriveEventsParams struct {
+	// Endpoint and Reason are optional filters.
+	Endpoint string
+	Reason   ParkedReason
+
+	// Since excludes events that were parked before this time.
+	Since time.Time
+
+	// Limit is the maximum number of events to redrive, up to 1,000. The default is 100. To redrive more, repeat the
+	// call until Redriven.Remaining is 0.
+	Limit int
+
+	// PerSecond staggers the due times, like RedriveParams.PerSecond. The maximum is 1,000,000, and zero means no
+	// limit.
+	PerSecond float64
+
+	// Topic redrives all events of one topic instead, if they are parked or are retried after a failure. Endpoint, Reason, Since
+	// and Limit must be zero. One call redrives each event once, and Redriven.Remaining counts those that a relay was already
+	// sending. If it redrives none, it returns [ErrNotParked] or [ErrEventInFlight].
+	Topic string
+
+	Operation Operation
+}
+
+// RedriveEvents redrives parked events in ID order. Concurrent calls redrive different events.
+func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
+	if p.Topic != "" {
+		return c.redriveTopic(ctx, p)
+	}
+
+	filter, every, err := c.parkedFilter(&p)
+	if err != nil {
+		return Redriven{}, err
+	}
+	done, _, err := c.redriveEvents(ctx, filter, p.Limit, every, p.Operation)
+	return done, err
+}
+
+func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter, every time.Duration, err error) {
+	reasons := []ParkedReason{ParkedExhausted, ParkedRefused, ParkedDisabled}
+	if p.Reason != "" && !slices.Contains(reasons, p.Reason) {
+		return filter, 0, invalid("Reason", "must be exhausted, refused or disabled")
+	}
+
+	p.Limit = cmp.Or(p.Limit, defaultRedrive)
+	if p.Limit < 1 || p.Limit > maxRedrive {
+		return filter, 0, invalid("Limit", "must be between 1 and 1,000")
+	}
+
+	every, err = redriveInterval(p.PerSecond)
+	if err != nil {
+		return filter, 0, err
+	}
+
+	err = cmp.Or(
+		c.checkOutboxAccess(),
+		checkText("Endpoint", p.Endpoint, maxEndpointBytes),
+		checkTime("Since", p.Since),
+		checkOperation(p.Operation),
+	)
+	if err != nil {
+		return filter, 0, err
+	}
+
+	return store.ParkedFilter{Endpoint: p.Endpoint, Reason: string(p.Reason), Since: p.Since}, every, nil
+}
+
+func (c *Client) redriveEvents(
+	ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, op Operation,
+) (done Redriven, last uuid.UUID, err error) {
+	err = c.inPieces(ctx, limit, func(q store.Querier, limit int) (err error) {
+		done.Retried, last, err = c.store.RedriveEvents(ctx, q, filter, limit, every, store.By(op))
+		return err
+	})
+	if err != nil {
+		return Redriven{}, uuid.Nil, databaseError("redrive", err)
+	}
+
+	done.Remaining = c.store.EventsLeft(ctx, c.pool, filter)
+	c.log.Info("events.redriven", "endpoint", filter.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", op.Actor)
+
+	if done.Retried > 0 {
+		c.relayWakers.wake(ctx)
+	}
+	return done, last, nil
+}
+
+func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
+	if err := cmp.Or(c.checkOutboxAccess(), p.checkTopic(), checkOperation(p.Operation)); err != nil {
+		return Redriven{}, err
+	}
+
+	every, err := redriveInterval(p.PerSecond)
+	if err != nil {
+		return Redriven{}, err
+	}
+
+	var total store.TopicChange
+	redrive := func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
+		return c.store.RedriveFailed(ctx, q, p.Topic, ids, total.Done, every, store.By(p.Operation))
+	}
+
+	err = c.store.ForEachFailed(ctx, c.pool, p.Topic, func(ids []uuid.UUID) error { return c.changeEvents(ctx, ids, &total, redrive) })
+	if total.Done > 0 { // also after an error
+		c.log.Info("events.redriven", "endpoint", "", "retried", total.Done, "remaining", total.InFlight, "actor", p.Operation.Actor)
+		c.relayWakers.wake(ctx)
+	}
+
+	done := Redriven{Retried: total.Done, Remaining: total.InFlight}
+	if err != nil {
+		return done, databaseError("redrive", err)
+	}
+	return done, topicChangeError(total, fmt.Errorf("no event of the topic has failed: %w", ErrNotParked))
+}
+
+func (p *RedriveEventsParams) checkTopic() error {
+	switch {
+	case p.Endpoint != "":
+		return invalid("Endpoint", notWithTopic)
+	case p.Reason != "":
+		return invalid("Reason", notWithTopic)
+	case !p.Since.IsZero():
+		return invalid("Since", notWithTopic)
+	case p.Limit != 0:
+		return invalid("Limit", notWithTopic)
+	}
+	return checkName("Topic", p.Topic, MaxTopicBytes)
+}
+
+// changeEvents applies change to all of ids, and adds what it has committed to total.
+func (c *Client) changeEvents(
+	ctx context.Context, ids []uuid.UUID, total *store.TopicChange, change func(store.Querier, []uuid.UUID) (store.TopicChange, error),
+) error {
+	size := len(ids)
+	for len(ids) > 0 {
+		var piece store.TopicChange
+		err := c.inPieces(ctx, min(size, len(ids)), func(q store.Querier, limit int) (err error) {
+			size = limit
+			piece, err = change(q, ids[:limit])
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
+		total.Done += piece.Done
+		total.InFlight += piece.InFlight
+		ids = ids[size:]
+	}
+	return nil
+}
+
+// topicChangeError returns wrongState if the action applied to no event.
+func topicChangeError(change store.TopicChange, wrongState error) error {
+	return eventChangeError(store.EventChange{Found: true, Done: change.Done > 0, InFlight: change.InFlight > 0}, wrongState)
+}
+
+// DiscardEventsParams holds the arguments of [Client.DiscardEvents]. Set either DryRun or Confirmation.
+type DiscardEventsParams struct {
+	Topic        string // an exact name; required
+	DryRun       bool   // only count the events
+	Confirmation string // from a dry run of the last hour
+	Operation    Operation
+}
+
+// DiscardedEvents is the result of [Client.DiscardEvents]. A counted event that is neither discarded nor in flight was already
+// gone, or no longer failing.
+type DiscardedEvents struct {
+	Counted      int    // by the dry run
+	Confirmation string // stands for the counted events; empty if there are none
+	Discarded    int    // by this call
+	InFlight     int    // kept because a relay is sending them; repeat the call with the same Confirmation
+}
+
+// DiscardEvents deletes a topic's failing events, which ParkedParams.Topic lists. It takes two calls: a dry run counts the events,
+// and a call with its Confirmation deletes those of them that are still failing. No other event is deleted, even if it waited
+// behind a counted one and now fails too.
+//
+// Each batch of up to 1,000 events has its own transaction and audit entry. The result is valid even with an error, and the call
+// is safe to repeat. If a confirmation deletes nothing, it returns [ErrNotDiscardable] or [ErrEventInFlight].
+func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (DiscardedEvents, error) {
+	if err := cmp.Or(c.checkOutboxAccess(), checkName("Topic", p.Topic, MaxTopicBytes), checkOperation(p.Operation)); err != nil {
+		return DiscardedEvents{}, err
+	}
+	if p.DryRun && p.Confirmation != "" {
+		return DiscardedEvents{}, invalid("Confirmation", "must not be combined with a dry run")
+	}
+	if p.DryRun {
+		return c.prepareDiscard(ctx, p.Topic)
+	}
+
+	discard, err := c.findDiscard(ctx, p)
+	if err != nil {
+		return DiscardedEvents{}, err
+	}
+
+	total, err := c.discardCounted(ctx, discard, p.Operation)
+	if total.Done > 0 { // also after an error
+		c.log.Info("events.discarded", "discarded", total.Done, "inFlight", total.InFlight, "actor", p.Operation.Actor)
+		c.relayWakers.wake(ctx)
+	}
+
+	result := DiscardedEvents{
+		Counted:      discard.Events,
+		Confirmation: p.Confirmation,
+		Discarded:    total.Done,
+		InFlight:     total.InFlight,
+	}
+	if err != nil {
+		return result, databaseError("discard", err)
+	}
+	return result, topicChangeError(total, ErrNotDiscardable)
+}
+
+func (c *Client) prepareDiscard(ctx context.Context, topic string) (DiscardedEvents, error) {
+	untaken, err := c.diagnosticReader().UntakenTopics(ctx, topic)
+	if err != nil {
+		return DiscardedEvents{}, databaseError("discard", err)
+	}
+
+	discard, err := c.store.PrepareDiscard(ctx, c.pool, topic, untaken)
+	if err != nil {
+		return DiscardedEvents{}, databaseError("discard", err)
+	}
+	if discard.Events == 0 {
+		return DiscardedEvents{}, nil
+	}
+
+	return DiscardedEvents{Counted: discard.Events, Confirmation: discard.ID.String()}, nil
+}
+
+func (c *Client) findDiscard(ctx context.Context, p DiscardEventsParams) (store.Discard, error) {
+	const rule = "must come from a dry run for this topic in the last hour"
+
+	id, err := uuid.Parse(p.Confirmation)
+	if err != nil {
+		return store.Discard{}, invalid("Confirmation", rule)
+	}
+
+	discard, err := c.store.FindDiscard(ctx, c.pool, id, p.Topic)
+	if err != nil {
+		return store.Discard{}, databaseError("discard", err)
+	}
+	if discard.Batches == 0 {
+		return store.Discard{}, invalid("Confirmation", rule)
+	}
+	return discard, nil
+}
+
+func (c *Client) discardCounted(ctx context.Context, discard store.Discard, op Operation) (store.TopicChange, error) {
+	var total store.TopicChange
+	for batch := range discard.Batches {
+		ids, err := c.store.DiscardBatch(ctx, c.pool, discard.ID, batch)
+		if err != nil {
+			return total, err
+		}
+
+		// A relay for the topic can start at any time.
+		untaken, err := c.diagnosticReader().UntakenTopics(ctx, discard.Topic)
+		if err != nil {
+			return total, err
+		}
+
+		err = c.changeEvents(ctx, ids, &total, func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
+			return c.store.DiscardCounted(ctx, q, discard, ids, untaken, store.By(op))
+		})
+		if err != nil {
+			return total, err
+		}
+	}
+	return total, nil
+}
+
+// EndpointStatus describes the health of an event endpoint.
+type EndpointStatus struct {
+	Name         string
+	Failures     int64     // since the last success
+	FailingSince time.Time // zero if the endpoint is healthy
+	DisabledAt   time.Time // zero if the endpoint is enabled
+	Reason       string    // why it was disabled: gone or failing
+}
+
+// Endpoints returns up to 1,000 endpoints that relays have used, ordered by name.
+func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
+	if err := c.checkOutboxAccess(); err != nil {
+		return nil, err
+	}
+
+	rows, err := c.store.ListEndpoints(ctx, c.pool, maxPageSize)
+	if err != nil {
+		return nil, databaseError("list", err)
+	}
+
+	list := make([]EndpointStatus, len(rows))
+	for i, r := range rows {
+		list[i] = EndpointStatus{
+			Name:         r.Name,
+			Failures:     r.Failures,
+			FailingSince: utc(r.FailingSince),
+			DisabledAt:   utc(r.DisabledAt),
+			Reason:       r.Reason,
+		}
+	}
+
+	return list, nil
+}
+
+// EnableParams holds the arguments of [Client.EnableEndpoint].
+type EnableParams struct {
+	Name string
+
+	// PerSecond staggers the missed events; see RedriveEventsParams.PerSecond.
+	PerSecond float64
+
+	// Limit is the maximum number of events to redrive, up to 1,000,000. Zero means no limit. Repeat the call until it
+	// returns less than Limit. After a few seconds, a relay redrives any events still held for the endpoint, without
+	// staggering them.
+	Limit int
+
+	Operation Operation
+}
+
+// EnableEndpoint enables an endpoint, redrives the events it missed and returns their number.
+//
+// The missed events are those held while it was disabled and those parked since it started failing. For events from an
+// earlier outage, use [Client.RedriveEvents]. Relays pick up the change within seconds.
+//
+// After an error, call it again to continue. It returns [ErrNotFound] if no relay has used an endpoint with that name.
+func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error) {
+	if err := cmp.Or(c.checkOutboxAccess(), checkName("Name", p.Name, maxEndpointBytes)); err != nil {
+		return 0, err
+	}
+
+	every, err := redriveInterval(p.PerSecond)
+	if err != nil {
+		return 0, err
+	}
+	if p.Limit < 0 || p.Limit > maxEnable {
+		return 0, invalid("Limit", "must be between 0 and 1,000,000")
+	}
+
+	since, err := perform(ctx, c, ownTx, action[time.Time]{
+		name: "enable",
+		op:   p.Operation,
+		run: func(q store.Querier) (time.Time, error) {
+			since, found, err := c.store.EnableEndpoint(ctx, q, p.Name, store.By(p.Operation))
+			if err != nil {
+				return time.Time{}, err
+			}
+			if !found {
+				return time.Time{}, ErrNotFound
+			}
+			return since, nil
+		},
+		onCommit: func(time.Time) { c.log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor) },
+	})
+	if err != nil {
+		return 0, err
+	}
+
+	missed := store.ParkedFilter{Endpoint: p.Name, OrHeld: true, Reason: string(ParkedDisabled)}
+	if !since.IsZero() {
+		// The first failures may have been recorded before the endpoint was marked as failing.
+		missed.Reason = ""
+		missed.Since = since.Add(-time.Minute)
+	}
+
+	limit := cmp.Or(p.Limit, math.MaxInt)
+	total, err := c.redriveMissed(ctx, missed, limit, every, p.Operation)
+	if err != nil {
+		return total, err
+	}
+	if total == limit || since.IsZero() { // at the limit, the next call still needs since
+		return total, nil
+	}
+
+	err = c.store.ClearMissedSince(ctx, c.pool, p.Name, since)
+	return total, databaseError("enable", err)
+}
+
+// maxEnable bounds EnableParams.Limit.
+const maxEnable = 1_000_000
+
+// redriveMissed redrives up to limit matching events in batches.
+func (c *Client) redriveMissed(ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, op Operation) (int, error) {
+	total := 0
+	for total < limit {
+		done, last, err := c.redriveEvents(ctx, filter, min(limit-total, maxRedrive), every, op)
+		if err != nil {
+			return total, err
+		}
+		if done.Retried == 0 {
+			break
+		}
+
+		total += done.Retried
+		filter.After = last
+	}
+
+	return total, nil
+}
