@@ -44,7 +44,7 @@ func newCaller(t *testing.T) *caller {
 		t: t, credentials: credentials{key: apiKey, report: reportToken}, operations: map[string]operation{}, called: map[string]bool{},
 		path: map[string]string{
 			"ID": uuid.NewString(), "Category": "mention", "Channel": "EMAIL", "Group": "may", "Name": "mention", "Provider": "ses",
-			"Tenant": "acme", "User": "u1",
+			"Tenant": "acme", "Topic": "order.paid", "User": "u1",
 		},
 	}
 	text, err := os.ReadFile("openapi.json")
@@ -226,6 +226,8 @@ func (c *caller) webhooks() {
 	await(c.t, "a delivery is parked", func() bool { c.run("list-webhook-deliveries"); return c.member("state") == "parked" })
 	c.call("retry-event", "", "404") // the operator's endpoint accepts every event
 	c.call("discard-event", "", "404")
+	c.call("discard-events", `{"topic": "order.viewed", "dryRun": true}`, "200")
+	c.call("list-failing-events", "", "200")
 	c.run(`list-webhook-endpoints get-status retry-events
 		enable-webhook-endpoint {}
 		replay-webhook-deliveries update-webhook-endpoint delete-webhook-endpoint`)

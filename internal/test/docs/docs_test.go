@@ -63,7 +63,7 @@ func TestSnippetsCompile(t *testing.T) {
 	t.Parallel()
 	normalize := func(code string) string { return strings.Join(strings.Fields(code), " ") }
 	var compiled strings.Builder
-	for _, name := range paths(t, `^(internal/test/docs|examples)/.+\.go$|(^|/)example\w*_test\.go$`) {
+	for _, name := range paths(t, `^(internal/test/docs|examples)/.+\.go$|(^|/)example\w*_test\.go$|_guide_test\.go$`) {
 		compiled.WriteString(normalize(read(t, name)) + "\n")
 	}
 	snippets := 0
