@@ -103,9 +103,9 @@ func (c *claimer) prepareRuns(ctx context.Context, events []*Event, maxBytes int
 		}
 	}
 
-	// The size of an event in flight cannot change, so slow runs reserve their memory.
+	// The size of an event in flight cannot change, so slow runs reserve their memory. The head's size is the estimate.
 	for _, head := range slow.heads {
-		reserved := maxBytes / 2 / len(slow.heads)
+		reserved := min(2*maxRun*max(head.size, 1<<10), maxBytes/2/len(slow.heads))
 		head.size += reserved
 		slow.maxBytes += reserved
 		quick.maxBytes -= reserved
