@@ -159,7 +159,7 @@ func (c *claimer) claimByTopic(ctx context.Context, room claimRoom) (claimResult
 
 	allow := c.relay.failing.limiter(c.relay.inFlight)
 	if room.spare {
-		allow = c.relay.inFlight.exceptSlowTopics(allow, time.Now())
+		allow = c.relay.inFlight.shareSpareSlots(allow, room.events, time.Now())
 	}
 
 	shares := c.topics.divide(room.events, allow)
@@ -187,18 +187,27 @@ func spareSlots(cfg *Config) int {
 	return cfg.Concurrency / 16
 }
 
-// exceptSlowTopics gives no slot to a topic that has a slow send.
-func (f *inFlight) exceptSlowTopics(allow shareLimit, now time.Time) shareLimit {
+// shareSpareSlots gives no slot to a topic that has a slow send. Any other gets half of what is left, because it may hang too.
+func (f *inFlight) shareSpareSlots(allow shareLimit, free int, now time.Time) shareLimit {
 	slow := make(map[topics.Topic]bool)
 	for _, e := range f.pick(func(e *Event) bool { return e.isSlow(now) }) {
 		slow[e.Source()] = true
 	}
 
+	sending := make(map[topics.Topic]int)
+	for _, e := range f.withoutOutcome() {
+		sending[e.Source()]++
+	}
+
 	return func(topic topics.Topic, events int) int {
-		if slow[topic] {
+		room := (free+sending[topic]+1)/2 - sending[topic]
+		if slow[topic] || room <= 0 {
 			return 0
 		}
-		return allow(topic, events)
+
+		events = allow(topic, min(events, room))
+		free -= events
+		return events
 	}
 }
 

@@ -2,6 +2,8 @@ package integration
 
 import (
 	"context"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -119,4 +121,30 @@ func TestBacklogThatBeginsToHangDelaysNoOtherTopic(t *testing.T) {
 		close(answer)
 		require.Eventually(t, func() bool { return r.relay.Stats().Published == 703 }, patience, poll)
 	}
+}
+
+func TestSecondBacklogThatHangsLeavesSpareSlots(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.backlog(500, "silent.first")
+	b.backlog(50, "silent.second")
+
+	answer := make(chan struct{})
+	defer close(answer)
+
+	var secondBegan atomic.Bool
+	p := newPost(func(_ context.Context, e notifyq.Event) error {
+		if e.Topic == "silent.second" {
+			secondBegan.Store(true)
+		}
+		if strings.HasPrefix(e.Topic, "silent.") {
+			<-answer
+		}
+		return nil
+	})
+	r := b.relay(p, func(c *notifyq.RelayConfig) { c.Concurrency = 500 })
+	require.Eventually(t, secondBegan.Load, patience, poll)
+
+	b.awaitPublished(b.publish(20)...)
+	require.Zero(t, r.relay.Stats().Failed)
 }
