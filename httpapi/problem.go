@@ -170,7 +170,8 @@ func problemFor(err error) *problem {
 		return conflict(codeNotConfigured,
 			"The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.")
 	case errors.Is(err, notifyq.ErrNotParked):
-		return conflict(codeNotParked, "Nothing was redriven. An event must be parked, or have failed and be ordered or selected by topic.")
+		return conflict(codeNotParked, "Nothing was redriven. An event must be parked, or have failed and be ordered or selected by topic. "+
+			"If no relay takes its topic, start one or discard the event.")
 	case errors.Is(err, notifyq.ErrNotDiscardable):
 		return conflict(codeNotDiscardable, "Only an unpublished event that has failed, is parked or blocks its key can be discarded.")
 	case errors.Is(err, notifyq.ErrEventInFlight):

@@ -84,6 +84,9 @@ func (s *session) auditRow(e *api.AuditEntry) []string {
 	if subject == "" && e.Affected != 1 {
 		subject = formatNumber(e.Affected) + " affected"
 	}
+	if e.Topic != "" {
+		subject += " (" + formatNumber(e.Affected) + " affected)"
+	}
 
 	return []string{s.formatTime(e.At.Time), e.Action, tenant, subject, string(e.Actor), string(e.Reason)}
 }

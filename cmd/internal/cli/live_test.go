@@ -237,6 +237,8 @@ func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
 	l.exec(t, `select @publish(topic, 'b', key) from unnest('{a,b}'::text[]) topic, unnest('{k1,k2}'::text[]) key;`+fail)
 	require.Contains(t, l.run(t, "status").out, "notifyq events -topic a")
 	require.Regexp(t, `k1 +4 failures +denied`, events("-topic a").out)
+	pattern := events("-topic a*")
+	require.Contains(t, pattern.out+pattern.err, "not a pattern")
 
 	for _, args := range []string{
 		"redrive -topic= -all -yes", "redrive -topic a -dry-run -yes", "redrive -topic a -endpoint e -yes",
@@ -259,7 +261,7 @@ func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
 	l.exec(t, `update @outbox_events set claim_token = null, locked_by = null`)
 	require.Contains(t, events(resume).out, "1 event discarded.")
 	require.NotEqual(t, exitDone, events(resume).code)
-	require.Regexp(t, `discard_events .*\ba\b`, l.ok(t, "audit"))
+	require.Regexp(t, `discard_events .* a \(1 affected\)`, l.ok(t, "audit"))
 }
 
 func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {

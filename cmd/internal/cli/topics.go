@@ -11,6 +11,9 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
+// A relay's topics are patterns, so an operator may expect order.* to match here too.
+const topicNotFailing = "No events of this topic are failing. -topic takes an exact name, not a pattern."
+
 // topicOptions holds the flags of notifyq events -topic.
 type topicOptions struct {
 	api.DiscardEvents
@@ -62,7 +65,7 @@ func (s *session) listFailingEvents(ctx context.Context, topic string, all bool)
 		{name: "STATE", dropOrder: 2},
 		{name: "ERROR", minWidth: 16},
 	}
-	err = printItems(s, found, "No events of this topic are failing.", header, func(e *api.FailingEvent) []string {
+	err = printItems(s, found, topicNotFailing, header, func(e *api.FailingEvent) []string {
 		return []string{e.ID, s.ago(e.CreatedAt.Time), e.Key, eventState(e.ParkedReason, e.Failures), string(e.LastError)}
 	})
 
@@ -108,7 +111,7 @@ func (s *session) discardTopic(ctx context.Context, o topicOptions) error {
 		return explainMissingRoute(err)
 	}
 	if count.Counted == 0 && o.DryRun {
-		return s.printResult(raw, "No events of this topic are failing.")
+		return s.printResult(raw, topicNotFailing)
 	}
 	if count.Counted == 0 {
 		return noFailingEvents(o.Topic)
