@@ -1004,6 +1004,7 @@ CREATE TABLE workers (
     left_for    uuid[] NOT NULL,
     known_rules smallint, -- encoded: a bit set of the worker's hooks: 4096 Resolve, 8192 Prepare
     settings    jsonb,
+    resumed_at  timestamptz,
 
     CONSTRAINT workers_pkey PRIMARY KEY (id),
     CONSTRAINT workers_left CHECK (cardinality(left_alone) = cardinality(left_until) AND cardinality(left_alone) = cardinality(left_for))

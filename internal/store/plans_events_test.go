@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/test/level"
@@ -262,4 +263,40 @@ func TestSystemPlansOfAFailingTopic(t *testing.T) {
 	p.check(t, "stale", plans)
 	p.analyze(t)
 	p.check(t, "analyzed", plans)
+}
+
+// These statements run with free plans, because the tables of processes are small. The outbox is not.
+func TestSystemPlansOfRecentRelays(t *testing.T) {
+	t.Parallel()
+	p := newPlanTables(t)
+	p.analyze(t)
+
+	id := pgUUID(uuid.New())
+	p.exec(t, `insert into @processes (id, role, name, settings) values ($1, 'relay', 'r', '[{"relay": {}}]')`, id)
+	p.exec(t, `insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
+		select gen_random_uuid(), i, false, false, 'w', '', '{}', '{}', '{}', '{}' from generate_series(1, 50) i`)
+	p.exec(t, `insert into @outbox_events (id, topic, key, body, order_key, seq)
+		select gen_random_uuid(), 't', 'k', 'b', md5(i::text)::uuid, i from generate_series(1, $1::int) i`, level.Size(2000, 100_000))
+
+	plans := []planned{
+		{sql: p.store.sql(rememberRelaySQL), args: []any{id, pgUUID(uuid.New())}, free: true},
+		{sql: p.store.sql(markLastWorkersSQL), free: true},
+		{sql: p.store.sql(recentProcessesSQL), free: true},
+	}
+	check := func() {
+		for _, s := range plans {
+			for _, mode := range planModes() {
+				plan := p.explain(t, s, mode)
+				for _, scan := range plan.Scans() {
+					if scan.Relation != "pg_database" { // other tests add databases
+						require.LessOrEqual(t, scan.Looked(), planBatch, "%s in\n%s", scan.By(), plan)
+					}
+				}
+			}
+		}
+	}
+
+	check()
+	p.analyze(t)
+	check()
 }

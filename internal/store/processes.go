@@ -150,7 +150,7 @@ type RecentProcess struct {
 var recentProcessesSQL = register(`
 with`+observedSQL+`
 select r.settings::text, bool_or(r.running and r.started_at <= statement_timestamp() - {ttl})
-  from (select w.settings, w.started_at, w.alive and not w.draining as running from observed w
+  from (select w.settings, coalesce(w.resumed_at, w.started_at) as started_at, w.alive and not w.draining as running from observed w
          where w.alive or w.gone_at is null or w.gone_at > statement_timestamp() - {ttl}
          union all
         select p.settings, p.started_at, p.seen_at > statement_timestamp() - {ttl} from @processes p

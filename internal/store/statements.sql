@@ -7300,7 +7300,7 @@ locks as materialized (
       from signs s
 )
 select r.settings::text, bool_or(r.running and r.started_at <= statement_timestamp() - interval '30 seconds')
-  from (select w.settings, w.started_at, w.alive and not w.draining as running from observed w
+  from (select w.settings, coalesce(w.resumed_at, w.started_at) as started_at, w.alive and not w.draining as running from observed w
          where w.alive or w.gone_at is null or w.gone_at > statement_timestamp() - interval '30 seconds'
          union all
         select p.settings, p.started_at, p.seen_at > statement_timestamp() - interval '30 seconds' from "notifyq".processes p
@@ -10465,13 +10465,14 @@ on conflict (id) do update
 select pg_logical_emit_message(true, 'notifyq', '');
 
 -- name: store.writeWorkerSQL
-insert into "notifyq".workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings)
+insert into "notifyq".workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings,
+                           resumed_at)
 select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint,
-       $12::text::jsonb
+       $12::text::jsonb, case when $13::boolean then statement_timestamp() end
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
-       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null;
+       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null, resumed_at = coalesce(excluded.resumed_at, w.resumed_at);
 
 -- name: store.writtenSQL
 select case when not pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_current_wal_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end;

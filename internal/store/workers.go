@@ -18,6 +18,7 @@ type WorkerRow struct {
 	ID           uuid.UUID // unique to each run
 	LockKey      int64     // see HoldLock
 	Beats        bool      // it holds no lock, and writes its row every HeartbeatInterval instead
+	Resumed      bool      // its previous write failed; Workers does not read this
 	Draining     bool
 	Name         string
 	Version      string
@@ -44,13 +45,14 @@ const (
 const offlineRetention = `interval '1 day'`
 
 var writeWorkerSQL = register(`
-insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings)
+insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings,
+                           resumed_at)
 select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint,
-       $12::text::jsonb
+       $12::text::jsonb, case when $13::boolean then statement_timestamp() end
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
-       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null`)
+       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null, resumed_at = coalesce(excluded.resumed_at, w.resumed_at)`)
 
 var removeWorkerSQL = register(`delete from @workers where id = $1`)
 
@@ -78,6 +80,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, worker *Wor
 			circuitJobs,
 			int16(worker.Hooks)<<hooksShift,
 			settingsJSON(worker.Settings),
+			worker.Resumed,
 		)
 	})
 }

@@ -3,6 +3,10 @@
 ---- step: add the topic of operations ----
 alter table {{.Schema}}.operations add column if not exists topic text;
 
+---- step: add resumed_at to workers ----
+-- When the worker last reached the database after a failure.
+alter table {{.Schema}}.workers add column if not exists resumed_at timestamptz;
+
 ---- step: create outbox_discards ----
 -- The events that a dry run has counted, in batches. Its confirmation can discard only these.
 create table if not exists {{.Schema}}.outbox_discards (
@@ -38,4 +42,5 @@ create index concurrently if not exists outbox_events_failed_topic on {{.Schema}
 
 drop index {{.Schema}}.outbox_events_failed_topic;
 drop table {{.Schema}}.outbox_discards;
+alter table {{.Schema}}.workers drop column resumed_at;
 alter table {{.Schema}}.operations drop column topic;

@@ -127,6 +127,7 @@ func (e *Entry) Run(ctx context.Context) {
 	)
 	for ctx.Err() == nil {
 		row := e.currentRow()
+		row.Resumed = failures > 0
 		claimed := e.cfg.Claimed()
 
 		// A busy worker also writes its row, because that remains after the process and its locks are gone.

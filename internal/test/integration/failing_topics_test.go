@@ -287,3 +287,26 @@ func TestTopicsOfTheLastKilledWorkerBecomeUntaken(t *testing.T) {
 	b.exec(`update @workers set gone_at = gone_at - interval '30 seconds'`)
 	require.Len(t, b.blocked(), 1)
 }
+
+// After a database outage, the rows of standalone relays have expired, and a worker can return before them.
+func TestHeadIsNotBlockedJustAfterAWorkerReconnects(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	head := b.publish(1, orderedBy("a"))[0]
+	b.exec(`create sequence @writes;
+		alter table @workers add constraint first_write_fails check (nextval('@writes') > 1)`)
+
+	cfg := b.named("first", notifyq.ChannelEmail)
+	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "other"
+	b.start(cfg)
+	b.awaitRegistered(1)
+
+	b.ageRelays(1)
+	b.exec(`update @workers set started_at = now() - interval '1 hour'`)
+	require.Empty(t, b.blocked())
+	require.ErrorIs(t, b.client.DiscardEvent(t.Context(), head, operator), notifyq.ErrNotDiscardable)
+
+	b.exec(`update @workers set resumed_at = resumed_at - interval '30 seconds'`)
+	require.Len(t, b.blocked(), 1)
+}
