@@ -69,7 +69,7 @@ type RelayConfig struct {
 
 	// Concurrency is the maximum number of claimed or in-flight events, up to 10,000. The default is 500, or the
 	// endpoint's Concurrency if the Publisher has a single endpoint. Throughput is roughly Concurrency divided by the
-	// acknowledgement latency.
+	// acknowledgement latency. From 256, a sixteenth is kept for the topics beside a slow backlog.
 	Concurrency int
 
 	// PollInterval is how often an idle relay polls for due events. The default is 1 s and the minimum 10 ms.

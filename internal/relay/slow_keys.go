@@ -7,7 +7,6 @@ package relay
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +20,9 @@ import (
 const (
 	maxSlowKeys   = 1000
 	slowKeyMemory = time.Minute
+
+	// slowKeyPause lets the claimer take a promoted head before the next search.
+	slowKeyPause = 10 * time.Millisecond
 )
 
 // slowKeys holds the keys whose last search was slow.
@@ -86,12 +88,21 @@ func (s *slowKeys) record(request store.HeadSearch, result store.PromotedHeads, 
 	}
 }
 
-func (s *slowKeys) takeSignalled() []uuid.UUID {
+// takeSignalled leaves the keys that are in flight for later, because a search would only find the head that is being sent.
+func (s *slowKeys) takeSignalled(inFlight []*Event) []uuid.UUID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	keys := slices.Collect(maps.Keys(s.signalled))
-	clear(s.signalled)
+	var keys []uuid.UUID
+	for key := range s.signalled {
+		if slices.ContainsFunc(inFlight, func(e *Event) bool { return e.OrderKey == key }) {
+			signal(s.kick)
+			continue
+		}
+
+		keys = append(keys, key)
+		delete(s.signalled, key)
+	}
 	return keys
 }
 
@@ -132,6 +143,7 @@ func (r *Relay) slowKeyLoop(ctx context.Context) {
 		err := r.BackgroundCall(ctx, r.promoteSlowKeys)
 		if err == nil || ctx.Err() != nil {
 			failures = 0
+			timing.Sleep(ctx, slowKeyPause)
 			continue
 		}
 
@@ -143,7 +155,7 @@ func (r *Relay) slowKeyLoop(ctx context.Context) {
 }
 
 func (r *Relay) promoteSlowKeys(ctx context.Context) error {
-	request := store.HeadSearch{Keys: r.slowKeys.takeSignalled()}
+	request := store.HeadSearch{Keys: r.slowKeys.takeSignalled(r.inFlight.pick((*Event).ordered))}
 	if len(request.Keys) == 0 {
 		return nil
 	}

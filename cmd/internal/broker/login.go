@@ -151,7 +151,7 @@ func (r *rotating) load(ctx context.Context, file string) error {
 		return err
 	}
 
-	next, err := open(address, r.log)
+	next, err := open(address, r.log) //nolint:contextcheck // a publisher runs until it is closed
 	if err != nil {
 		return errInvalidURL
 	}
@@ -163,7 +163,7 @@ func (r *rotating) load(ctx context.Context, file string) error {
 
 // tryLogin uses a publisher without a log, because its failure is no outage.
 func (r *rotating) tryLogin(ctx context.Context, address string) error {
-	trial, err := open(address, slog.New(slog.DiscardHandler))
+	trial, err := open(address, slog.New(slog.DiscardHandler)) //nolint:contextcheck // as above
 	if err != nil {
 		return errInvalidURL
 	}
