@@ -448,20 +448,24 @@ with mine as materialized (
 )
 select (select count(*) from gone), (select max(published_at) from mine)`)
 
-// PruneOwnEvents is PruneEvents for a service's own events. It starts at from and returns the next cursor as last.
+// PruneOwnEvents is PruneEvents for a service's own events. It starts at from and returns the next cursor as last. It also
+// deletes expired discards.
 func (s *Store) PruneOwnEvents(
 	ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int,
 ) (deleted int, last time.Time, err error) {
-	return pruneFrom(ctx, pool, s.sql(pruneOwnEventsSQL), from, keep, limit)
+	return pruneFrom(ctx, pool, s.sql(pruneOwnEventsSQL), from, keep, limit, s.sql(pruneDiscardsSQL))
 }
 
 // pruneFrom runs a deletion that scans an index on a time. The cursor skips the entries of the rows that are already
 // deleted, which an old snapshot keeps.
 func pruneFrom(
-	ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int,
+	ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int, also ...string,
 ) (deleted int, last time.Time, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, cursorTime(Cursor{At: from}), micros(keep), limit).QueryRow(scanInto(&deleted, timeScanner{&last}))
+		for _, other := range also {
+			b.Queue(other)
+		}
 	})
 	if err != nil {
 		return 0, from, err

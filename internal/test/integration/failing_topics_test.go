@@ -145,6 +145,11 @@ func TestOperationsByTopicRefuseBadInput(t *testing.T) {
 
 	b.countForDiscard("a", 1)
 	require.Equal(t, 1, b.count("@outbox_discards"))
+
+	b.exec(`update @outbox_discards set counted_at = now() - interval '3 hours'`)
+	_, _, err = b.store.PruneOwnEvents(ctx, b.Pool, time.Time{}, time.Hour, 10)
+	require.NoError(t, err)
+	require.Zero(t, b.count("@outbox_discards"))
 }
 
 func TestLargeTopicIsRedrivenOnceAndDiscarded(t *testing.T) {
