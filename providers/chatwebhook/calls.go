@@ -25,6 +25,8 @@ const (
 
 	// serverCalls bounds the slots that the webhooks of one hanging server can occupy.
 	serverCalls = 4
+	// extraPerAnswer is how many more turns a server earns with each message that it accepts while calls wait.
+	extraPerAnswer = 3
 	// A server has stalled once that many calls have run for slowFactor times its recent response time, within these bounds.
 	slowFactor = 2
 	minStall   = time.Second
@@ -43,8 +45,8 @@ var (
 // callLimiter limits the concurrent requests to each webhook, and to each self-hosted server.
 //
 // For example, ten calls go to different webhooks of one server. Four start, and six wait. If the server hangs, the six are
-// postponed after a second, and so is every further call. If it responds, each response starts the next call. A successful
-// response also starts all calls that have waited for a second, so that a busy server gets more than four.
+// postponed after a second, and so is every further call. If it responds, it earns extra turns, and keeps them while it
+// answers at its usual speed. A successful response also starts all calls that have waited for a second.
 type callLimiter struct {
 	mu       sync.Mutex // also guards each serverState
 	byURL    map[string]*webhookCalls
@@ -65,6 +67,10 @@ type serverState struct {
 	busySince  time.Time   // the first postponement since the server last accepted a message
 	webhooks   int         // the entries of byURL that refer to it
 	forget     *time.Timer // runs while a slow server is unused
+
+	extraTurns   int
+	answeredAt   time.Time
+	responseTime time.Duration // the longest recent one
 }
 
 type serverCall struct {
@@ -191,6 +197,10 @@ func (c *callLimiter) finish(s *serverState, call *serverCall, accepted bool) {
 		decayed := s.stallAfter - s.stallAfter/10
 		s.stallAfter = min(max(slowFactor*took, decayed, minStall), maxStall)
 		s.busySince = time.Time{}
+
+		s.answeredAt = time.Now()
+		s.responseTime = max(took, s.responseTime-s.responseTime/10)
+		s.extraTurns += min(len(s.waiting), extraPerAnswer)
 	} else if took >= s.stallAfter {
 		s.stallAfter = minStall
 	}
@@ -201,10 +211,14 @@ func (c *callLimiter) finish(s *serverState, call *serverCall, accepted bool) {
 
 // startWaiting fills the free turns. If the server has just accepted a message, it also starts the calls that have waited long.
 func (s *serverState) startWaiting(accepted bool) {
+	if !s.isAnswering() {
+		s.extraTurns = 0
+	}
+
 	for len(s.waiting) > 0 {
 		call := s.waiting[0]
 		overdue := accepted && time.Since(call.since) >= minStall && s.untilStalled() > 0
-		if len(s.running) >= serverCalls && !overdue {
+		if len(s.running) >= serverCalls+s.extraTurns && !overdue {
 			return
 		}
 
@@ -213,6 +227,15 @@ func (s *serverState) startWaiting(accepted bool) {
 		call.since = time.Now()
 		close(call.started)
 	}
+}
+
+// isAnswering reports whether s has just accepted a message, and fewer than serverCalls are unusually slow.
+func (s *serverState) isAnswering() bool {
+	usual := min(slowFactor*s.responseTime, s.stallAfter)
+	if time.Since(s.answeredAt) > usual {
+		return false
+	}
+	return len(s.running) < serverCalls || time.Since(s.running[serverCalls-1].since) <= usual
 }
 
 // postpone returns the error for a call that gets no turn. Such a job uses no attempt, so its own backoff does not grow. The
@@ -284,15 +307,19 @@ func (c *callLimiter) joinServer(hookURL string) *serverState {
 	return s
 }
 
-// leaveServer removes an unused entry, but keeps that of a slow or stalled server for a while. The caller holds c.mu.
+// leaveServer removes an unused entry, but keeps that of a busy, slow or stalled server for a while. The caller holds c.mu.
 func (c *callLimiter) leaveServer(s *serverState) {
 	s.webhooks--
 	if s.webhooks > 0 {
 		return
 	}
-	if s.stallAfter == minStall && s.busySince.IsZero() {
+	if s.stallAfter == minStall && s.busySince.IsZero() && s.extraTurns == 0 {
 		delete(c.byServer, s.address)
 		return
+	}
+
+	if s.stallAfter == maxStall { // it is so slow that it must earn its turns again
+		s.extraTurns = 0
 	}
 
 	s.forget = time.AfterFunc(rememberSlowFor, func() {

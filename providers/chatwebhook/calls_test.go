@@ -131,6 +131,32 @@ func TestABusyServerGetsNoErrors(t *testing.T) {
 	})
 }
 
+func TestAHealthyServerUsesAllSlots(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, slots := range []int{10, 50} {
+			for _, takes := range []time.Duration{20 * time.Millisecond, 400 * time.Millisecond, 900 * time.Millisecond} {
+				began := time.Now()
+				require.Zero(t, newSlowChat(t).drain(t, slots, 20, takes))
+				require.LessOrEqual(t, time.Since(began), 23*takes, "%d slots", slots)
+			}
+		}
+	})
+}
+
+func TestAServerGetsMoreThanFourCallsOnlyWhileItAnswers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newSlowChat(t)
+		require.Zero(t, c.drain(t, 10, 5, 400*time.Millisecond))
+		time.Sleep(minStall)
+		require.Equal(t, 10-serverCalls, c.drain(t, 10, 1, hang), "after a backlog")
+
+		require.Zero(t, c.drain(t, 1, 5, 400*time.Millisecond))
+		require.Equal(t, 10-serverCalls, c.drain(t, 10, 1, hang), "just after single messages")
+	})
+}
+
 func TestASlowServerIsPostponedOnlyUntilItResponds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
