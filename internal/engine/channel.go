@@ -203,10 +203,10 @@ func (ch *channelState) push(j *Job) {
 	if q == nil {
 		q = &partitionQueue{partition: partition}
 
-		// A new partition joins the end of the round. If a tenant with a higher weight is at the front, it goes first
-		// instead, because its jobs could be released before that tenant's turn ends.
+		// A new partition joins the end of the round. If a tenant with a higher weight has several jobs at the front, it
+		// goes first instead, because its jobs could be released before that tenant's turn ends.
 		at := len(ps.queues)
-		if at > 0 && ps.queues[0].front().load.weight > j.load.weight {
+		if at > 0 && ps.queues[0].len() > 1 && ps.queues[0].front().load.weight > j.load.weight {
 			at = 0
 		}
 		ps.byPartition[partition] = q

@@ -310,6 +310,8 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
 	if !weightsDiffer(turns) {
 		jobs := func(t tenantTurn) int { return t.load.running + t.load.waiting[a.priority] }
 		slices.SortStableFunc(turns, func(x, y tenantTurn) int { return cmp.Compare(jobs(x), jobs(y)) })
+	} else if a.channel.sendRate.limited() && len(turns) < maxCompared {
+		return turns // the round is short, and an early turn would take another tenant's part of the rate
 	}
 	return a.withSharedTurnFirst(turns, newPartitionsOnly)
 }
@@ -376,7 +378,7 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 		quota := ceilDiv(total*turn.weight, weights) - turn.load.waiting[a.priority]
 		if byWeight {
 			if tenant.credit <= 0 {
-				tenant.credit = ceilDiv(a.capacity, weights) * turn.weight
+				tenant.credit = ceilDiv(max(a.want, 1), weights) * turn.weight // the capacity varies too much between turns
 			}
 			quota = min(tenant.credit, quota+turn.weight)
 		} else {
@@ -384,6 +386,11 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 		}
 
 		turn.quota = min(max(quota, 0), a.capacity, a.channel.tenantCapacity(tenant.name, a.priority, a.now))
+
+		// A claim has more room than the capacity, for higher priorities. Later tenants must not fill it during this one's turn.
+		if turn.quota == a.capacity && tenant.credit > turn.quota {
+			return
+		}
 	}
 }
 
