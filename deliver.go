@@ -509,11 +509,15 @@ func (w *Worker) lookUpAccount(route *Route, timeout time.Duration) func(context
 		if provider == nil {
 			return nil, nil
 		}
+		if isUnusableNil(provider) {
+			return nil, engine.ErrNilProvider
+		}
 
 		return &engine.Account{
 			Deliver: func(ctx context.Context, job *engine.Job) engine.Result { return w.deliverWith(ctx, provider, job) },
 			Timeout: ProviderConfig{Provider: provider, Timeout: timeout}.timeout(),
 			Close:   func() { declared.CloseIdleConnections(provider) },
+			IsNil:   declared.IsTypedNil(unwrapProvider(provider)),
 		}, nil
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"reflect"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -42,6 +44,33 @@ type ProviderFunc func(ctx context.Context, d Delivery) (Receipt, error)
 
 // Deliver calls f.
 func (f ProviderFunc) Deliver(ctx context.Context, d Delivery) (Receipt, error) { return f(ctx, d) }
+
+// unwrapProvider returns the provider inside notifyq's own wrappers.
+func unwrapProvider(p Provider) Provider {
+	if wrapper, ok := p.(interface{ WrappedProvider() Provider }); ok {
+		return unwrapProvider(wrapper.WrappedProvider())
+	}
+	return p
+}
+
+// isUnusableNil reports whether p is a typed nil that is certain to panic. An application's own type may work without a value.
+func isUnusableNil(p Provider) bool {
+	p = unwrapProvider(p)
+	if f, ok := p.(ProviderFunc); ok {
+		return f == nil
+	}
+
+	value := reflect.ValueOf(p)
+	if value.Kind() != reflect.Pointer || !value.IsNil() {
+		return false
+	}
+
+	provider := reflect.TypeFor[Provider]()
+	target := value.Type().Elem()
+	hasValueReceiver := target.Implements(provider)
+	builtIn := strings.HasPrefix(target.PkgPath(), provider.PkgPath()+"/providers/")
+	return hasValueReceiver || builtIn
+}
 
 // Delivery describes one attempt to deliver a notification.
 type Delivery struct {

@@ -375,6 +375,12 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 		}
 	}
 
+	for channel, provider := range cfg.Providers {
+		if err := provider.checkTypedNil(fmt.Sprintf("Providers[%s]", channel)); err != nil {
+			return cfg, err
+		}
+	}
+
 	cfg.applyProviderDefaults()
 	cfg.RateLimits = slices.Clone(cfg.RateLimits)
 	cfg.Settings = slices.Clone(cfg.Settings)
@@ -726,11 +732,7 @@ func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {
 	}
 
 	for i, provider := range all {
-		item := fmt.Sprintf("%s.Failover[%d]", field, i)
-		if i >= len(r.Failover) {
-			item = fmt.Sprintf("%s.Accounts[%d]", field, i-len(r.Failover))
-		}
-
+		item := r.memberField(field, i)
 		switch {
 		case !providerName.MatchString(provider.Name):
 			return invalid(item+".Name", "must be 1 to 64 letters, digits, underscores, dots or hyphens, starting with a letter")
@@ -754,6 +756,29 @@ func (p ProviderConfig) members() []ProviderConfig {
 		return []ProviderConfig{p}
 	}
 	return slices.Concat(p.Route.Failover, p.Route.Accounts)
+}
+
+// checkTypedNil must precede the defaults, which call the providers' optional methods.
+func (p ProviderConfig) checkTypedNil(field string) error {
+	for i, member := range p.members() {
+		if !isUnusableNil(member.Provider) {
+			continue
+		}
+
+		if p.Route != nil {
+			field = p.Route.memberField(field+".Route", i)
+		}
+		return invalid(field+".Provider", "must not be nil")
+	}
+	return nil
+}
+
+// memberField names the route's ith provider, in the order of members.
+func (r Route) memberField(field string, i int) string {
+	if i < len(r.Failover) {
+		return fmt.Sprintf("%s.Failover[%d]", field, i)
+	}
+	return fmt.Sprintf("%s.Accounts[%d]", field, i-len(r.Failover))
 }
 
 func (p ProviderConfig) deduplicates() bool {

@@ -794,3 +794,72 @@ func TestCampaignThatPassesATenantlessSuppressionIsLoggedOnce(t *testing.T) {
 	}
 	require.Len(t, b.logged("suppression.not_applied"), 1)
 }
+
+// countingMap panics if it is nil.
+type countingMap map[string]int
+
+func (m countingMap) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+	m[d.Tenant]++
+	return notifyq.Receipt{}, nil
+}
+
+// stateless works as a nil pointer.
+type stateless struct{}
+
+func (*stateless) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+	return notifyq.Receipt{}, nil
+}
+
+func TestATypedNilAccountIsAFailedLookup(t *testing.T) {
+	t.Parallel()
+	for name, broken := range map[string]notifyq.Provider{
+		"built in": (*smtp.Provider)(nil),
+		"function": notifyq.ProviderFunc(nil),
+		"pointer":  (*untilFixed)(nil),
+		"map":      countingMap(nil),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+
+			var fixed atomic.Bool
+			accounts := map[string]notifyq.Provider{"acme": broken, "bolt": (*stateless)(nil)}
+			cfg := b.config(nil)
+			cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Route: &notifyq.Route{
+				Failover: []notifyq.ProviderConfig{{Name: "shared", Provider: (*stateless)(nil)}},
+				LookUp: func(_ context.Context, tenant string) (own notifyq.Provider, err error) {
+					if !fixed.Load() {
+						own = accounts[tenant]
+					}
+					return own, nil
+				},
+			}}
+			b.start(cfg)
+
+			held := b.schedule(1, once, func(n *notifyq.Notification) { n.Tenant = "acme" })[0]
+			b.awaitLogged("worker.lookup_failed", 1)
+			require.Equal(t, "nil_provider", b.logged("worker.lookup_failed")[0]["cause"])
+
+			working := b.schedule(1, func(n *notifyq.Notification) { n.Tenant = "bolt" })[0]
+			require.Equal(t, store.TenantAccount, b.await(working, notifyq.StatusSent).Provider)
+
+			fixed.Store(true)
+			require.Equal(t, "shared", b.await(held, notifyq.StatusSent).Provider)
+		})
+	}
+}
+
+func TestATypedNilInARouteIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, broken := range []notifyq.Provider{(*smtp.Provider)(nil), (*resend.Provider)(nil), notifyq.ProviderFunc(nil), (*declaring)(nil)} {
+		route := &notifyq.Route{
+			Failover:  []notifyq.ProviderConfig{{Name: "shared", Provider: &stateless{}}},
+			Accounts:  []notifyq.ProviderConfig{{Name: "acme", Provider: broken}},
+			ForTenant: func(tenant string) string { return tenant },
+		}
+		cfg := notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Route: route}}}
+
+		_, err := notifyq.TimeoutsOf(cfg, notifyq.ChannelEmail)
+		require.ErrorContains(t, err, "Accounts[0].Provider")
+	}
+}

@@ -222,7 +222,7 @@ func (a *allowance) usesOnlyAccounts(tenant *tenantPartitions) bool {
 // awaitsLookupTurn reports whether a tenant needs a lookup, and there is no room to start one.
 func (a *allowance) awaitsLookupTurn(tenant *tenantPartitions) bool {
 	ch := a.channel
-	full := ch.lookups != nil && ch.lookups.quick >= maxQuickLookups
+	full := ch.lookups != nil && ch.lookups.quick >= lookupLimit(a.priority)
 	return full && a.allGoTo(tenant, &tenant.pendingAt, ch.isPending)
 }
 

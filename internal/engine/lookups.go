@@ -8,6 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -28,14 +29,24 @@ const (
 	minLookupPause = time.Second
 	maxLookupPause = 8 * time.Second
 
-	// maxQuickLookups protects the application's database. Calls that have taken Config.QuickHook do not count, so that they delay
-	// no other tenant. Retries may use a quarter.
+	// maxQuickLookups protects the application's database. Retries may use a quarter.
 	maxQuickLookups = 16
+	// extraHighLookups are added for tenants with HIGH jobs.
+	extraHighLookups = 4
+	// quickLookup is how long a call counts against those limits, so that calls that hang do not block other tenants. It must
+	// cover the wait for a connection of a small pool, or ever more calls would queue there.
+	quickLookup = 500 * time.Millisecond
+
+	// distrustNilFor is how long a tenant's nil provider counts as a failed lookup after it has panicked.
+	distrustNilFor = 5 * time.Minute
 
 	// maxLookedUpTenants bounds the cache of one channel.
 	maxLookedUpTenants = 20_000
 	sweepLookupsEvery  = 5 * time.Second
 )
+
+// ErrNilProvider means that a lookup has returned a typed nil that cannot deliver.
+var ErrNilProvider = errors.New("the provider is a typed nil")
 
 // Account is a tenant's own provider.
 type Account struct {
@@ -47,6 +58,9 @@ type Account struct {
 
 	// Close is called once the account is no longer used. It may panic or block.
 	Close func()
+
+	// IsNil is true if the provider is a typed nil. Only a call shows whether its methods allow that.
+	IsNil bool
 
 	users int // the cache, and the jobs that hold a slot for it
 }
@@ -79,6 +93,8 @@ type lookup struct {
 	failures  int
 	running   bool
 	overdue   bool // the running call has timed out
+
+	nilPanickedAt time.Time // see distrustNilFor
 }
 
 func (l *lookup) isValid(now time.Time) bool {
@@ -148,7 +164,7 @@ func (l *lookups) sweep(now time.Time) {
 func (ch *channelState) providersByLookup(tenant string, pinned bool, now time.Time) []*provider {
 	if tenant != "" {
 		entry := ch.lookups.entry(tenant)
-		ch.lookups.request(entry, now)
+		ch.lookups.request(entry, normal, now)
 
 		switch {
 		case entry.isValid(now):
@@ -166,9 +182,17 @@ func (ch *channelState) providersByLookup(tenant string, pinned bool, now time.T
 	return nil
 }
 
+// lookupLimit returns how many quick calls may run before a job of the given priority must wait for its turn.
+func lookupLimit(priority int) int {
+	if priority == high {
+		return maxQuickLookups + extraHighLookups
+	}
+	return maxQuickLookups
+}
+
 // request queues a call for entry, if one is due and there is room for it.
-func (l *lookups) request(entry *lookup, now time.Time) {
-	limit := maxQuickLookups
+func (l *lookups) request(entry *lookup, priority int, now time.Time) {
+	limit := lookupLimit(priority)
 	if entry.failures > 0 {
 		limit /= 4
 	}
@@ -229,16 +253,12 @@ func (j *Job) callsProvider() bool {
 // deliver makes one attempt with j's provider.
 func (e *Engine) deliver(ctx context.Context, j *Job) Result {
 	switch {
+	case j.account != nil && j.account.IsNil:
+		return e.deliverWithNil(ctx, j)
 	case j.account != nil:
 		return j.account.Deliver(ctx, j)
 	case j.lookupFailed:
-		return Result{
-			Class:       ClassMisconfigured,
-			Error:       "Route.LookUp has failed for the tenant; look for worker.lookup_failed in the workers' logs",
-			ErrorCode:   store.CodeLookupFailed,
-			Scope:       store.ScopeTenant,
-			NotAccepted: true,
-		}
+		return lookupFailure(store.ScopeTenant)
 	case j.Provider() != store.TenantAccount:
 		return e.cfg.Deliver(ctx, j)
 	}
@@ -251,6 +271,42 @@ func (e *Engine) deliver(ctx context.Context, j *Job) Result {
 		result.Error = "the tenant has no account, and the channel has no shared provider"
 	}
 	return result
+}
+
+func lookupFailure(scope store.ScopeKind) Result {
+	return Result{
+		Class:       ClassMisconfigured,
+		Error:       "Route.LookUp has failed for the tenant; look for worker.lookup_failed in the workers' logs",
+		ErrorCode:   store.CodeLookupFailed,
+		Scope:       scope,
+		NotAccepted: true,
+	}
+}
+
+// deliverWithNil calls a provider that is a typed nil. If it panics, the tenant's lookup has failed.
+func (e *Engine) deliverWithNil(ctx context.Context, j *Job) (result Result) {
+	account := j.account
+	defer func() {
+		p := recover()
+		if p == nil {
+			return
+		}
+
+		e.jobs.mu.Lock()
+		entry := j.channel.lookups.entry(j.Tenant)
+		entry.nilPanickedAt = time.Now()
+		entry.readAt = time.Time{}
+		entry.nextAt = time.Time{}
+		e.jobs.mu.Unlock()
+
+		if j.Park { // nothing proves that the panic came before the message was sent
+			result = e.reportCrash(j, p)
+			return
+		}
+		result = lookupFailure(breaker.ScopeMessage) // a wider scope would blame the tenant's account
+	}()
+
+	return account.Deliver(ctx, j)
 }
 
 // runLookups starts the calls that routing has requested, and closes the accounts that are no longer used.
@@ -327,13 +383,21 @@ func (e *Engine) lookUp(ctx context.Context, ch *channelState, entry *lookup) {
 		e.jobs.wakeClaimer()
 	}
 
+	e.jobs.mu.Lock()
+	distrustNil := began.Sub(entry.nilPanickedAt) < distrustNilFor
+	e.jobs.mu.Unlock()
+
 	call := guard.Go(guard.Hook{Name: "Route.LookUp", Log: e.log}, func() (*Account, error) {
-		return ch.Route.LookUp(callCtx, entry.tenant)
+		account, err := ch.Route.LookUp(callCtx, entry.tenant)
+		if account != nil && account.IsNil && distrustNil {
+			return nil, ErrNilProvider
+		}
+		return account, err
 	})
 
 	select {
 	case <-call.Done():
-	case <-time.After(e.cfg.QuickHook):
+	case <-time.After(max(quickLookup, e.cfg.QuickHook)):
 	}
 	update(func() { ch.lookups.quick-- })
 
@@ -400,10 +464,13 @@ func (e *Engine) logLookupFailure(ctx context.Context, ch *channelState, err err
 	}
 
 	cause := "error"
-	if _, panicked := errors.AsType[*guard.PanicError](err); panicked {
+	switch _, panicked := errors.AsType[*guard.PanicError](err); {
+	case panicked:
 		cause = "panic"
-	} else if errors.Is(err, context.DeadlineExceeded) {
+	case errors.Is(err, context.DeadlineExceeded):
 		cause = "timeout"
+	case errors.Is(err, ErrNilProvider):
+		cause = "nil_provider"
 	}
 
 	e.log.Warn("worker.lookup_failed",

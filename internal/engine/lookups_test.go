@@ -143,7 +143,10 @@ func TestABadLookupDelaysOnlyItsTenant(t *testing.T) {
 		}
 		require.EqualValues(t, maxQuickLookups, stuck.Load())
 
-		time.Sleep(quickHook)
+		time.Sleep(quickLookup / 2)
+		require.Equal(t, "pending", l.route("good"), "the calls may be waiting for a connection")
+
+		time.Sleep(quickLookup / 2)
 		synctest.Wait()
 		require.Equal(t, "shared", l.route("good"))
 

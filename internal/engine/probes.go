@@ -109,7 +109,11 @@ func (cj *claimedJobs) probeDemandLocked(
 			return c.Priority == high && c.At.After(ch.priorities[high].partitions.byName[c.Partition].probedUpTo)
 		})
 		wanted := newHigh || (affordable && ch.hasRoomForProbe(p, partitions[0].Priority))
-		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbeLocked(ch, partitions[0], now)}
+		demand[scope] = breaker.Demand{
+			High:     partitions[0].Priority == high,
+			NewHigh:  newHigh,
+			CanProbe: wanted && cj.canProbeLocked(ch, partitions[0], now),
+		}
 	}
 	return demand
 }
@@ -372,4 +376,24 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 // givesEvidence reports whether r says anything about other jobs.
 func (r *Result) givesEvidence() bool {
 	return r.Class != ClassPermanent && r.Scope != breaker.ScopeMessage
+}
+
+// defaultMaxAttempts marks a job whose retries are limited by time. A refund would restart that time.
+const defaultMaxAttempts = 1000
+
+// probesForFree reports whether j's calls during an account's pause are refunded, so that they cannot end it early.
+func (j *Job) probesForFree() bool {
+	return j.Priority == high && j.MaxAttempts < defaultMaxAttempts
+}
+
+// retriesEarly reports whether j ignores a long delay that its account has asked for; see breaker.AccountProbeEvery. Such
+// retries use at most half of its attempts.
+func (j *Job) retriesEarly(result *Result, consequence breaker.Consequence) bool {
+	if j.Priority != high || !j.channel.isLookedUp(j.provider) {
+		return false
+	}
+	if !result.NotAccepted || result.RetryAfter <= breaker.AccountProbeEvery {
+		return false
+	}
+	return (consequence.Paused && j.probesForFree()) || j.AttemptCount < j.MaxAttempts-j.AttemptCount
 }

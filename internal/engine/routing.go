@@ -345,6 +345,9 @@ func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
 // calls unanswered.
 func (ch *channelState) route(traits breaker.Traits, partition store.Partition, priority int, now time.Time) *provider {
 	providers, first := ch.eligibleProviders(partition, now)
+	if priority == high && ch.isPending(providers[0]) {
+		ch.lookups.request(ch.lookups.entry(partition.Tenant), high, now)
+	}
 	if len(providers) == 1 {
 		return providers[0]
 	}

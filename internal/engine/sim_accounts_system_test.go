@@ -274,3 +274,111 @@ func TestSystemSharedMailGetsASlotOfASmallWorker(t *testing.T) {
 		})
 	}
 }
+
+// Lookups take 40 ms on a pool of four connections.
+func TestSystemManyLookupsDoNotOverloadASmallPool(t *testing.T) {
+	tenants := tenantNames("fast", level.Size(1000, 3000))
+	simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(tenants)["looked up"]}, func(t *testing.T, s *simFleet) {
+		var longest time.Duration
+		freeAt := make([]time.Duration, 4)
+		s.lookupTime = func(string) time.Duration {
+			slices.Sort(freeAt)
+			freeAt[0] = max(freeAt[0], s.now()) + 40*time.Millisecond
+			longest = max(longest, freeAt[0]-s.now())
+			return freeAt[0] - s.now()
+		}
+
+		for i, j := range s.mails(0, len(tenants), 5) {
+			j.Tenant = tenants[i]
+		}
+		codes := s.trickle(time.Second, 9*time.Second, time.Second, high)
+		for i, j := range codes {
+			j.Tenant = fmt.Sprint("plain", i)
+		}
+
+		s.run(time.Minute)
+		t.Logf("the longest lookup took %v, and codes waited up to %v", longest, longestWait(codes))
+		require.Less(t, longest, time.Second)
+		require.Zero(t, late(codes, 2*time.Second))
+		s.requireAllSent()
+	})
+}
+
+func TestSystemHangingLookupsDelayOtherTenantsBriefly(t *testing.T) {
+	t.Parallel()
+	for priority, hanging := range map[int16]int{normal: 50, high: 300} {
+		t.Run(fmt.Sprint(hanging), func(t *testing.T) {
+			simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(nil)["looked up"]}, func(t *testing.T, s *simFleet) {
+				s.lookupTime = func(tenant string) time.Duration {
+					if strings.HasPrefix(tenant, "refused") {
+						return time.Hour
+					}
+					return simRoundTrip
+				}
+
+				for _, tenant := range tenantNames("refused", hanging) {
+					ofTenant(tenant, normal, s.mails(0, 2, 1))
+				}
+				others := s.trickle(10*time.Millisecond, 12*time.Second, 700*time.Millisecond, priority)
+				for i, j := range others {
+					j.Tenant = fmt.Sprint("fast", i)
+				}
+
+				s.run(15 * time.Second)
+				t.Logf("others waited up to %v", longestWait(others))
+				require.Zero(t, late(others, 2*time.Second))
+			})
+		})
+	}
+}
+
+// The tenant's server asks for a delay of 50 minutes, until the tenant replaces it.
+func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
+	t.Parallel()
+	switched := level.Size(5*time.Minute, 40*time.Minute)
+
+	pause := simQuota
+	pause.RetryAfter = 3000 * time.Second
+	deferral := simDeferred
+	deferral.RetryAfter = pause.RetryAfter
+
+	for name, c := range map[string]struct {
+		route       string
+		answer      Result
+		mails       int
+		codes       int
+		codesAt     time.Duration
+		fewAttempts bool
+		probed      bool
+	}{
+		"later codes":   {route: "looked up", answer: pause, mails: 60, codes: 5, codesAt: 90 * time.Second, probed: true},
+		"refused code":  {route: "looked up", answer: pause, codes: 1, probed: true},
+		"few attempts":  {route: "looked up", answer: pause, codes: 1, fewAttempts: true, probed: true},
+		"no scope":      {route: "looked up", answer: deferral, codes: 1, probed: true},
+		"no code":       {route: "looked up", answer: pause, mails: 60},
+		"fixed account": {route: "fixed", answer: pause, mails: 60, codes: 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := simConfig{workers: 3, route: accountRoutes([]string{"acme"})[c.route]}
+			simulateWith(t, cfg, failsUntil(switched, c.answer), func(t *testing.T, s *simFleet) {
+				ofTenant("acme", normal, s.mails(2*time.Second, c.mails, 5))
+				codes := ofTenant("acme", high, s.mails(2*time.Second+c.codesAt, c.codes, 5))
+				if c.fewAttempts {
+					codes[0].MaxAttempts = 2
+				}
+
+				s.run(switched + 70*time.Second)
+				require.Zero(t, s.count(time.Minute, switched, func(j *simJob) bool { return j.Priority < high }))
+
+				probes := s.count(2*time.Minute, switched, anyJob)
+				if !c.probed {
+					require.Zero(t, probes)
+					return
+				}
+
+				require.InDelta(t, switched.Minutes()-2, probes, 1)
+				require.Zero(t, late(codes, time.Hour))
+			})
+		})
+	}
+}

@@ -67,6 +67,8 @@ type simFleet struct {
 	all      []*simJob
 	watched  []*simJob // due and not yet called
 	calls    []simCall
+
+	lookupTime func(tenant string) time.Duration // nil: a round trip
 }
 
 type simWorker struct {
@@ -183,12 +185,31 @@ func (s *simFleet) round(w *simWorker, at time.Time) {
 	})
 }
 
-// lookUp calls Route.LookUp, which takes as long as a round trip.
+// lookUp calls Route.LookUp.
 func (s *simFleet) lookUp(ctx context.Context, w *simWorker, ch *channelState, entry *lookup) {
 	began := time.Now()
-	s.after(simRoundTrip, func() {
+	took := simRoundTrip
+	if s.lookupTime != nil {
+		took = s.lookupTime(entry.tenant)
+	}
+
+	if took > quickLookup {
+		s.after(quickLookup, func() {
+			ch.lookups.quick--
+			w.jobs.wakeClaimer()
+			s.dispatch(w)
+		})
+	}
+
+	s.after(min(took, lookupTimeout), func() {
 		account, err := ch.Route.LookUp(ctx, entry.tenant)
-		ch.lookups.quick--
+		if took > lookupTimeout {
+			err = context.DeadlineExceeded
+		}
+		if took <= quickLookup {
+			ch.lookups.quick--
+		}
+
 		ch.lookups.finish(entry, account, err, began, time.Now())
 		w.startRunners()
 		w.jobs.wakeClaimer()

@@ -132,6 +132,9 @@ func (t *traced) CheckPayload(payload json.RawMessage) error {
 // CloseIdleConnections forwards to the wrapped provider.
 func (t *traced) CloseIdleConnections() { declared.CloseIdleConnections(t.provider) }
 
+// WrappedProvider lets the worker detect a typed nil.
+func (t *traced) WrappedProvider() notifyq.Provider { return t.provider }
+
 func (t *traced) startSpan(ctx context.Context, d notifyq.Delivery) (context.Context, trace.Span) {
 	options := []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindConsumer),

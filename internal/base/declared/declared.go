@@ -5,6 +5,7 @@ package declared
 import (
 	"encoding/json"
 	"errors"
+	"reflect"
 	"time"
 )
 
@@ -28,6 +29,17 @@ func CheckPayload(provider any, payload json.RawMessage) error {
 func CloseIdleConnections(provider any) {
 	if p, ok := provider.(interface{ CloseIdleConnections() }); ok {
 		p.CloseIdleConnections()
+	}
+}
+
+// IsTypedNil reports whether the provider is a nil pointer, function, map or slice.
+func IsTypedNil(provider any) bool {
+	value := reflect.ValueOf(provider)
+	switch value.Kind() {
+	case reflect.Pointer, reflect.Func, reflect.Map, reflect.Slice:
+		return value.IsNil()
+	default:
+		return false
 	}
 }
 

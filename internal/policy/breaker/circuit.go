@@ -42,6 +42,8 @@ type Consequence struct {
 	CircuitOpen bool // the job is in an open circuit
 	Outage      bool // that circuit covers the tenant, or nothing has succeeded since it opened
 	Blamed      bool // an account error is the job's own fault
+	Paused      bool // only HIGH jobs may probe that circuit; see AccountProbeEvery
+	DuringPause bool // the call was such a probe
 }
 
 const (
@@ -63,6 +65,9 @@ const (
 	maxStatedWait   = time.Hour
 	maxInferredWait = time.Minute
 	maxJobWait      = 2 * time.Second // probably meant for one job
+	// AccountProbeEvery is how often a HIGH job probes a tenant's own account that has asked for a longer pause. The tenant may
+	// have switched to another server.
+	AccountProbeEvery = time.Minute
 	// MaxHeldBackoff caps the backoff of a job in an open circuit, so that it is due soon after the circuit closes.
 	MaxHeldBackoff = 2 * time.Minute
 	// idleAfter is how long a circuit stays open when it has no jobs left to hold back.
@@ -87,6 +92,7 @@ type circuit struct {
 	openedAt time.Time
 	closedAt time.Time // see clearSlowDebt
 	waitEnd  time.Time // the earliest time at which a probe is allowed
+	pauseEnd time.Time // until then, only HIGH jobs may probe; see AccountProbeEvery
 	idleAt   time.Time // when the circuit closes if it holds back no jobs
 	sharing
 }
@@ -96,6 +102,17 @@ type circuit struct {
 func (c *circuit) holds(priority int) bool {
 	return c.open && (c.strict || priority <= c.failures.priority)
 }
+
+// probeAllowedAt returns when the wait that the provider has imposed ends for a job.
+func (c *circuit) probeAllowedAt(isHigh bool) time.Time {
+	if isHigh {
+		return c.waitEnd
+	}
+	return latest(c.waitEnd, c.pauseEnd)
+}
+
+// pausedAt reports whether t is within an account's long pause.
+func (c *circuit) pausedAt(t time.Time) bool { return !t.Before(c.openedAt) && t.Before(c.pauseEnd) }
 
 // Succeeded records a successful call.
 func (b *Breaker) Succeeded(call *Call) {
@@ -113,7 +130,7 @@ func (b *Breaker) Succeeded(call *Call) {
 
 		// A call that was already running when the circuit opened may not show a recovery. Ignore it if it began well
 		// before the failures, or ended during the wait that they imposed.
-		stale := call.Started.Before(circuit.failures.since.Add(-minFailing)) || call.Ended.Before(circuit.waitEnd)
+		stale := call.Started.Before(circuit.failures.since.Add(-minFailing)) || call.Ended.Before(circuit.probeAllowedAt(false))
 		if circuit.open && !call.Started.After(circuit.openedAt) && stale {
 			continue
 		}
@@ -159,6 +176,7 @@ func (b *Breaker) close(scope *scopeState, call *Call) {
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
 func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
 	held := b.widestOpenCircuit(call.Traits, low)
+	duringPause := held != nil && held.circuit.pausedAt(call.Started)
 
 	blamed := false
 	if failure.Cause == Misconfigured {
@@ -177,6 +195,9 @@ func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
 	if widest != nil && b.restrict(widest) {
 		b.open(widest, call, &failure)
 		held = widest
+
+		// Another worker may have begun the pause.
+		duringPause = duringPause || (held.circuit.pausedAt(call.Ended) && b.fleet.isOpen(held.Scope))
 	}
 
 	if held == nil {
@@ -186,6 +207,8 @@ func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
 		CircuitOpen: true,
 		Outage:      held.Kind >= store.ScopeTenant || !b.successes.latest.After(held.circuit.failures.since),
 		Blamed:      blamed,
+		Paused:      held.circuit.pausedAt(call.Ended),
+		DuringPause: duringPause,
 	}
 }
 
@@ -340,6 +363,7 @@ func (b *Breaker) open(scope *scopeState, call *Call, failure *Failure) {
 	circuit.open = true
 	circuit.openedAt = call.Ended
 	circuit.waitEnd = time.Time{}
+	circuit.pauseEnd = time.Time{}
 	circuit.ramp = ramp{}
 
 	// Even a narrow circuit counts as an outage of the channel if nothing has succeeded since its failures began.
@@ -388,6 +412,13 @@ func (b *Breaker) extendOpenCircuit(scope *scopeState, call *Call, failure *Fail
 		wait = min(failure.Wait, maxJobWait)
 	}
 
+	if b.cfg.Serves == EachTenant && failure.pausesScope() && wait > AccountProbeEvery {
+		if !circuit.pausedAt(call.Started) { // probes must not prolong the wait of the other jobs
+			circuit.pauseEnd = latest(circuit.pauseEnd, call.Ended.Add(wait))
+		}
+		wait = AccountProbeEvery
+	}
+
 	circuit.cause = failure.Cause
 	circuit.job = call.Job
 	circuit.strict = refusedLogin || failure.pausesScope()
@@ -396,7 +427,7 @@ func (b *Breaker) extendOpenCircuit(scope *scopeState, call *Call, failure *Fail
 
 	// With exponential backoff, the failed jobs are due again within about as long as they have been failing.
 	backoff := min(call.Ended.Sub(circuit.failures.since), MaxHeldBackoff)
-	dueAgain := latest(circuit.waitEnd, call.Ended.Add(backoff))
+	dueAgain := latest(circuit.probeAllowedAt(false), call.Ended.Add(backoff))
 	circuit.idleAt = dueAgain.Add(idleAfter)
 }
 

@@ -92,6 +92,7 @@ func (b *Breaker) Republish() {
 
 // Demand is what waits in an open circuit.
 type Demand struct {
+	High     bool // a HIGH job is due
 	NewHigh  bool // a HIGH job has become due since the last probe
 	CanProbe bool // the worker has room for a probe
 }
@@ -123,12 +124,12 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (changes
 		}
 		b.publishCircuit(&changes, s, now)
 
-		if wanted.CanProbe && !now.Before(latest(circuit.probeAt, circuit.waitEnd)) {
+		if wanted.CanProbe && !now.Before(latest(circuit.probeAt, circuit.probeAllowedAt(wanted.High))) {
 			probing = append(probing, s)
 		}
 	}
 
-	changes.Probing = b.probeRequests(probing, demand)
+	changes.Probing = b.probeRequests(probing, demand, now)
 	return changes, anyOpen || b.Shared() || len(changes.Opened) > 0
 }
 
@@ -179,7 +180,7 @@ func (b *Breaker) publishCircuit(changes *store.HoldChanges, s *scopeState, now 
 
 // probeRequests picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. New HIGH
 // jobs come first, then tenants, whose circuits are the most likely to hold healthy jobs.
-func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand) []store.Hold {
+func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand, now time.Time) []store.Hold {
 	// The circuit that was probed longest ago goes first. A preferred circuit is treated as if its probe were older.
 	order := func(s *scopeState) time.Time {
 		if demand[s.Scope].NewHigh {
@@ -197,7 +198,8 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 	var holds []store.Hold
 	for _, s := range due[:n] {
 		next := b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random())
-		holds = append(holds, store.Hold{Scope: s.Scope, Open: true, ProbeIn: b.probeEvery(), RetryIn: next})
+		pause := min(s.circuit.pauseEnd.Sub(now), AccountProbeEvery)
+		holds = append(holds, store.Hold{Scope: s.Scope, Open: true, ProbeIn: max(b.probeEvery(), pause), RetryIn: next})
 	}
 	return holds
 }

@@ -78,7 +78,7 @@ func (b *Breaker) rankCandidate(c store.Candidate, grant store.ProbeGrant, now t
 
 	for s := range b.statesOf(t) {
 		circuit := &s.circuit
-		if circuit.open && now.Before(circuit.waitEnd) {
+		if circuit.open && now.Before(circuit.probeAllowedAt(c.Priority == high)) {
 			return r, false
 		}
 
@@ -149,7 +149,7 @@ func (b *Breaker) TakeProbe(t Traits, priority int, now time.Time) bool {
 	}
 
 	nextProbe := s.circuit.probedAt.Add(b.probeEvery())
-	if now.Before(latest(nextProbe, s.circuit.waitEnd)) {
+	if now.Before(latest(nextProbe, s.circuit.probeAllowedAt(priority == high))) {
 		return false
 	}
 
