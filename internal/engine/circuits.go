@@ -45,7 +45,13 @@ func (cj *claimedJobs) observeCall(j *Job, result *Result, now time.Time) breake
 	case ClassPermanent:
 		// The failure says nothing about other jobs.
 	default:
-		failure := breaker.Failure{Cause: result.cause(), Scope: result.Scope, Wait: result.RetryAfter, Cost: ch.costOf(j, now)}
+		failure := breaker.Failure{
+			Cause: result.cause(),
+			Scope: result.Scope,
+			Wait:  result.RetryAfter,
+			Cost:  ch.costOf(j, now),
+			Retry: j.AttemptCount > 1,
+		}
 		if result.Postponed { // the provider holds back one server, and still makes the tenant's other calls
 			failure.Scope = store.ScopeRecipient
 		}

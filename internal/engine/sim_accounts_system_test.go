@@ -335,7 +335,7 @@ func TestSystemHangingLookupsDelayOtherTenantsBriefly(t *testing.T) {
 // The tenant's server asks for a delay of 50 minutes, until the tenant replaces it.
 func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 	t.Parallel()
-	switched := level.Size(5*time.Minute, 40*time.Minute)
+	switched := level.Size(6*time.Minute, 40*time.Minute)
 
 	pause := simQuota
 	pause.RetryAfter = 3000 * time.Second
@@ -351,12 +351,14 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 		fewAttempts bool
 		probed      bool
 	}{
-		"later codes":   {route: "looked up", answer: pause, mails: 60, codes: 5, codesAt: 90 * time.Second, probed: true},
-		"refused code":  {route: "looked up", answer: pause, codes: 1, probed: true},
-		"few attempts":  {route: "looked up", answer: pause, codes: 1, fewAttempts: true, probed: true},
-		"no scope":      {route: "looked up", answer: deferral, codes: 1, probed: true},
-		"no code":       {route: "looked up", answer: pause, mails: 60},
-		"fixed account": {route: "fixed", answer: pause, mails: 60, codes: 5},
+		"later codes":    {route: "looked up", answer: pause, mails: 60, codes: 5, codesAt: 90 * time.Second, probed: true},
+		"refused code":   {route: "looked up", answer: pause, codes: 1, probed: true},
+		"few attempts":   {route: "looked up", answer: pause, codes: 1, fewAttempts: true, probed: true},
+		"no scope":       {route: "looked up", answer: deferral, codes: 1, probed: true},
+		"many, no scope": {route: "looked up", answer: deferral, codes: 20, probed: true},
+		"throttled":      {route: "looked up", answer: simBusy, codes: 20, probed: true},
+		"no code":        {route: "looked up", answer: pause, mails: 60},
+		"fixed account":  {route: "fixed", answer: pause, mails: 60, codes: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := simConfig{workers: 3, route: accountRoutes([]string{"acme"})[c.route]}
@@ -367,17 +369,17 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 					codes[0].MaxAttempts = 2
 				}
 
-				s.run(switched + 70*time.Second)
+				s.run(switched + 130*time.Second)
 				require.Zero(t, s.count(time.Minute, switched, func(j *simJob) bool { return j.Priority < high }))
 
-				probes := s.count(2*time.Minute, switched, anyJob)
+				probes := s.count(3*time.Minute, switched, anyJob)
 				if !c.probed {
 					require.Zero(t, probes)
 					return
 				}
 
-				require.InDelta(t, switched.Minutes()-2, probes, 1)
-				require.Zero(t, late(codes, time.Hour))
+				require.InDelta(t, switched.Minutes()-3, probes, 1)
+				require.Zero(t, late(codes, switched+70*time.Second-c.codesAt))
 			})
 		})
 	}

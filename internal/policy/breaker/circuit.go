@@ -32,6 +32,7 @@ type Failure struct {
 	Wait      time.Duration   // the pause that the provider asked for
 	Cost      time.Duration   // by how long the call delayed a backlog
 	RefusedAt time.Time       // when the job's run of account errors began; zero if this is not part of one
+	Retry     bool            // the job has failed before
 }
 
 // concernsAccount reports whether the failure by its nature concerns more than one destination.
@@ -175,6 +176,8 @@ func (b *Breaker) close(scope *scopeState, call *Call) {
 
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
 func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
+	b.inferAccountPause(call, &failure)
+
 	held := b.widestOpenCircuit(call.Traits, low)
 	duringPause := held != nil && held.circuit.pausedAt(call.Started)
 
@@ -209,6 +212,22 @@ func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
 		Blamed:      blamed,
 		Paused:      held.circuit.pausedAt(call.Ended),
 		DuringPause: duringPause,
+	}
+}
+
+// inferAccountPause gives a scope to a long wait that an account repeats to a HIGH job, if several jobs fail there and none
+// succeeds. Each of them would otherwise call once a minute. The pause is short, because the scope is a guess.
+func (b *Breaker) inferAccountPause(call *Call, failure *Failure) {
+	earlyRetry := b.cfg.Serves == EachTenant && call.Priority == high && failure.Retry
+	if !earlyRetry || failure.Scope != 0 || failure.Wait <= AccountProbeEvery {
+		return
+	}
+
+	for s := range b.statesOf(call.Traits) {
+		if b.fleet.isOpen(s.Scope) || s.circuit.failures.spans(s.Kind, 0, minDistinct, minDistinct) {
+			failure.Scope = s.Kind
+			failure.Wait = min(failure.Wait, 2*AccountProbeEvery)
+		}
 	}
 }
 
