@@ -477,3 +477,42 @@ tests:
             exp_annotations:
               summary: The dead-letter queue grew by 1 in 30 minutes
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdeadletters
+
+  - name: accounts' reports raise no alert in a, and hide none in b, whose accounts are down
+    interval: 1m
+    input_series:
+      - {series: 'notifyq_channel_accounts_down{namespace="a",channel="EMAIL"}', values: 0x6}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="sent"}', values: 100x6}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="bounced"}', values: 0x6}
+      - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="bounced"}', values: 50x6}
+      - {series: 'notifyq_channel_bounce_ratio{namespace="a",channel="EMAIL"}', values: 0.25x6}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="complained"}', values: 0x6}
+      - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="complained"}', values: 50x6}
+      - {series: 'notifyq_channel_complaint_ratio{namespace="a",channel="EMAIL"}', values: 0.25x6}
+      - {series: 'notifyq_channel_accounts_down{namespace="b",channel="EMAIL"}', values: 40x6}
+      - {series: 'notifyq_channel_shared_reports{namespace="b",channel="EMAIL",kind="sent"}', values: 100x6}
+      - {series: 'notifyq_channel_shared_reports{namespace="b",channel="EMAIL",kind="bounced"}', values: 10x6}
+      - {series: 'notifyq_channel_shared_reports{namespace="b",channel="EMAIL",kind="complained"}', values: 10x6}
+    alert_rule_test:
+      - {alertname: NotifyqAccountsDown, eval_time: 4m, exp_alerts: []}
+      - alertname: NotifyqAccountsDown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b, channel: EMAIL}
+            exp_annotations:
+              summary: The EMAIL accounts of 40 tenants are failing, and none succeeds
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqaccountsdown
+      - alertname: NotifyqBounceRate
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b, channel: EMAIL}
+            exp_annotations:
+              summary: The bounce rate of EMAIL is 10%
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbouncerate
+      - alertname: NotifyqComplaintRate
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b, channel: EMAIL}
+            exp_annotations:
+              summary: The complaint rate of EMAIL is 10%
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqcomplaintrate

@@ -184,6 +184,13 @@ groups:
         annotations:
           summary: "{{ $labels.channel }} jobs are held back because their tenants' accounts cannot be looked up"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqlookupsfailing
+      - alert: NotifyqAccountsDown
+        expr: max by (namespace, channel) (notifyq_channel_accounts_down) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The {{ $labels.channel }} accounts of {{ $value }} tenants are failing, and none succeeds"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqaccountsdown
       - alert: NotifyqRetrying
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome="retried"}[5m]))
@@ -210,20 +217,28 @@ groups:
           summary: "{{ $value | humanizePercentage }} of finished notifications failed or were dead-lettered"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
       - alert: NotifyqBounceRate
+        # Leaves out tenants' own accounts. Older processes export only the totals.
         expr: |
-          max by (namespace, channel) (notifyq_channel_bounce_ratio) >= 0.02
+          max by (namespace, channel) (
+            notifyq_channel_shared_reports{kind="bounced"} / ignoring (kind) notifyq_channel_shared_reports{kind="sent"}
+            or on (namespace, channel) notifyq_channel_bounce_ratio) >= 0.02
           and on (namespace, channel)
-            max by (namespace, channel) (notifyq_channel_reports{kind="bounced"}) >= 10
+            max by (namespace, channel) (
+              notifyq_channel_shared_reports{kind="bounced"} or on (namespace, channel) notifyq_channel_reports{kind="bounced"}) >= 10
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "The bounce rate of {{ $labels.channel }} is {{ $value | humanizePercentage }}"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbouncerate
       - alert: NotifyqComplaintRate
+        # Leaves out tenants' own accounts. Older processes export only the totals.
         expr: |
-          max by (namespace, channel) (notifyq_channel_complaint_ratio) >= 0.0005
+          max by (namespace, channel) (
+            notifyq_channel_shared_reports{kind="complained"} / ignoring (kind) notifyq_channel_shared_reports{kind="sent"}
+            or on (namespace, channel) notifyq_channel_complaint_ratio) >= 0.0005
           and on (namespace, channel)
-            max by (namespace, channel) (notifyq_channel_reports{kind="complained"}) >= 3
+            max by (namespace, channel) (
+              notifyq_channel_shared_reports{kind="complained"} or on (namespace, channel) notifyq_channel_reports{kind="complained"}) >= 3
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -22,6 +22,8 @@ type channelCollector struct {
 	bounceRatio    *prometheus.Desc
 	complaintRatio *prometheus.Desc
 	reports        *prometheus.Desc
+	sharedReports  *prometheus.Desc
+	accountsDown   *prometheus.Desc
 	budget         *prometheus.Desc
 }
 
@@ -54,6 +56,9 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 		reports: newDesc("channel_reports",
 			"Reports over the last 24 to 25 hours, by kind: bounced or complained.",
 			"channel", "kind"),
+		sharedReports: newDesc("channel_shared_reports",
+			"Sent, bounced and complained messages, without those reported for tenants' accounts.", "channel", "kind"),
+		accountsDown: newDesc("channel_accounts_down", "Failing tenants' accounts during an outage of all, otherwise 0.", "channel"),
 
 		budget: newDesc("channel_budget_used_ratio",
 			"Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait. Absent without a budget.",
@@ -73,6 +78,8 @@ func (c *channelCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.bounceRatio
 	ch <- c.complaintRatio
 	ch <- c.reports
+	ch <- c.sharedReports
+	ch <- c.accountsDown
 	ch <- c.budget
 }
 
@@ -92,6 +99,7 @@ func (c *channelCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- gauge(c.oldestReady, state.ReadyLag.Seconds(), name)
 		ch <- gauge(c.limited, float64(state.Limited), name)
 		ch <- gauge(c.workers, float64(state.Workers), name)
+		ch <- gauge(c.accountsDown, float64(state.AccountsDown), name)
 
 		if b := state.Budget; b.Daily > 0 {
 			ch <- gauge(c.budget, float64(state.BudgetUsed)/float64(b.Daily-b.Reserve), name)
@@ -102,6 +110,11 @@ func (c *channelCollector) Collect(ch chan<- prometheus.Metric) {
 			ch <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)
 			ch <- gauge(c.reports, float64(r.Bounced), name, "bounced")
 			ch <- gauge(c.reports, float64(r.Complained), name, "complained")
+
+			shared := store.ReportRates(r).Without(store.ReportRates(state.AccountReports))
+			ch <- gauge(c.sharedReports, float64(shared.Sent), name, "sent")
+			ch <- gauge(c.sharedReports, float64(shared.Bounced), name, "bounced")
+			ch <- gauge(c.sharedReports, float64(shared.Complained), name, "complained")
 		}
 	}
 

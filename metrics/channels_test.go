@@ -18,6 +18,12 @@ func TestChannelMetricsAreExported(t *testing.T) {
 			return []notifyq.ChannelState{
 				{Channel: "EMAIL", Workers: 3, Due: 4, Limited: 5, Lag: 1500 * time.Millisecond, Budget: notifyq.Budget{Daily: 12, Reserve: 2}, BudgetUsed: 8},
 				{Channel: "SMS", PausedAt: time.Now(), DoubtedAt: time.Now(), Reports: notifyq.ReportRates{Sent: 100, Bounced: 3, Complained: 1}},
+				{
+					Channel:        "OWN",
+					Reports:        notifyq.ReportRates{Sent: 100, Bounced: 30},
+					AccountReports: notifyq.ReportRates{Sent: 28, Bounced: 28},
+					AccountsDown:   40,
+				},
 			}, nil
 		}},
 	})
@@ -26,6 +32,8 @@ func TestChannelMetricsAreExported(t *testing.T) {
 	require.NotContains(t, text, `budget_used_ratio{channel="SMS"}`)
 	for _, line := range []string{
 		`notifyq_channel_budget_used_ratio{channel="EMAIL"} 0.8`,
+		`notifyq_channel_accounts_down{channel="OWN"} 40`, `notifyq_channel_bounce_ratio{channel="OWN"} 0.3`,
+		`notifyq_channel_shared_reports{channel="OWN",kind="sent"} 72`, `notifyq_channel_shared_reports{channel="OWN",kind="bounced"} 2`,
 		`notifyq_channel_bounce_ratio{channel="SMS"} 0.03`, `notifyq_channel_complaint_ratio{channel="SMS"} 0.01`,
 		`notifyq_channel_paused{channel="EMAIL"} 0`, `notifyq_channel_paused{channel="SMS"} 1`,
 		`notifyq_channel_provider_left_alone{channel="EMAIL"} 0`, `notifyq_channel_provider_left_alone{channel="SMS"} 1`,

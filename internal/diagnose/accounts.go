@@ -3,13 +3,14 @@ package diagnose
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // A tenant's own account is the provider that Route.LookUp returns. Its failures are in that tenant's report, and not in the
-// operator's. A failing lookup is in both.
+// operator's. A failing lookup is in both. An outage of all accounts is a warning for the operator.
 
 var (
 	checkOwnAccount = Advice{
@@ -107,4 +108,109 @@ func (s *jobState) withAccount(cause Cause) Cause {
 		return cause.withFirstSentence("The tenant's own account is slow or not responding.")
 	}
 	return cause
+}
+
+// weighMissingAccounts compares the jobs that found no account with those that accounts sent. If they are no more, only the shared
+// providers' jobs remain. The accounts' successes therefore never outweigh a shared provider's failures.
+func weighMissingAccounts(result store.Results) store.Results {
+	if result.NoAccount > result.SentByAccounts {
+		result.Sent += result.SentByAccounts
+		return result
+	}
+
+	result.Failed -= result.NoAccount
+	result.Replaced = min(result.Replaced, result.Failed)
+	return result
+}
+
+// An outage needs manyAccounts that begin to fail within outageOnset.
+const (
+	manyAccounts = 10
+	outageOnset  = 15 * time.Minute
+)
+
+// AccountOutage describes the accounts that began to fail together, if none has succeeded since. Otherwise it is zero.
+type AccountOutage struct {
+	Accounts int
+	Since    time.Time
+}
+
+func (r Reader) loadAccountOutages(ctx context.Context, channels []Channel) error {
+	failures, err := r.Store.AccountFailures(ctx, r.Pool)
+	if err != nil {
+		return err
+	}
+	if len(failures) < manyAccounts {
+		return nil
+	}
+
+	successes, err := r.Store.AccountSuccesses(ctx, r.Pool)
+	if err != nil {
+		return err
+	}
+
+	for i := range channels {
+		channels[i].AccountOutage = accountOutage(channels[i].Name, failures, successes)
+	}
+	return nil
+}
+
+func accountOutage(channel string, failures, successes []store.AccountCall) AccountOutage {
+	var lastSuccess time.Time
+	succeededAt := map[string]time.Time{}
+	for _, success := range successes {
+		if success.Channel != channel {
+			continue
+		}
+
+		succeededAt[success.Tenant] = success.At
+		if success.At.After(lastSuccess) {
+			lastSuccess = success.At
+		}
+	}
+
+	failingSince := map[string]time.Time{}
+	for _, failure := range failures {
+		if failure.Channel == channel && failure.At.After(succeededAt[failure.Tenant]) {
+			failingSince[failure.Tenant] = earliest(failingSince[failure.Tenant], failure.At)
+		}
+	}
+
+	// An account that was failing while another succeeded has a fault of its own.
+	var starts []time.Time
+	for _, since := range failingSince {
+		if since.After(lastSuccess) {
+			starts = append(starts, since)
+		}
+	}
+	slices.SortFunc(starts, time.Time.Compare)
+
+	for ; len(starts) >= manyAccounts; starts = starts[1:] {
+		if starts[manyAccounts-1].Sub(starts[0]) <= outageOnset {
+			return AccountOutage{Accounts: len(starts), Since: starts[0]}
+		}
+	}
+	return AccountOutage{}
+}
+
+func (s *snapshot) accountOutageProblems() []Problem {
+	var problems []Problem
+	for i := range s.channels {
+		name := s.channels[i].Name
+		outage := s.channels[i].AccountOutage
+		if outage.Accounts == 0 {
+			continue
+		}
+
+		problems = append(problems, Problem{
+			Code:    ProblemChannelFailing,
+			Level:   LevelWarning,
+			Channel: name,
+			Count:   outage.Accounts,
+			Since:   outage.Since,
+			Text:    "The " + name + " accounts of " + countNoun(outage.Accounts, "tenant") + " began to fail, and no account has succeeded since.",
+			Advice:  Advice{Do: "Check the workers' firewall and DNS, and the providers that Route.LookUp returns."},
+		})
+	}
+	return problems
 }

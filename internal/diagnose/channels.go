@@ -22,6 +22,8 @@ type Channel struct {
 	ReadyLag   time.Duration // also ignores held jobs
 	BudgetUsed int64
 
+	AccountOutage AccountOutage // only for the operator
+
 	waitsForAccount bool // only in a tenant's report: some due jobs wait for its own account
 }
 
@@ -57,6 +59,10 @@ func (r Reader) loadChannels(ctx context.Context, withWaits bool) ([]Channel, []
 
 	waits, err := r.excludeHeld(ctx, channels, withWaits)
 	if err != nil {
+		return nil, nil, err
+	}
+
+	if err := r.loadAccountOutages(ctx, channels); err != nil {
 		return nil, nil, err
 	}
 

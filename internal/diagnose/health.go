@@ -53,6 +53,7 @@ func (s *snapshot) report() Health {
 	)
 
 	problems = append(problems, s.unexplainedRefusals(problems)...)
+	problems = append(problems, s.accountOutageProblems()...)
 	if s.tenant != nil {
 		problems = problemsForTenant(problems)
 	}
@@ -476,6 +477,7 @@ func (s *snapshot) policyProblems() []Problem {
 func (s *snapshot) resultProblems() []Problem {
 	var problems []Problem
 	for _, result := range s.results {
+		result = weighMissingAccounts(result)
 		failing := result.Failed + result.Retrying
 		mostlyFailing := failing >= repeatedFailures && failing > result.Sent
 

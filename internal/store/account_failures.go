@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -9,6 +10,9 @@ import (
 
 // A failure of a tenant's own account concerns that tenant, so the operator's reports leave it out. Only the workers know which
 // tenants have an account. Reports therefore recognize one by the provider's name in jobs and holds.
+//
+// The same holds for its bounces and complaints. Its successes say nothing about a shared provider. Only an outage of all
+// accounts concerns the operator, because its cause is probably near the workers.
 
 // codeBehindAccount is the error code of a job that expired without a call, while its tenant's own account was failing.
 const codeBehindAccount = "own_account_failing"
@@ -87,4 +91,71 @@ func (s *Store) AccountWaits(ctx context.Context, pool *pgxpool.Pool, tenant *st
 		})
 	})
 	return waits, err
+}
+
+// AccountCall is the time of a failure or a success of a tenant's own account.
+type AccountCall struct {
+	Channel string
+	Tenant  string
+	At      time.Time
+}
+
+// accountSuccessSample is how many of the latest finished jobs AccountSuccesses examines.
+const accountSuccessSample = 10_000
+
+var (
+	// An account with few jobs opens no circuit, so hanging calls and the latest jobs count too.
+	accountFailuresSQL = register(`
+select h.channel, h.tenant, h.since
+  from @holds h where h.channel >= '' and h.open and h.provider = '` + TenantAccount + `' and ` + holdIsLiveSQL + `
+union all
+select q.channel, q.tenant, q.started_at
+  from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
+          from @notification_queue q where q.status = {processing} offset 0) q
+ where ` + callsAccountSQL + ` and q.started_at < statement_timestamp() - interval '30 seconds'
+union all
+select n.channel, n.tenant, q.since
+  from (select x.id, x.tenant, x.channel from ` + tenantScan(nil, "").latest("x") + ` limit $1) n
+ cross join lateral (select coalesce(q.refused_at, q.first_attempt_at, q.updated_at) as since from @notification_queue q
+                      where q.id = n.id and ` + retryingSQL + ` and ` + onOwnAccountSQL("q") + ` offset 0) q
+ where n.tenant <> ''
+union all
+select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at)
+  from (values ({failed}::smallint), ({dead_lettered}::smallint)) as s(status)
+ cross join lateral (select x.* from ` + outcomeScan(nil, "", "s.status").latest("x") + ` limit $1) o
+ cross join lateral (select n.channel from @notifications n where n.id = o.id offset 0) n
+ where ` + onOwnAccountSQL("o") + ` and o.finished_at > statement_timestamp() - interval '1 hour'
+ limit $2`)
+
+	accountSuccessesSQL = register(`
+select n.channel, o.tenant, max(o.finished_at)
+  from (select o.id, o.tenant, o.status, o.provider, o.finished_at from @notification_outcomes o
+         where o.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by o.id desc limit $1) o
+ cross join lateral (select n.channel from @notifications n where n.id = o.id offset 0) n
+ where o.status = {sent} and o.provider = '` + TenantAccount + `'
+ group by 1, 2`)
+)
+
+// AccountFailures returns when the accounts' current and recent failures began. An account can have several.
+func (s *Store) AccountFailures(ctx context.Context, pool *pgxpool.Pool) ([]AccountCall, error) {
+	var calls []AccountCall
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(accountFailuresSQL), resultsSample, maxAccountWaits).Query(collectInto(&calls, scanAccountCall))
+	})
+	return calls, err
+}
+
+// AccountSuccesses returns each account's last success among the latest jobs.
+func (s *Store) AccountSuccesses(ctx context.Context, pool *pgxpool.Pool) ([]AccountCall, error) {
+	var calls []AccountCall
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(accountSuccessesSQL), accountSuccessSample).Query(collectInto(&calls, scanAccountCall))
+	})
+	return calls, err
+}
+
+func scanAccountCall(row pgx.CollectableRow) (AccountCall, error) {
+	var call AccountCall
+	err := row.Scan(&call.Channel, &call.Tenant, timeScanner{&call.At})
+	return call, err
 }

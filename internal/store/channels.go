@@ -83,7 +83,8 @@ type ChannelRow struct {
 	Lag             time.Duration
 	Limited         int // rate-limited jobs among the next limitedCap of each priority
 	Reports         ReportRates
-	Budget          Quota // its own, not that of a more general channel
+	AccountReports  ReportRates // the part of Reports that is known to concern tenants' own accounts
+	Budget          Quota       // its own, not that of a more general channel
 }
 
 // limitedCap limits reservation lookups. Rate-limited jobs have no index, because it would slow every admission. With a

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -65,6 +64,8 @@ type CountFilter struct {
 	Created    Period
 	ByGroup    bool
 	ByCategory bool
+
+	sharedOnly bool // omits the jobs of tenants' own accounts
 }
 
 // acrossTenants reports whether the scan is ordered by tenant first, and not by creation time alone.
@@ -95,7 +96,9 @@ with page as materialized (
                select from @delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from @notification_outcomes o where o.id = j.id) = {sent}
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = {sent} or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '` + TenantAccount + `')
+                 from @notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -151,6 +154,7 @@ func (f *CountFilter) args(from DeliveryCursor, entries int) []any {
 		from.Tenant,
 		f.ByGroup,
 		f.ByCategory,
+		f.sharedOnly,
 	}
 }
 
@@ -286,12 +290,12 @@ on conflict (tenant, hour, channel, group_name, category, shard) do update
        bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, bounceCountColumns.placeholders(2)...)
 
 // CountBounces adds to this hour's counts. Sources must be distinct. The rows are shared, so call it late in a transaction.
-func (s *Store) CountBounces(ctx context.Context, tx Querier, counts []BounceCounts) error {
+func (s *Store) CountBounces(ctx context.Context, tx Querier, counts []BounceCounts, ownAccount bool) error {
 	if len(counts) == 0 {
 		return nil
 	}
 	slices.SortFunc(counts, func(a, b BounceCounts) int { return a.Compare(b.Source) })
-	_, err := tx.Exec(ctx, s.sql(countBouncesSQL), bounceCountColumns.args(counts, rand.IntN(reportCountShards))...)
+	_, err := tx.Exec(ctx, s.sql(countBouncesSQL), bounceCountColumns.args(counts, reportCountShard(ownAccount))...)
 	return err
 }
 
@@ -368,7 +372,7 @@ select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.com
 
 var (
 	bouncingScopesSQL = register(bouncingScopesTemplate,
-		"{filter}", `$1::text is null and c.shard >= 0`,
+		"{filter}", `$1::text is null and c.shard >= 0 and not `+accountShardSQL,
 		"{order}", `c.hour desc`,
 	)
 	bouncingScopesOfTenantSQL = register(bouncingScopesTemplate,
@@ -418,7 +422,8 @@ func scanReputation(row pgx.CollectableRow) (Reputation, error) {
 }
 
 // Reputations counts the jobs of the scopes that have had at least the given number of bounces or complaints. It reads the
-// jobs around the newest one that was reported, because a campaign's newer jobs may all be pending.
+// jobs around the newest one that was reported, because a campaign's newer jobs may all be pending. Without a tenant, it
+// omits tenants' own accounts.
 func (s *Store) Reputations(
 	ctx context.Context, pool *pgxpool.Pool, tenant *string, bounces, complaints int,
 ) ([]Reputation, error) {
@@ -439,6 +444,9 @@ func (s *Store) Reputations(
 		return nil, nil
 	}
 
+	for i := range reputations {
+		reputations[i].sharedOnly = tenant == nil
+	}
 	if err := s.countReputations(ctx, pool, reputations); err != nil {
 		return nil, err
 	}

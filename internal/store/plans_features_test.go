@@ -189,7 +189,7 @@ func (p *planTables) reportPlans() map[string]planned {
 		return planned{sql: p.store.sql(s), args: args, reads: reads}
 	}
 	return map[string]planned{
-		"lock jobs":    plan(lockReportedJobsSQL, []any{ids}, job, attempt, ended),
+		"lock jobs":    plan(lockReportedJobsSQL, []any{ids}, job, attempt, ended, live),
 		"state":        plan(setDeliveryStatesSQL, deliveryStateColumns.args([]ReportedJob{{ID: anID}}), job),
 		"find":         plan(findMessagesSQL, []any{texts, texts, planBatch}, job, live, ended, "notifications_recipient_key"),
 		"history":      plan(recipientReportsSQL, []any{texts, "t", "SMS", "a"}, job, byJob, "notifications_recipient_key"),

@@ -307,6 +307,12 @@ func (p *planTables) healthPlans() map[string]planned {
 			sql: p.store.sql(readAccountWaitsSQL), args: []any{nil, planBatch},
 			reads: []string{"holds_pkey", "notification_queue_processing"}, walks: true,
 		},
+		"account failures": {
+			sql: p.store.sql(accountFailuresSQL), args: []any{planBatch, planBatch},
+			reads: []string{"holds_pkey", "notification_queue_processing", jobByID, "notification_queue_pkey", "notification_outcomes_status"},
+			walks: true,
+		},
+		"account successes": {sql: p.store.sql(accountSuccessesSQL), args: []any{planBatch}, reads: []string{outcomeByID, jobByID}},
 		"failures for the operator": {
 			sql: p.store.sql(operatorFailuresSQL), args: []any{nil, StatusFailed, planBatch, ErrorLength, time.Now()},
 			reads: []string{policyByKey, policyExpiry, "notification_outcomes_status", jobByID, outcomeByID, "notifications_idempotency"},

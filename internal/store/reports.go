@@ -266,6 +266,7 @@ type ReportedJob struct {
 	Sensitive      bool
 	Erased         bool
 	HasFallback    bool
+	OwnAccount     bool   // its latest call went to its tenant's own account
 	TriedElsewhere bool   // it had an attempt before it moved to Recipient
 	ProviderID     string // set only if it has moved
 	State          string
@@ -277,7 +278,9 @@ select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''),
        n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, num_nonnulls(n.fallback_id, n.shared_fallbacks) > 0,
        coalesce(n.delivery_state, ''),
        n.moved_at is not null and exists (select from @notification_attempts a where a.id = n.id and a.started_at < n.moved_at offset 0),
-       coalesce((select o.provider_id from @notification_outcomes o where o.id = n.id and n.moved_at is not null), '')
+       coalesce((select o.provider_id from @notification_outcomes o where o.id = n.id and n.moved_at is not null), ''),
+       n.tenant <> '' and coalesce((select ` + onOwnAccountSQL("o") + ` from @notification_outcomes o where o.id = n.id),
+                                   (select ` + onOwnAccountSQL("q") + ` from @notification_queue q where q.id = n.id), false)
   from @notifications n where n.id = any($1::uuid[]) order by n.id for no key update`)
 
 // LockReportedJobs reads jobs, and locks them against erasure and other reports.
@@ -300,6 +303,7 @@ func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUI
 			&job.State,
 			&job.TriedElsewhere,
 			&job.ProviderID,
+			&job.OwnAccount,
 		)
 		if err != nil {
 			return ReportedJob{}, err
@@ -364,7 +368,18 @@ type ReportCounts struct {
 const (
 	thisHourSQL       = `(extract(epoch from statement_timestamp())::bigint / 3600)::integer`
 	reportCountShards = 4
+
+	// Reports about tenants' own accounts are counted in a second set of shards. A sum over all shards is the total.
+	accountShardSQL = `c.shard >= 4`
 )
+
+func reportCountShard(ownAccount bool) int {
+	shard := rand.IntN(reportCountShards)
+	if ownAccount {
+		return reportCountShards + shard
+	}
+	return shard
+}
 
 var reportCountColumns = columns[ReportCounts]{
 	{"channel", "text", perItem(func(c *ReportCounts) pgtype.Text { return text(c.Channel) })},
@@ -381,12 +396,12 @@ on conflict (channel, hour, shard) do update
        bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, reportCountColumns.placeholders(2)...)
 
 // CountReports adds to this hour's counts. Channels must be distinct. The rows are shared, so call it last in a transaction.
-func (s *Store) CountReports(ctx context.Context, tx Querier, counts []ReportCounts) error {
+func (s *Store) CountReports(ctx context.Context, tx Querier, counts []ReportCounts, ownAccount bool) error {
 	if len(counts) == 0 {
 		return nil
 	}
 	slices.SortFunc(counts, func(a, b ReportCounts) int { return cmp.Compare(a.Channel, b.Channel) })
-	_, err := tx.Exec(ctx, s.sql(countReportsSQL), reportCountColumns.args(counts, rand.IntN(reportCountShards))...)
+	_, err := tx.Exec(ctx, s.sql(countReportsSQL), reportCountColumns.args(counts, reportCountShard(ownAccount))...)
 	return err
 }
 
@@ -400,13 +415,25 @@ type ReportRates struct {
 	Complained int
 }
 
+// Without returns the counts that remain without a part of them.
+func (r ReportRates) Without(part ReportRates) ReportRates {
+	r.Bounced -= part.Bounced
+	r.Complained -= part.Complained
+	r.Sent = max(r.Sent-part.Sent, r.Bounced, r.Complained)
+	return r
+}
+
 // The workers' counts lag and omit copies, and not every source reports deliveries, so the larger total is used.
 var reportRatesSQL = register(`
 select c.channel, greatest(c.reported, c.complained, (
            select sum(m.count) from @outcome_minutes m
             where m.minute >= to_timestamp((` + thisHourSQL + ` - 24) * 3600.0) and m.channel = c.channel and m.outcome = {sent}
-       ))::bigint, c.bounced::bigint, c.complained::bigint
-  from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained
+       ))::bigint, c.bounced::bigint, c.complained::bigint,
+       greatest(c.own_reported, c.own_complained, 0)::bigint, coalesce(c.own_bounced, 0)::bigint, coalesce(c.own_complained, 0)::bigint
+  from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained,
+               sum(c.delivered + c.bounced) filter (where ` + accountShardSQL + `) as own_reported,
+               sum(c.bounced) filter (where ` + accountShardSQL + `) as own_bounced,
+               sum(c.complained) filter (where ` + accountShardSQL + `) as own_complained
           from @report_counts c where c.hour >= ` + thisHourSQL + ` - 24 group by c.channel limit 1000) c
  where c.reported + c.complained > 0`)
 
@@ -415,8 +442,8 @@ select c.channel, greatest(c.reported, c.complained, (
 func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 	queueForEachRow(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
 		var name string
-		var rates ReportRates
-		if err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained); err != nil {
+		var rates, own ReportRates
+		if err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained, &own.Sent, &own.Bounced, &own.Complained); err != nil {
 			return err
 		}
 
@@ -428,6 +455,7 @@ func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 		}
 
 		(*channels)[i].Reports = rates
+		(*channels)[i].AccountReports = own
 		return nil
 	})
 }

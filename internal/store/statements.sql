@@ -159,6 +159,36 @@ rollback to savepoint notifyq_unit;
 -- name: store.Unit, savepoint
 savepoint notifyq_unit;
 
+-- name: store.accountFailuresSQL
+select h.channel, h.tenant, h.since
+  from "notifyq".holds h where h.channel >= '' and h.open and h.provider = '_tenant' and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')
+union all
+select q.channel, q.tenant, q.started_at
+  from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
+          from "notifyq".notification_queue q where q.status = 1 offset 0) q
+ where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true and q.started_at < statement_timestamp() - interval '30 seconds'
+union all
+select n.channel, n.tenant, q.since
+  from (select x.id, x.tenant, x.channel from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $1) n
+ cross join lateral (select coalesce(q.refused_at, q.first_attempt_at, q.updated_at) as since from "notifyq".notification_queue q
+                      where q.id = n.id and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status) and (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing') offset 0) q
+ where n.tenant <> ''
+union all
+select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at)
+  from (values (3::smallint), (4::smallint)) as s(status)
+ cross join lateral (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.status desc, x.id desc limit $1) o
+ cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
+ where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') and o.finished_at > statement_timestamp() - interval '1 hour'
+ limit $2;
+
+-- name: store.accountSuccessesSQL
+select n.channel, o.tenant, max(o.finished_at)
+  from (select o.id, o.tenant, o.status, o.provider, o.finished_at from "notifyq".notification_outcomes o
+         where o.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by o.id desc limit $1) o
+ cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
+ where o.status = 2 and o.provider = '_tenant'
+ group by 1, 2;
+
 -- name: store.activeTenantsSQL
 with recursive walk (tenant, n) as (
     (select n.tenant, 1 from "notifyq".notifications n where n.tenant <> '' and n.tenant >= $1::text order by n.tenant limit 1)
@@ -454,7 +484,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -477,7 +509,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -826,7 +860,7 @@ select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.com
 -- name: store.bouncingScopesSQL
 with recent as materialized (
     select c.*, case when c.category <> '' or c.group_name = '' then c.category end as kind
-      from "notifyq".bounce_counts c where $1::text is null and c.shard >= 0 and c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 order by c.hour desc limit $4
+      from "notifyq".bounce_counts c where $1::text is null and c.shard >= 0 and not c.shard >= 4 and c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 order by c.hour desc limit $4
 ), scopes as materialized (
     select r.tenant, r.channel, r.group_name, r.kind, min(r.first_job::text collate "C")::uuid as first_job,
            max(r.last_job::text collate "C")::uuid as last_job, sum(r.bounced) as bounced, sum(r.complained) as complained,
@@ -4266,7 +4300,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -4289,7 +4325,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -4312,7 +4350,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -5732,7 +5772,9 @@ select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''),
        n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, num_nonnulls(n.fallback_id, n.shared_fallbacks) > 0,
        coalesce(n.delivery_state, ''),
        n.moved_at is not null and exists (select from "notifyq".notification_attempts a where a.id = n.id and a.started_at < n.moved_at offset 0),
-       coalesce((select o.provider_id from "notifyq".notification_outcomes o where o.id = n.id and n.moved_at is not null), '')
+       coalesce((select o.provider_id from "notifyq".notification_outcomes o where o.id = n.id and n.moved_at is not null), ''),
+       n.tenant <> '' and coalesce((select (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') from "notifyq".notification_outcomes o where o.id = n.id),
+                                   (select (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing') from "notifyq".notification_queue q where q.id = n.id), false)
   from "notifyq".notifications n where n.id = any($1::uuid[]) order by n.id for no key update;
 
 -- name: store.lockRequestsSQL
@@ -8531,8 +8573,12 @@ returning w.id, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_
 select c.channel, greatest(c.reported, c.complained, (
            select sum(m.count) from "notifyq".outcome_minutes m
             where m.minute >= to_timestamp(((extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24) * 3600.0) and m.channel = c.channel and m.outcome = 2
-       ))::bigint, c.bounced::bigint, c.complained::bigint
-  from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained
+       ))::bigint, c.bounced::bigint, c.complained::bigint,
+       greatest(c.own_reported, c.own_complained, 0)::bigint, coalesce(c.own_bounced, 0)::bigint, coalesce(c.own_complained, 0)::bigint
+  from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained,
+               sum(c.delivered + c.bounced) filter (where c.shard >= 4) as own_reported,
+               sum(c.bounced) filter (where c.shard >= 4) as own_bounced,
+               sum(c.complained) filter (where c.shard >= 4) as own_complained
           from "notifyq".report_counts c where c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 group by c.channel limit 1000) c
  where c.reported + c.complained > 0;
 
@@ -8796,7 +8842,9 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
-       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false)
+       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false),
+       count(*) filter (where o.status = 2 and $1::text is null and o.own_account),
+       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account')
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing'))
   left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') as own_account
@@ -8822,7 +8870,9 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
-       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false)
+       coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false),
+       count(*) filter (where o.status = 2 and $1::text is null and o.own_account),
+       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account')
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state
           from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit 20 * $2::bigint) x
  where x.tenant = '' or (x.channel, x.tenant) not in (select w.channel, w.tenant from (
@@ -10065,7 +10115,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
@@ -10088,7 +10140,9 @@ with page as materialized (
                select from "notifyq".delivery_reports r where r.job_id = j.id and r.kind = 'bounced' and r.address is null offset 0)),
            count(*) filter (where j.state = 'complained'), count(*) filter (where j.state = 'dropped')
       from job j
-     where j.state not in ('', 'dropped') or (select o.status from "notifyq".notification_outcomes o where o.id = j.id) = 2
+     where case when j.state not in ('', 'dropped') and not ($12::boolean and j.tenant <> '') then true else coalesce((
+               select (o.status = 2 or j.state not in ('', 'dropped')) and not ($12 and o.provider is not distinct from '_tenant')
+                 from "notifyq".notification_outcomes o where o.id = j.id), j.state not in ('', 'dropped')) end
      group by 1, 2, 3, 4
 )
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*

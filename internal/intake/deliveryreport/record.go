@@ -184,12 +184,19 @@ func (b *batch) insert(ctx context.Context) error {
 
 // countBounces notes whose jobs had a hard bounce or a complaint, so that Health knows which rates to check.
 func (b *batch) countBounces(ctx context.Context) error {
+	if err := b.countBouncesOf(ctx, false); err != nil {
+		return err
+	}
+	return b.countBouncesOf(ctx, true)
+}
+
+func (b *batch) countBouncesOf(ctx context.Context, ownAccount bool) error {
 	counts := make(map[store.Source]store.BounceCounts)
 	for _, r := range b.reports {
 		if r.Kind != bounced && r.Kind != complained {
 			continue
 		}
-		if !r.isAboutRecipient() || r.Result != Stored {
+		if !r.isAboutRecipient() || r.Result != Stored || r.isOnOwnAccount() != ownAccount {
 			continue
 		}
 
@@ -212,14 +219,21 @@ func (b *batch) countBounces(ctx context.Context) error {
 		counts[source] = c
 	}
 
-	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)))
+	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)), ownAccount)
 }
 
 // countReports updates the rates. Like the vendors' rates, they exclude soft bounces.
 func (b *batch) countReports(ctx context.Context) error {
+	if err := b.countReportsOf(ctx, false); err != nil {
+		return err
+	}
+	return b.countReportsOf(ctx, true)
+}
+
+func (b *batch) countReportsOf(ctx context.Context, ownAccount bool) error {
 	var counts []store.ReportCounts
 	for _, r := range b.reports {
-		if r.Channel == "" || r.counted || r.Result != Stored {
+		if r.Channel == "" || r.counted || r.Result != Stored || r.isOnOwnAccount() != ownAccount {
 			continue
 		}
 
@@ -240,5 +254,5 @@ func (b *batch) countReports(ctx context.Context) error {
 		}
 	}
 
-	return b.store.CountReports(ctx, b.tx, counts)
+	return b.store.CountReports(ctx, b.tx, counts, ownAccount)
 }

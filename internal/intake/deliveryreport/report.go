@@ -61,6 +61,8 @@ func (r *Report) disprovesSend() bool {
 // isAboutRecipient reports whether r has a job and is about that job's own recipient, not about a copy.
 func (r *Report) isAboutRecipient() bool { return r.job != nil && !r.isCopy }
 
+func (r *Report) isOnOwnAccount() bool { return r.job != nil && r.job.OwnAccount }
+
 // isReversible reports whether the report's effect depends on its order among others.
 func (r *Report) isReversible() bool { return effects[r.Kind].opposite != "" }
 

@@ -274,6 +274,7 @@ func TestSharedOutageShowsBesideManyFailingAccounts(t *testing.T) {
 		now(), now(), now(), now() + interval '1 hour' from generate_series(1, $5::int) i`
 	b.exec(insertHolds, 4, "t", "", "_tenant", 1001)
 	b.exec(insertHolds, 2, "bolt", "a.test", "shared", 1)
+	b.sentByAccount("healthy", 1)
 
 	require.Equal(t, "bolt1", b.health(b.client, "warning jobs_held").Problems[0].Tenant)
 	require.Equal(t, "shared", b.openCircuits()[0].Provider)
@@ -345,4 +346,99 @@ func TestMissingAccountConcernsTheOperator(t *testing.T) {
 	b.scheduleSpread("bolt", 1)
 	require.Eventually(t, func() bool { return worker.Stats().Failed == 1 }, patience, poll)
 	require.Contains(t, b.health(b.client, "warning jobs_failed").Problems[0].Error, "has no account")
+}
+
+// sentByAccount returns jobs that the tenant's own account has sent.
+func (b *bundle) sentByAccount(tenant string, n int) []uuid.UUID {
+	b.t.Helper()
+	ids := b.sentMail(n, ownedBy(tenant))
+	b.exec(`update @notification_outcomes set provider = '_tenant' where id = any($1)`, ids)
+	return ids
+}
+
+func TestOutageOfAllAccountsConcernsTheOperator(t *testing.T) {
+	t.Parallel()
+	for name, attempts := range map[string]int{"retrying": 100, "dead-lettered": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			route := failover(returning("shared", nil))
+			route.LookUp = func(context.Context, string) (notifyq.Provider, error) {
+				return failing(errors.New("connection refused")), nil
+			}
+			b.sentByAccount("t0", 1)
+			b.startRouted(route)
+
+			for i := range 10 {
+				b.scheduleSpread(fmt.Sprint("t", i), 1, atMostAttempts(attempts))
+			}
+			require.Eventually(t, func() bool {
+				return one[int](b, `select count(distinct id)::int from @notification_attempts`) == 10
+			}, patience, poll)
+
+			require.Contains(t, b.health(b.client, "warning channel_failing").Problems[0].Text, "10 tenants")
+			b.health(b.client.ForTenant("bolt"))
+		})
+	}
+}
+
+func TestOutageOfAccountsNeedsTenThatBeginTogetherAndNoSuccess(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	b.exec(`insert into @holds (channel, open, kind, tenant, destination, recipient, provider, cause, wide, job_id,
+		since, probe_at, retry_at, expires_at) select 'EMAIL', true, 4, 't' || i, '', 0, '_tenant', 'failing', false, gen_random_uuid(),
+		now() - interval '2 hours' + i * interval '100 seconds', now(), now(), now() + interval '1 hour' from generate_series(0, 9) i`)
+	b.sentMail(1, ownedBy("bolt"))
+	b.health(b.client, "warning channel_failing")
+
+	b.exec(`update @holds set since = since - interval '1 second' where tenant = 't0'`)
+	b.health(b.client)
+
+	b.exec(`update @holds set since = now() - interval '1 minute'`)
+	b.health(b.client, "warning channel_failing")
+
+	b.sentByAccount("acme", 1)
+	b.health(b.client)
+}
+
+func TestAccountsSuccessesOutweighOnlyMissingAccounts(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	ids := b.scheduleSpread("bolt", 12)
+	b.end(notifyq.StatusFailed, "permanent", ids...)
+	b.exec(`update @notification_outcomes set provider = '_tenant', error_code = 'no_account'`)
+	b.health(b.client, "critical channel_failing", "warning jobs_failed")
+
+	b.sentByAccount("acme", 100)
+	b.health(b.client, "warning jobs_failed")
+	b.health(b.client.ForTenant("bolt"), "critical channel_failing", "warning jobs_failed")
+
+	b.exec(`update @notification_outcomes set provider = 'shared', error_code = null where id = any($1)`, ids)
+	b.health(b.client, "critical channel_failing", "warning jobs_failed")
+}
+
+func TestReportsOnAnAccountConcernOnlyItsTenant(t *testing.T) {
+	t.Parallel()
+	for kind, problem := range map[notifyq.ReportKind]string{
+		notifyq.ReportBounced:    "critical bounce_rate",
+		notifyq.ReportComplained: "critical complaint_rate",
+	} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			b.idleWorker()
+			shared := b.sentMail(20, ownedBy("acme"))
+			own := b.sentByAccount("acme", 30)
+
+			b.reportEach(kind, append(own[:15], shared[0])...)
+			b.health(b.client.ForTenant("acme"), problem)
+			reports := b.health(b.client).Channels[0].Reports
+			require.Equal(t, 16, reports.Bounced+reports.Complained, "the channel's counts include accounts")
+
+			b.reportEach(kind, shared[1:10]...)
+			require.Contains(t, b.health(b.client, problem).Problems[0].Text, "10 of 20 sent")
+		})
+	}
 }
