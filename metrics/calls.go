@@ -65,6 +65,9 @@ func (t timedProvider) CheckPayload(payload json.RawMessage) error {
 // CloseIdleConnections forwards to the wrapped provider.
 func (t timedProvider) CloseIdleConnections() { declared.CloseIdleConnections(t.Provider) }
 
+// WrappedProvider lets the worker detect a typed nil.
+func (t timedProvider) WrappedProvider() notifyq.Provider { return t.Provider }
+
 type timedBatchProvider struct {
 	timedProvider
 	batches notifyq.BatchProvider

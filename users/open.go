@@ -457,9 +457,6 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 }
 
 func instrumentProvider(observer Observer, channel notifyq.Channel, provider notifyq.ProviderConfig) notifyq.ProviderConfig {
-	if declared.IsTypedNil(provider.Provider) { // a wrapper would hide it from the worker's checks
-		return provider
-	}
 	if provider.Route == nil {
 		provider.Provider = observer.InstrumentProvider(channel, provider.Provider)
 		return provider
@@ -474,7 +471,7 @@ func instrumentProvider(observer Observer, channel notifyq.Channel, provider not
 			if err != nil {
 				return nil, err
 			}
-			if own != nil && !declared.IsTypedNil(own) {
+			if own != nil {
 				own = observer.InstrumentProvider(channel, own)
 			}
 			return own, nil
