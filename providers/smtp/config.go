@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
@@ -54,7 +55,8 @@ type TokenSource interface {
 	Token(ctx context.Context) (string, error)
 }
 
-// Config configures a Provider. Host and From are required. Printing a Config omits the credentials.
+// Config configures a Provider. Host and From are required. Printing a Config omits the credentials. Spaces around Host, From,
+// MessageIDDomain and HELO are ignored, but credentials are used as given.
 type Config struct {
 	// Host is the server's name or IP address. The server's certificate must match it.
 	Host string
@@ -133,6 +135,15 @@ func (c Config) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String()))
 // LogValue implements slog.LogValuer and returns the same text as String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
+// trimmed removes the spaces that come with pasted values. In a credential, they may be meant.
+func (c Config) trimmed() Config {
+	c.Host = strings.TrimSpace(c.Host)
+	c.From = strings.TrimSpace(c.From)
+	c.MessageIDDomain = strings.TrimSpace(c.MessageIDDomain)
+	c.HELO = strings.TrimSpace(c.HELO)
+	return c
+}
+
 func (c Config) withDefaults() Config {
 	c.TLS = c.mode()
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, DefaultConnectTimeout)
@@ -186,6 +197,8 @@ func (c Config) validate() error {
 	switch {
 	case c.Host == "":
 		return invalid("Host", "is required")
+	case strings.ContainsFunc(c.Host, unicode.IsSpace):
+		return invalid("Host", "must not contain spaces")
 	case net.ParseIP(c.Host) == nil && !baseurl.IsHostname(c.Host):
 		return invalid("Host", "must be a host name or an IP address, without port")
 	case c.Port < 0 || c.Port > 65535:

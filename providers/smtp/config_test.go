@@ -170,3 +170,18 @@ func FuzzParseURL(f *testing.F) {
 		require.Equal(t, u.Hostname(), cfg.Host)
 	})
 }
+
+func TestSpacesAreTrimmedExceptInPasswords(t *testing.T) {
+	t.Parallel()
+	p := newProvider(t, Config{Host: " mail.example.com\u00a0\n", From: " a@shop.example ", Username: "u", Password: " secret "})
+	require.Equal(t, "smtp://mail.example.com:587?tls=starttls", p.String())
+	require.Equal(t, "mail.example.com", p.tls.ServerName)
+	require.Equal(t, "[password]", p.conceal(" secret "))
+
+	for _, server := range []string{"host:25 \n", " host :25", "host:25 ?tls=starttls"} {
+		cfg, err := ParseURL(" smtp://u:%20secret%20@" + server)
+		require.NoError(t, err, server)
+		require.Equal(t, "host:25", cfg.addr())
+		require.Equal(t, " secret ", cfg.Password)
+	}
+}

@@ -39,6 +39,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
+	cfg = cfg.trimmed()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}

@@ -2,9 +2,14 @@ package smtp
 
 import (
 	"net/url"
+	"regexp"
 	"strconv"
+	"strings"
 	"time"
 )
+
+// paddedHost captures a URL without the spaces around its host and port, which smtp://$HOST:$PORT gets from pasted values.
+var paddedHost = regexp.MustCompile(`^(\w+://(?:[^/?#]*@)?)\s*([^\s/?#@]+)\s*(:\d+)?\s*([/?].*)?$`)
 
 // ParseURL parses an SMTP server URL into a Config. The caller must set From before calling New.
 //
@@ -17,6 +22,7 @@ import (
 // corresponding Config fields; idleTimeout=0 disables connection reuse. Other parameters are an error. Credentials must
 // be percent-encoded and never appear in errors. Omit the password when using Config.Tokens.
 func ParseURL(rawURL string) (Config, error) {
+	rawURL = paddedHost.ReplaceAllString(strings.TrimSpace(rawURL), "$1$2$3$4")
 	u, err := url.Parse(rawURL)
 	if err != nil {
 		// The parser's own error quotes the URL, and with it the password.
