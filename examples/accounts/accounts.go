@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,8 +10,10 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
@@ -38,6 +41,7 @@ type account struct {
 	password     string
 	from         string
 	reportsToken string
+	testTo       string // receives the test mail in place of from, which may have no mailbox; it is not stored
 }
 
 // findAccount returns pgx.ErrNoRows if the tenant has none.
@@ -78,7 +82,33 @@ func (s *service) newProvider(a account) (notifyq.Provider, error) {
 	return smtp.New(cfg)
 }
 
-// saveAccount stores an account, and returns the token for its reports. An empty password keeps the stored one.
+var errTestFailed = errors.New("the test mail failed")
+
+// testAccount sends one mail without the queue. A queued mail could still take the shared provider,
+// and workers that retry a wrong password can lock the customer's account.
+func (s *service) testAccount(ctx context.Context, tenant string, a account) error {
+	provider, err := s.newProvider(a)
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+
+	_, err = provider.Deliver(ctx, notifyq.Delivery{
+		Key:       uuid.New(),
+		Tenant:    tenant,
+		Channel:   notifyq.ChannelEmail,
+		Recipient: cmp.Or(a.testTo, a.from),
+		Payload:   []byte(`{"subject":"Test mail","text":"Your mail server works."}`),
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", errTestFailed, err)
+	}
+	return nil
+}
+
+// saveAccount tests and stores an account, and returns the token for its reports. An empty password keeps the stored one.
 func (s *service) saveAccount(ctx context.Context, tenant string, a account) (token string, err error) {
 	if a.password == "" {
 		old, err := s.findAccount(ctx, tenant)
@@ -93,8 +123,7 @@ func (s *service) saveAccount(ctx context.Context, tenant string, a account) (to
 		a.password = old.password
 	}
 
-	// The customer sees this error now. From lookUp, it would alert you instead.
-	if _, err := s.newProvider(a); err != nil {
+	if err := s.testAccount(ctx, tenant, a); err != nil {
 		return "", err
 	}
 
@@ -107,13 +136,16 @@ func (s *service) saveAccount(ctx context.Context, tenant string, a account) (to
 }
 
 func (s *service) serveSettings(w http.ResponseWriter, r *http.Request) {
-	port, _ := strconv.Atoi(r.FormValue("port")) // saveAccount refuses 0
+	field := func(name string) string { return strings.TrimSpace(r.FormValue(name)) }
+
+	port, _ := strconv.Atoi(field("port")) // saveAccount refuses 0
 	token, err := s.saveAccount(r.Context(), r.PathValue("tenant"), account{
-		host:     r.FormValue("host"),
+		host:     field("host"),
 		port:     port,
-		username: r.FormValue("username"),
-		password: r.FormValue("password"),
-		from:     r.FormValue("from"),
+		username: field("username"),
+		password: r.FormValue("password"), // its spaces may be meant
+		from:     field("from"),
+		testTo:   field("to"),
 	})
 	if err != nil {
 		fail(w, err)
@@ -150,7 +182,7 @@ type onlyReports struct{ reports.Recorder }
 
 func fail(w http.ResponseWriter, err error) {
 	switch {
-	case errors.Is(err, notifyq.ErrInvalid):
+	case errors.Is(err, notifyq.ErrInvalid), errors.Is(err, errTestFailed):
 		http.Error(w, err.Error(), http.StatusUnprocessableEntity)
 	case errors.Is(err, pgx.ErrNoRows):
 		http.Error(w, "unauthorized", http.StatusUnauthorized)

@@ -2,7 +2,7 @@
 // SMTP_URL. docs/guides/tenants.md explains it.
 //
 //	curl -X PUT http://127.0.0.1:8080/settings/acme/smtp -d host=smtp.acme.example -d port=587 \
-//	  -d username=mailer -d password=PASSWORD -d from=no-reply@acme.example
+//	  -d username=mailer -d password=PASSWORD -d from=no-reply@acme.example -d to=admin@acme.example
 package main
 
 import (

@@ -36,7 +36,6 @@ func TestMain(m *testing.M) {
 func TestCustomerUsesItsServerAndSuppressesOnlyItsRecipients(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	f.guard.AllowCIDRs = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 	token := f.save("acme", nil, http.StatusOK)
 	boltsToken := f.save("bolt", nil, http.StatusOK)
 	f.startWorker()
@@ -44,7 +43,7 @@ func TestCustomerUsesItsServerAndSuppressesOnlyItsRecipients(t *testing.T) {
 	require.Equal(t, "_tenant", f.send("acme", notifyq.StatusSent).Provider)
 	globex := f.send("globex", notifyq.StatusSent)
 	require.Equal(t, "shared", globex.Provider)
-	require.EqualValues(t, 1, f.mails.Load())
+	require.EqualValues(t, 3, f.mails.Load(), "two are test mails")
 
 	const byAddress = `{"kind":"bounced","channel":"EMAIL","address":"ann@example.test"}`
 	byJob := fmt.Sprintf(`{"kind":"complained","jobId":%q}`, globex.ID)
@@ -63,6 +62,11 @@ func TestPrivateHostGetsNoConnection(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.save("acme", nil, http.StatusOK)
+
+	// The host is no longer allowed, as after a change of its DNS record.
+	f.guard.AllowCIDRs = nil
+	f.sessions.Store(0)
+	require.Contains(t, f.save("bolt", nil, http.StatusUnprocessableEntity), "public")
 	f.startWorker()
 
 	job := f.sendUntil("acme", func(job notifyq.Job) bool { return job.LastError != "" })
@@ -78,13 +82,18 @@ func TestSettingsAreChecked(t *testing.T) {
 
 	require.Contains(t, f.save("acme", url.Values{"port": {"5432"}}, refused), "port")
 	require.Contains(t, f.save("acme", url.Values{"host": {"smtp://mail.example?tls=none"}}, refused), "Host")
-	for _, port := range []string{"25", "465", "587", "2525"} {
-		f.save("acme", url.Values{"port": {port}}, http.StatusOK)
+	for _, port := range []int{25, 465, 587, 2525} {
+		_, err := f.newProvider(account{host: "mail.example", port: port, from: "a@acme.example"})
+		require.NoError(t, err)
 	}
 
-	token := f.save("acme", nil, http.StatusOK)
+	token := f.save("acme", url.Values{"host": {"127.0.0.1 "}, "from": {"Acme <a@acme.example>"}}, http.StatusOK)
 	require.Contains(t, f.save("acme", url.Values{"host": {"other.example"}, "password": {""}}, refused), "password")
 	require.Equal(t, token, f.save("acme", url.Values{"from": {"news@acme.example"}, "password": {""}}, http.StatusOK))
+
+	before := f.sessions.Load()
+	require.Contains(t, f.save("acme", url.Values{"password": {password + " "}}, refused), "the test mail failed")
+	require.Equal(t, before+1, f.sessions.Load(), "a wrong password is tried once")
 
 	stored, err := f.findAccount(t.Context(), "acme")
 	require.NoError(t, err)
@@ -116,6 +125,7 @@ func newFixture(t *testing.T) *fixture {
 
 	f := &fixture{service: s, t: t, port: listener.Addr().(*net.TCPAddr).Port}
 	s.ports = append(s.ports, f.port)
+	f.guard.AllowCIDRs = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 
 	server := gosmtp.NewServer(gosmtp.BackendFunc(func(*gosmtp.Conn) (gosmtp.Session, error) {
 		f.sessions.Add(1)
