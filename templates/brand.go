@@ -19,10 +19,10 @@ type Brand struct {
 	// URL is the address of the brand's site. It has at most 2,000 bytes and no credentials, and uses HTTPS, or HTTP on loopback.
 	URL string
 
-	// LogoURL is the address of an image, with the same rules. notifyq never fetches it.
+	// LogoURL is the address of a PNG or JPEG image, with the same rules. notifyq never fetches it.
 	LogoURL string
 
-	// Color has six hexadecimal digits, as in "#1a56db".
+	// Color has six hexadecimal digits, as in "#1a56db". Three, as in "#f60", are expanded to six.
 	Color string
 
 	// Footer is plain text of at most 1,000 bytes. It may have line breaks.

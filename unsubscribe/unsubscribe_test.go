@@ -406,5 +406,5 @@ func TestOneClickDoesNotLookUpTheBrand(t *testing.T) {
 
 	require.NotContains(t, s.request("POST", link, "action=undo", 200), `class="sender"`)
 	require.Empty(t, s.entries(), "a failing function does not stop the page")
-	require.Eventually(t, func() bool { return calls.Load() == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return calls.Load() == 2 }, time.Minute, time.Millisecond, "a failed call is repeated")
 }

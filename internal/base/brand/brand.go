@@ -27,6 +27,7 @@ const (
 
 var (
 	validColor = lazyregexp.New(`^#[[:xdigit:]]{6}$`)
+	shortColor = lazyregexp.New(`^#[[:xdigit:]]{3}$`)
 	// validHost admits nothing that has a meaning in a Content-Security-Policy.
 	validHost = lazyregexp.New(`^[\w-]+(\.[\w-]+)*\.?$`)
 
@@ -46,15 +47,29 @@ type Brand struct {
 
 // TextColor returns black or white, whichever has the higher WCAG contrast ratio with Color. Without a color, it is white.
 func (b Brand) TextColor() string {
-	if !validColor.MatchString(b.Color) {
+	color := fullColor(b.Color)
+	if !validColor.MatchString(color) {
 		return white
 	}
 
-	luminance := 0.2126*linear(b.Color[1:3]) + 0.7152*linear(b.Color[3:5]) + 0.0722*linear(b.Color[5:7])
+	luminance := 0.2126*linear(color[1:3]) + 0.7152*linear(color[3:5]) + 0.0722*linear(color[5:7])
 	if (luminance+0.05)/0.05 > 1.05/(luminance+0.05) {
 		return black
 	}
 	return white
+}
+
+// fullColor turns #f60, f60 and ff6600 into #ff6600, because HTML's bgcolor needs that form in some mail clients.
+func fullColor(color string) string {
+	if color == "" {
+		return ""
+	}
+
+	c := "#" + strings.TrimPrefix(color, "#")
+	if shortColor.MatchString(c) {
+		return string([]byte{'#', c[1], c[1], c[2], c[2], c[3], c[3]})
+	}
+	return c
 }
 
 // linear converts two hexadecimal digits of sRGB to an intensity from 0 to 1.
@@ -127,8 +142,8 @@ func (b *Brand) fields() []field {
 // set stores a value, or empties the field and returns the rule that the value breaks.
 func (f field) set(value string) (rule string) {
 	value = strings.TrimSpace(strings.ReplaceAll(value, "\r\n", "\n"))
-	if f.name == "Color" && validColor.MatchString("#"+value) {
-		value = "#" + value
+	if f.name == "Color" {
+		value = fullColor(value)
 	}
 
 	*f.value = ""
@@ -162,7 +177,7 @@ func footerRule(footer string) string {
 
 func colorRule(color string) string {
 	if !validColor.MatchString(color) {
-		return "must have six hexadecimal digits, such as #1a56db"
+		return "must have six or three hexadecimal digits, such as #1a56db or #f60"
 	}
 	return ""
 }

@@ -31,7 +31,7 @@ func TestAnInvalidFieldBecomesEmpty(t *testing.T) {
 		{Name: strings.Repeat("é", 101)},
 		{Footer: strings.Repeat("x", 1001)},
 		{Footer: "a\x00b"},
-		{Color: "#fff"},
+		{Color: "#ffff"},
 		{Color: "#1a56db;x"},
 		{URL: "javascript:x"},
 		{URL: "/home"},
@@ -145,7 +145,11 @@ func TestAFailureGivesTheLastBrandOrAnEmptyOne(t *testing.T) {
 			}
 
 			time.Sleep(time.Minute)
-			require.EqualValues(t, 4, calls.Load(), "a failure is cached")
+			want := 7
+			if reason == "took more than a second" { // no time is left to repeat it
+				want = 4
+			}
+			require.EqualValues(t, want, calls.Load(), "a failure is cached")
 			require.Contains(t, log.String(), "template.brand_failed")
 			require.NotContains(t, log.String(), "secret")
 		})
@@ -245,5 +249,63 @@ func TestAHungFunctionDoesNotDelayEveryTenant(t *testing.T) {
 		b, warning := cache.Get(t.Context(), "second", File{})
 		require.Equal(t, "second", b.Name)
 		require.Empty(t, warning)
+	})
+}
+
+func TestAShortColorIsExpanded(t *testing.T) {
+	t.Parallel()
+	for _, color := range []string{"#f60", " f60 "} {
+		got, problems := Brand{Color: color}.cleaned()
+		require.Empty(t, problems)
+		require.Equal(t, "#ff6600", got.Color)
+	}
+	require.Equal(t, black, Brand{Color: "#FE0"}.TextColor())
+}
+
+func TestAFailedCallIsRepeatedAndCachedForASecond(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		var calls atomic.Int32
+		c := NewCache(func(_ context.Context, tenant string) (Brand, error) {
+			if calls.Add(1) <= 5 {
+				return Brand{}, errors.New("connection reset")
+			}
+			return Brand{Name: tenant}, nil
+		}, slog.New(slog.NewTextHandler(&log, nil)))
+
+		for _, want := range []string{"", "", "a"} {
+			b, _ := c.Get(t.Context(), "a", appFile)
+			require.Equal(t, want, b.Name)
+			time.Sleep(time.Second)
+		}
+		require.Equal(t, 1, strings.Count(log.String(), "template.brand_failed"))
+	})
+}
+
+func TestATimeoutIsCheckedAgainWithoutHoldingUpMail(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var recovered atomic.Bool
+		c := NewCache(func(ctx context.Context, tenant string) (Brand, error) {
+			if !recovered.Load() {
+				<-ctx.Done()
+			}
+			return Brand{Name: tenant}, ctx.Err()
+		}, discard)
+		c.Get(t.Context(), "a", appFile)
+
+		for range 6 {
+			start := time.Now()
+			for range 100 {
+				c.Get(t.Context(), "a", appFile)
+			}
+			require.LessOrEqual(t, time.Since(start), stalledWait)
+			time.Sleep(2 * time.Second)
+		}
+
+		recovered.Store(true)
+		b, _ := c.Get(t.Context(), "a", appFile)
+		require.Equal(t, "a", b.Name)
 	})
 }

@@ -17,6 +17,11 @@ const (
 	timeout  = time.Second
 	cacheFor = 30 * time.Second
 
+	// A failure is checked again after retryAfter. If it took slowFailure or longer, callers wait only for the first stalledWait of
+	// that call. They would otherwise spend up to half of their time waiting.
+	retryAfter  = time.Second
+	slowFailure = timeout / 4
+
 	// After stalledAfter consecutive timeouts, callers wait only stalledWait. Otherwise, each of many tenants would hold a slot.
 	stalledAfter = 5
 	stalledWait  = 50 * time.Millisecond
@@ -29,7 +34,7 @@ const (
 // Func is the application's function. The zero Brand selects the file.
 type Func func(ctx context.Context, tenant string) (Brand, error)
 
-// Cache calls a Func at most once in 30 seconds for each tenant. It is safe for concurrent use.
+// Cache keeps each tenant's result of a Func for 30 seconds, and a failure for one. It is safe for concurrent use.
 type Cache struct {
 	find  Func
 	log   *slog.Logger
@@ -41,17 +46,38 @@ type Cache struct {
 	entries map[string]*entry
 }
 
-// An entry is one call. Its result and expiry are set before done is closed.
+// An entry is one call. Its result and end are set before done is closed.
 type entry struct {
-	last    result // of the previous call
-	done    chan struct{}
-	result  result
-	expires time.Time // zero during the call
+	last               result // of the previous call
+	followsSlowFailure bool
+	started            time.Time
+	running            atomic.Bool // a function that ignores its context outlasts its call
+
+	done   chan struct{}
+	result result
+	ended  time.Time // zero during the call
+	logged time.Time // when the tenant's warning was last logged
+}
+
+// isCurrent reports whether it is too early for another call. The caller must hold Cache.mu.
+func (e *entry) isCurrent() bool {
+	if e.ended.IsZero() {
+		return true
+	}
+	if e.result.failed && !e.running.Load() { // one tenant's hung calls must not use up maxCalls
+		return time.Since(e.ended) < retryAfter
+	}
+	return time.Since(e.ended) < cacheFor
+}
+
+func (e *entry) isRecentSlowFailure() bool {
+	return e.result.failed && e.ended.Sub(e.started) >= slowFailure && time.Since(e.ended) < cacheFor
 }
 
 type result struct {
 	brand    Brand
 	usesFile bool
+	failed   bool
 	warning  string
 }
 
@@ -92,6 +118,9 @@ func (c *Cache) wait(ctx context.Context, e *entry) result {
 	if c.timeouts.Load() >= stalledAfter {
 		limit = stalledWait
 	}
+	if e.followsSlowFailure {
+		limit = stalledWait - time.Since(e.started)
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
@@ -106,6 +135,7 @@ func (c *Cache) wait(ctx context.Context, e *entry) result {
 
 // because returns r with the warning for a failed call.
 func (r result) because(failure string) result {
+	r.failed = true
 	r.warning = "the tenant's last known brand or an empty one was used, because Config.Brand " + failure
 	return r
 }
@@ -116,15 +146,17 @@ func (c *Cache) entryFor(ctx context.Context, tenant string) *entry {
 	defer c.mu.Unlock()
 
 	old := c.entries[tenant]
-	if old != nil && (old.expires.IsZero() || time.Now().Before(old.expires)) {
+	if old != nil && old.isCurrent() {
 		return old
 	}
 
-	e := &entry{done: make(chan struct{})}
+	e := &entry{started: time.Now(), done: make(chan struct{})}
 	if old == nil {
 		c.makeRoom()
 	} else {
 		e.last = old.result
+		e.logged = old.logged
+		e.followsSlowFailure = old.isRecentSlowFailure()
 	}
 	c.entries[tenant] = e
 
@@ -144,11 +176,11 @@ func (c *Cache) makeRoom() {
 }
 
 func (c *Cache) fill(ctx context.Context, e *entry, tenant string) {
-	found, err := c.call(ctx, tenant)
-	if errors.Is(err, context.DeadlineExceeded) {
-		c.timeouts.Add(1)
-	} else {
+	found, err := c.callWithRetry(ctx, e, tenant)
+	if !errors.Is(err, context.DeadlineExceeded) {
 		c.timeouts.Store(0)
+	} else if !e.followsSlowFailure { // one tenant must not shorten the wait of all
+		c.timeouts.Add(1)
 	}
 
 	var r result
@@ -158,7 +190,8 @@ func (c *Cache) fill(ctx context.Context, e *entry, tenant string) {
 		r = resultOf(found)
 	}
 
-	if r.warning != "" {
+	if r.warning != "" && (!r.failed || time.Since(e.logged) >= cacheFor) {
+		e.logged = time.Now()
 		c.log.WarnContext(ctx, "template.brand_failed", "tenant", tenant, "warning", r.warning)
 	}
 
@@ -166,7 +199,7 @@ func (c *Cache) fill(ctx context.Context, e *entry, tenant string) {
 	defer c.mu.Unlock()
 
 	e.result = r
-	e.expires = time.Now().Add(cacheFor)
+	e.ended = time.Now()
 	close(e.done)
 }
 
@@ -193,19 +226,30 @@ func resultOf(found Brand) result {
 	return result{brand: b, warning: "a part of the brand was left out, because its " + strings.Join(problems, ", and its ")}
 }
 
-// call returns at the timeout, even if the function does not.
-func (c *Cache) call(ctx context.Context, tenant string) (Brand, error) {
+// callWithRetry repeats a failed call once. Both share one timeout.
+func (c *Cache) callWithRetry(ctx context.Context, e *entry, tenant string) (Brand, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	found, err := c.call(ctx, e, tenant)
+	if err != nil && time.Since(e.started) < timeout {
+		return c.call(ctx, e, tenant)
+	}
+	return found, err
+}
+
+// call returns when ctx ends, even if the function does not.
+func (c *Cache) call(ctx context.Context, e *entry, tenant string) (Brand, error) {
 	select {
 	case c.slots <- struct{}{}:
 	case <-ctx.Done():
 		return Brand{}, ctx.Err()
 	}
 
+	e.running.Store(true)
 	call := guard.Go(guard.Hook{Name: "Config.Brand", Log: c.log}, func() (Brand, error) {
 		defer func() { <-c.slots }()
+		defer e.running.Store(false)
 		return c.find(ctx, tenant)
 	})
 	return call.Wait(ctx)

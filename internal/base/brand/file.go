@@ -3,6 +3,9 @@ package brand
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
+	"net/url"
+	"path"
 	"slices"
 	"strings"
 
@@ -31,6 +34,32 @@ func (f File) For(tenant string) Brand {
 		return b
 	}
 	return f.own
+}
+
+// LogoNotes describes the logos whose extensions name a format that is unsuitable for mail.
+func (f File) LogoNotes() []string {
+	var p parser
+	p.checkLogo("logoUrl", f.own.LogoURL)
+	for _, tenant := range slices.Sorted(maps.Keys(f.tenants)) {
+		p.checkLogo("tenants."+tenant+".logoUrl", f.tenants[tenant].LogoURL)
+	}
+	return p.problems
+}
+
+func (p *parser) checkLogo(member, link string) {
+	u, err := url.Parse(link)
+	if err != nil {
+		return
+	}
+
+	switch strings.ToLower(path.Ext(u.Path)) {
+	case ".svg", ".svgz":
+		p.report(member, "is an SVG image, which Gmail does not show; use PNG or JPEG")
+	case ".webp":
+		p.report(member, "is a WebP image, which some mail clients do not show; use PNG or JPEG")
+	case ".avif", ".heic", ".heif", ".jxl", ".tif", ".tiff":
+		p.report(member, "has a format that some mail clients do not show; use PNG or JPEG")
+	}
 }
 
 // Parse reads a brand file, and skips what is invalid. Each problem starts with the file's name and a colon.
