@@ -89,6 +89,9 @@ func (s *Set) Check() []Finding {
 	c.inspectUnreached()
 	c.checkSources()
 	c.addWarnings(supplied)
+	for _, text := range c.brandFile.LogoNotes() {
+		c.addFinding(slog.LevelInfo, brand.FileName, text)
+	}
 
 	slices.SortStableFunc(c.findings, func(a, b Finding) int { return cmp.Compare(a.File, b.File) })
 	return c.findings

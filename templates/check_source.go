@@ -142,6 +142,7 @@ func (in *inspection) checkList(list *parse.ListNode, outer bindings) {
 	for _, node := range list.Nodes {
 		pipe := pipeOf(node)
 		result := in.checkPipe(pipe, vars)
+		in.checkStrings(pipe, node.Type() == parse.NodeAction, vars)
 
 		// Variables that an if, range or with declares are visible only inside it.
 		inner := vars

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -206,4 +207,56 @@ func TestDeliberateFilesGetNoWarning(t *testing.T) {
 	}
 	require.Empty(t, loadWarnings(t, "a/email.de-CH.tmpl", "de"))
 	require.Empty(t, loadWarnings(t, "a/email.en.tmpl", ""))
+}
+
+func TestCheckFindsActionsInsideStrings(t *testing.T) {
+	t.Parallel()
+	for source, want := range map[string]string{
+		`{{template "b" dict "url" "https://a.example/{{.Data.id}}"}}`:              `(print "https://a.example/" .Data.id)`,
+		`{{template "b" dict "url" (print "https://a.example/{{ $.Data.id }}/x")}}`: `(print "https://a.example/" $.Data.id "/x")`,
+		`{{range .Data.list}}{{template "b" dict "url" "{{.id}}"}}{{end}}`:          `(print .id)`,
+		`{{$n := 1}}{{$s := "{{number $n}} {{name}}"}}{{$s}}`:                       `(print (number $n) " {{name}}")`,
+		`{{default "Hi {{.User.Name}}" .Data.id}}`:                                  `(print "Hi " .User.Name)`,
+		`{{$s := "{{if .Data.id}}a{{end}}"}}`:                                       `move it out`,
+
+		`{{template "b" dict "url" (print "https://a.example/" .Data.id)}}`:              "",
+		`{{template "b" dict "url" "{{unsubscribe_url}}"}}`:                              "",
+		`{{default "{{contact.name}} {{1}} {{...}} {{$name}} {{ .SiteURL }}" .Data.id}}`: "",
+		`{{"{{.Data.id}}"}} {{"{{.Data.id}}" | raw}} {{printf "%s" "{{.Data.id}}"}}`:     "",
+	} {
+		set, err := directory{
+			"layout.tmpl":   `{{define "b"}}<a href="{{.url}}">Open</a>{{end}}`,
+			"a/email.tmpl":  htmlMail("Hi " + source),
+			"a/sample.json": `{"id": 7, "list": []}`,
+		}.load(templates.Config{})
+		require.NoError(t, err)
+
+		found := slices.DeleteFunc(set.Check(), func(f templates.Finding) bool { return f.Severity == slog.LevelInfo })
+		if want == "" {
+			assert.Empty(t, found, source)
+			continue
+		}
+
+		require.Len(t, found, 1, source)
+		assert.Equal(t, slog.LevelWarn, found[0].Severity)
+		assert.Contains(t, found[0].Message, want)
+	}
+}
+
+func TestCheckNotesLogosThatMailCannotShow(t *testing.T) {
+	t.Parallel()
+	set, err := directory{
+		"a/email.tmpl":  htmlMail("Hi"),
+		"a/sample.json": `{}`,
+		"notifyq-brand.json": `{"logoUrl": "https://a.example/l.SVG?v=2", "tenants": {
+			"acme": {"logoUrl": "https://a.example/l.webp"}, "bolt": {"logoUrl": "https://a.example/l.svg.png"}}}`,
+	}.load(templates.Config{})
+	require.NoError(t, err)
+
+	found := set.Check()
+	require.Len(t, found, 2)
+	for i, want := range []string{`"logoUrl" is an SVG`, `"tenants.acme.logoUrl" is a WebP`} {
+		assert.Equal(t, slog.LevelInfo, found[i].Severity)
+		assert.Contains(t, found[i].Message, want)
+	}
 }

@@ -1,0 +1,110 @@
+package templates
+
+// This file finds actions inside string literals, as in dict "url" "https://example.com/{{.Data.id}}". They never run.
+
+import (
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template/parse"
+)
+
+var (
+	quotedAction = regexp.MustCompile(`\{\{-?\s*([^{}]*?)\s*-?\}\}`)
+	// pathStart matches the .Data of .Data.id, the $order of $order.id, or a dot on its own.
+	pathStart     = regexp.MustCompile(`(?:^|[\s(|])(\$\w*|\.\pL\w*|\.(?:$|[\s)|]))`)
+	controlAction = regexp.MustCompile(`^(if|with|range|template)\b`)
+
+	// bracePrinters are the functions with which a template prints braces on purpose.
+	bracePrinters = append([]string{"raw"}, printers...)
+)
+
+// checkStrings skips the strings that are only printed, as in {{"{{.Data.id}}"}}. printed is true if the pipeline's result is output.
+func (in *inspection) checkStrings(pipe *parse.PipeNode, printed bool, vars bindings) {
+	if pipe == nil {
+		return
+	}
+
+	printed = printed && len(pipe.Decl) == 0
+	for _, command := range slices.Backward(pipe.Cmds) {
+		if function, ok := command.Args[0].(*parse.IdentifierNode); ok {
+			if in.funcs[function.Ident] != nil { // the application's function may run its arguments as templates
+				return
+			}
+			printed = printed && slices.Contains(bracePrinters, function.Ident)
+		}
+
+		for _, arg := range command.Args {
+			if inner, ok := arg.(*parse.PipeNode); ok {
+				in.checkStrings(inner, printed, vars)
+			}
+			if literal, ok := arg.(*parse.StringNode); ok && !printed {
+				in.checkString(literal, vars)
+			}
+		}
+	}
+}
+
+func (in *inspection) checkString(literal *parse.StringNode, vars bindings) {
+	var args []string
+	addText := func(text string) {
+		if text != "" {
+			args = append(args, strconv.Quote(text))
+		}
+	}
+
+	end := 0
+	for _, match := range quotedAction.FindAllStringSubmatchIndex(literal.Text, -1) {
+		action := literal.Text[match[2]:match[3]]
+		if !vars.areReadBy(action) {
+			continue
+		}
+		if controlAction.MatchString(action) {
+			in.addStringFinding(literal, `move it out, and join values as in (print "text" .Data.name)`)
+			return
+		}
+
+		if strings.ContainsAny(action, " |") {
+			action = "(" + action + ")"
+		}
+		addText(literal.Text[end:match[0]])
+		args = append(args, action)
+		end = match[1]
+	}
+	if len(args) == 0 {
+		return
+	}
+
+	addText(literal.Text[end:])
+	in.addStringFinding(literal, "write (print "+strings.Join(args, " ")+")")
+}
+
+func (in *inspection) addStringFinding(literal *parse.StringNode, advice string) {
+	fault := fmt.Sprintf("%s: %.200q has an action inside a string, where it never runs; %s", location(nil, literal), literal.Text, advice)
+	in.addFinding(slog.LevelWarn, in.file.path, fault)
+}
+
+// areReadBy reports whether an action reads something in scope. Placeholders such as {{unsubscribe_url}} and {{contact.name}} do not.
+func (b bindings) areReadBy(action string) bool {
+	for _, match := range pathStart.FindAllStringSubmatch(action, -1) {
+		start := strings.TrimRight(match[1], " \t\r\n)|")
+		if _, declared := b[start]; declared {
+			return true
+		}
+
+		name, isMember := strings.CutPrefix(start, ".")
+		if !isMember {
+			continue
+		}
+
+		_, isMethod := viewType.MethodByName(name)
+		_, isField := viewType.Elem().FieldByName(name)
+		if isMethod || isField || b["."].kind != viewType {
+			return true
+		}
+	}
+	return false
+}
