@@ -153,7 +153,8 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 
 	if !templated {
 		set = nil
-		if plain := core.Of(c).StoredUsers().PlainTemplates; plain != nil && state.Rendering.ChosenTitle != nil {
+		wasRendered := state.Rendering.ChosenTitle != nil || state.Rendering.Locale != ""
+		if plain := core.Of(c).StoredUsers().PlainTemplates; plain != nil && wasRendered {
 			set = plain()
 		}
 	} else if set == nil {
@@ -269,6 +270,8 @@ func (r *Revealed) renderTemplates(
 		DigestKey:      j.Digest.Key,
 		PolicyZone:     "UTC",
 		ChosenTitle:    record.ChosenTitle,
+		Locale:         record.Locale,
+		KeepsSummary:   record.IsTranslatedSummary(),
 		Unread: func() (int, error) {
 			if state.Unread == nil {
 				r.addNote("The number of unread items was not recorded, and is shown as 1.")
@@ -389,6 +392,7 @@ func renderingOf(job *store.Claimed, delivery *Delivery, items []DigestItem, not
 	message := withShownLink(delivery.Payload, delivery.UnsubscribeURL)
 	record := store.Rendering{
 		Version:    version,
+		Locale:     notes.Locale(),
 		TimeZone:   delivery.TimeZone,
 		PolicyZone: notes.UsedPolicyZone(),
 		LinkBytes:  len(delivery.UnsubscribeURL),

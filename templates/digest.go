@@ -277,7 +277,8 @@ func (j *job) digestView(items []item) *view {
 	whole.HTML = ""
 
 	// The items are oldest first, so each value comes from the newest item that has one.
-	j.language = j.locale
+	j.language = j.plainLanguage()
+	whole.Locale = cmp.Or(j.userLocale, whole.Locale)
 	for _, it := range items {
 		if it.file != nil {
 			whole.Data = it.view.Data

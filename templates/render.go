@@ -71,6 +71,9 @@ type job struct {
 	// chosenTitle is set if the user has chosen the digest. It is the category's title, which may be empty.
 	chosenTitle *string
 
+	userLocale   string // for a digest of plain items, which have no locale
+	keepsSummary bool   // the default summary is only translated
+
 	keepsLayouts bool  // each section of the digest has its own
 	digestFile   *file // the application's, if it has joined the items
 

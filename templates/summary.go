@@ -12,14 +12,14 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
-// translateSummary returns the worker's default summary in the default language. It keeps what an earlier hook has changed.
+// translateSummary returns the worker's default summary in its reader's language. It keeps what an earlier hook has changed.
 func (j *job) translateSummary(d *notifyq.Delivery) json.RawMessage {
 	payloads := make([]json.RawMessage, len(d.Items))
 	for i, item := range d.Items {
 		payloads[i] = item.Payload
 	}
 
-	translations := summaries.Translations(string(d.Channel), payloads, j.digestWords(j.locale, len(payloads)))
+	translations := summaries.Translations(string(d.Channel), payloads, j.digestWords(j.plainLanguage(), len(payloads)))
 	m := membersOf(d.Payload)
 	changed := false
 	for _, name := range []string{"subject", "title", "text"} {
@@ -36,6 +36,14 @@ func (j *job) translateSummary(d *notifyq.Delivery) json.RawMessage {
 	}
 
 	return m.encode()
+}
+
+// plainLanguage returns the language of a digest without templated items.
+func (j *job) plainLanguage() string {
+	if j.userLocale != "" && j.catalogue.Has(j.userLocale) {
+		return j.userLocale
+	}
+	return j.locale
 }
 
 // A summary is the built-in digest of a channel other than email: a title, and a line for each item.

@@ -51,9 +51,9 @@ type Config struct {
 	// If Brand is nil or returns the zero Brand, the file notifyq-brand.json applies.
 	//
 	// It is called concurrently, for pages, reveals and messages that read .Brand, but never at scheduling. It has one second,
-	// and its result is cached for 30 seconds, for up to 10,000 tenants. After an error, a panic or a timeout, the message is sent
-	// with a warning, and with the tenant's last brand or an empty one. While calls keep timing out, messages wait only 50 ms.
-	// The error's text is not logged.
+	// and its result is cached for 30 seconds, for up to 10,000 tenants. A failed call is repeated once within that second.
+	// If it fails again or times out, the message is sent with a warning, and with the tenant's last brand or an empty one. A failure
+	// is cached for one second. While calls keep timing out, messages wait only 50 ms. The error's text is not logged.
 	Brand func(ctx context.Context, tenant string) (Brand, error)
 
 	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.
@@ -382,6 +382,7 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 		unread:      content.Unread(ctx),
 		policyZone:  func() string { return content.PolicyZone(ctx) },
 		chosenTitle: chosenTitleOf(ctx, d),
+		userLocale:  content.LocaleOf(ctx),
 	})
 	if split, ok := errors.AsType[*content.SplitError](err); ok && errors.Is(split.Cause, errNotJoined) {
 		return err // no template is at fault
@@ -523,6 +524,11 @@ func (j *job) prepare(d *notifyq.Delivery, m *parsedPayload) error {
 			return err
 		}
 		return j.setPayload(d, rendered)
+	}
+
+	if j.keepsSummary {
+		d.Payload = j.translateSummary(d)
+		return nil
 	}
 
 	rendered, err := j.renderDigest(d.DigestKey, d.Items)

@@ -112,9 +112,11 @@ func (s *Set) display(ctx context.Context, j *templateaccess.Job) (payload []byt
 	}
 
 	start := job{
-		unread:      j.Unread,
-		policyZone:  func() string { return j.PolicyZone },
-		chosenTitle: j.ChosenTitle,
+		unread:       j.Unread,
+		policyZone:   func() string { return j.PolicyZone },
+		chosenTitle:  j.ChosenTitle,
+		userLocale:   j.Locale,
+		keepsSummary: j.KeepsSummary,
 	}
 	result, err := s.prepare(ctx, &d, nil, start)
 	j.UsedZone = result.usedZone

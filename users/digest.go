@@ -1,6 +1,6 @@
 package users
 
-// This file has what a worker does for a digest that its user has chosen. Package templates joins the items.
+// This file has what a worker does for a digest that its user has chosen, or that has no templates. Package templates joins the items.
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -43,6 +44,47 @@ func (h *hooks) markChosen(ctx context.Context, delivery *notifyq.Delivery) *con
 
 	content.SetChoice(ctx, choice)
 	return choice
+}
+
+// plainDigestLocale returns the user's locale for a digest of plain items, and otherwise "". A templated item has its own.
+func (h *hooks) plainDigestLocale(ctx context.Context, delivery *notifyq.Delivery) (string, error) {
+	if delivery.User == "" || len(delivery.Items) == 0 || digest.HasTemplates(delivery.Payload) {
+		return "", nil
+	}
+
+	user, err := h.client.findSigner(ctx, h.client.pool, signerByIDSQL, delivery.Tenant, delivery.User)
+	if errors.Is(err, notifyq.ErrNotFound) {
+		return "", nil
+	}
+	if err != nil {
+		return "", h.client.mapError("read locale", err)
+	}
+	return user.locale, nil
+}
+
+// prepareSummary translates the default summary, and lets the application's hook change it.
+func prepareSummary(ctx context.Context, delivery *notifyq.Delivery, locale string, hook prepareHook) error {
+	translated, _, err := templateaccess.Display(ctx, plainTemplates(), &templateaccess.Job{
+		Channel:      string(delivery.Channel),
+		IsDigest:     true,
+		Payload:      delivery.Payload,
+		Locale:       locale,
+		KeepsSummary: true,
+	})
+	if err != nil {
+		return err
+	}
+
+	items := slices.Clone(delivery.Items)
+	delivery.Payload = bytes.Clone(translated)
+	if err := hook(ctx, delivery); err != nil {
+		return err
+	}
+
+	if bytes.Equal(delivery.Payload, translated) { // it still has every item, so none may be recorded as omitted
+		delivery.Items = items
+	}
+	return nil
 }
 
 // preparePlainDigest joins items that have no template, and lets the application's hook change the result like any other
@@ -88,6 +130,7 @@ func joinPlainItems(ctx context.Context, delivery *notifyq.Delivery, title strin
 		IsDigest:    true,
 		Payload:     summary,
 		ChosenTitle: &title,
+		Locale:      content.LocaleOf(ctx),
 	})
 	if err != nil {
 		return err

@@ -574,3 +574,45 @@ func TestAChosenDigestNamesItsCategory(t *testing.T) {
 		})
 	}
 }
+
+func TestAPlainDigestIsInItsUsersLanguage(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		channel notifyq.Channel
+		files   files
+		locale  string
+		want    string
+	}{
+		"mail":             {email, nil, "de-CH", `"2 neue Benachrichtigungen"`},
+		"push":             {push, nil, "fr", `"2 nouvelles notifications"`},
+		"unknown language": {email, nil, "ja", `"2 new notifications"`},
+		"beside templates": {email, files{"other/email.tmpl": oneComment}, "de", `"2 neue Benachrichtigungen"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newDailyApp(t, c.channel, nil)
+			via := users.Via{Channel: c.channel, Digest: time.Hour, OfferDigestAt: "08:00"}
+			require.NoError(t, a.SetCategory(t.Context(), "news", users.Category{Via: []users.Via{via}}))
+
+			ann := person("ann", annMail, annPhone)
+			ann.Locale = c.locale
+			a.put(ann)
+
+			for _, frequency := range []users.Frequency{users.Immediately, users.Daily} {
+				a.choose("ann", c.channel, frequency)
+				a.notifyWith("a"+string(frequency), c.channel, `{"subject":"Hi","text":"KEY"}`)
+				a.notifyWith("b"+string(frequency), c.channel, `{"subject":"Hi","text":"KEY"}`)
+			}
+			a.restart(c.files)
+			a.run(nextDay)
+			require.Equal(t, []string{c.want, c.want}, a.members("subject"))
+
+			for _, d := range a.provider.Deliveries() {
+				shown, err := a.queue.Reveal(t.Context(), d.Key, notifyq.Operation{Reason: "test"})
+				require.NoError(t, err)
+				require.JSONEq(t, string(d.Payload), string(shown.Message))
+				require.Empty(t, shown.Notes)
+			}
+		})
+	}
+}

@@ -178,10 +178,19 @@ func (h *hooks) prepare(ctx context.Context, delivery *notifyq.Delivery, hook pr
 
 // render calls the application's hook, and then the templates.
 func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery, hook prepareHook) error {
+	locale, err := h.plainDigestLocale(ctx, delivery)
+	if err != nil {
+		return err
+	}
+	content.SetLocale(ctx, locale)
+
 	set := h.client.templatesFor(delivery.Category, "")
 	choice := h.markChosen(ctx, delivery)
 	if choice != nil && set == nil && !digest.HasTemplates(delivery.Payload) {
 		return preparePlainDigest(ctx, delivery, choice, hook)
+	}
+	if locale != "" && set == nil {
+		return prepareSummary(ctx, delivery, locale, hook)
 	}
 
 	if err := hook(ctx, delivery); err != nil {

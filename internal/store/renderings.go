@@ -28,12 +28,20 @@ type Rendering struct {
 	// ChosenTitle is set if the digest was joined in full because its user chose it. It is the category's title, which may be empty.
 	ChosenTitle *string `json:"chosen,omitempty"`
 
+	// Locale is that of the user, if the digest has only plain items.
+	Locale string `json:"locale,omitempty"`
+
 	// Checksum detects any other difference. It is too short to identify a message.
 	Checksum *uint16 `json:"sum,omitempty"`
 }
 
 // HasOnlyOmissions reports whether the rest of the record is lost, as after a replay.
 func (r *Rendering) HasOnlyOmissions() bool { return r.Omissions != nil && r.Checksum == nil }
+
+// IsTranslatedSummary reports whether a digest was sent as the default summary in its user's language, without templates.
+func (r *Rendering) IsTranslatedSummary() bool {
+	return r.Locale != "" && r.Version == "" && r.ChosenTitle == nil
+}
 
 // Omissions has the items that a digest was sent without.
 type Omissions = map[uuid.UUID]Omission
@@ -63,7 +71,7 @@ func WhyOmitted(reason string) string {
 }
 
 // omissionsOnlySQL is the rendering of the outcome o without what erasure removes. The items' outcomes depend on the rest.
-const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'chosen', 'sum'], jsonb_object(array[]::text[]))::json`
+const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'chosen', 'locale', 'sum'], jsonb_object(array[]::text[]))::json`
 
 // SentAsStored is the encoded Rendering of a digest that passed no Prepare hook.
 const SentAsStored = "{}"

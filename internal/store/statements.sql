@@ -3321,7 +3321,7 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
 with mine as materialized (
     select o.id from "notifyq".notification_outcomes o where o.id = any($1::uuid[])
 ), outcome as (
-    update "notifyq".notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'chosen', 'sum'], jsonb_object(array[]::text[]))::json
+    update "notifyq".notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'chosen', 'locale', 'sum'], jsonb_object(array[]::text[]))::json
       from mine where o.id = any(array[mine.id])
 ), attempt as (
     update "notifyq".notification_attempts a set error = null from mine where a.id = any(array[mine.id])

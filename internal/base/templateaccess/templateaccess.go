@@ -71,6 +71,8 @@ type Job struct {
 	Payload        []byte
 	Unread         func() (int, error) // called at most once
 	ChosenTitle    *string             // see store.Rendering
+	Locale         string              // see store.Rendering
+	KeepsSummary   bool                // a digest's default summary is only translated
 
 	UsedZone bool // set by Display if the message has a time
 }

@@ -46,6 +46,7 @@ type Warnings struct {
 	version  string
 	omitted  map[uuid.UUID]Omission
 	choice   *Choice
+	locale   string
 }
 
 // A Choice describes a digest that its user has chosen, and that must therefore show its items in full.
@@ -79,6 +80,33 @@ func (w *Warnings) Choice() *Choice {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.choice
+}
+
+// SetLocale records the user's locale for the digest that is being prepared, if any.
+func SetLocale(ctx context.Context, locale string) {
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok {
+		return
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.locale = locale
+}
+
+// LocaleOf returns the value of [SetLocale], or "".
+func LocaleOf(ctx context.Context) string {
+	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
+		return w.Locale()
+	}
+	return ""
+}
+
+// Locale returns the value of [SetLocale], or "".
+func (w *Warnings) Locale() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.locale
 }
 
 // An Omission is why a Prepare hook removed an item from a digest, and since when that reason has applied.
