@@ -654,6 +654,11 @@ type WorkerStats struct {
 	// Retried, Failed, DeadLettered and Released leave these out, but Deliveries does not.
 	AccountFailures int64
 
+	// AccountSent is the part of Sent that those providers sent. NoAccount is the part of Failed and DeadLettered that needed
+	// such a provider, and found none.
+	AccountSent int64
+	NoAccount   int64
+
 	Waiting    int // claimed, but not started
 	Running    int
 	Unrecorded int // the outcome is not yet written
@@ -736,6 +741,8 @@ func (w *Worker) Stats() WorkerStats {
 	stats.Suppressed = counts.Suppressed
 	stats.IsolatedFailures = counts.Isolated
 	stats.AccountFailures = counts.AccountFailures
+	stats.AccountSent = counts.AccountSent
+	stats.NoAccount = counts.NoAccount
 
 	stats.Doubted = make(map[Channel]bool, len(counts.CircuitOpen))
 	for channel, open := range counts.CircuitOpen {

@@ -516,3 +516,41 @@ tests:
             exp_annotations:
               summary: The complaint rate of EMAIL is 10%
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqcomplaintrate
+
+  - name: accounts' successes outweigh missing accounts in a but not in c, and hide no shared outage in b
+    interval: 1m
+    input_series:
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",outcome="sent"}', values: 0+100x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",outcome="failed"}', values: 0+12x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="a",outcome="retried"}', values: 0+0x15}
+      - {series: 'notifyq_worker_account_jobs_total{namespace="a",result="sent"}', values: 0+100x15}
+      - {series: 'notifyq_worker_account_jobs_total{namespace="a",result="no_account"}', values: 0+12x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",outcome="sent"}', values: 0+1000x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",outcome="failed"}', values: 0+12x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="b",outcome="retried"}', values: 0+36x15}
+      - {series: 'notifyq_worker_account_jobs_total{namespace="b",result="sent"}', values: 0+1000x15}
+      - {series: 'notifyq_worker_account_jobs_total{namespace="b",result="no_account"}', values: 0+0x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="c",outcome="sent"}', values: 0+0x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="c",outcome="failed"}', values: 0+12x15}
+      - {series: 'notifyq_worker_outcomes_total{namespace="c",outcome="retried"}', values: 0+0x15}
+      - {series: 'notifyq_worker_account_jobs_total{namespace="c",result="sent"}', values: 0+0x15}
+      - {series: 'notifyq_worker_account_jobs_total{namespace="c",result="no_account"}', values: 0+12x15}
+    alert_rule_test:
+      - alertname: NotifyqGivingUp
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: b}
+            exp_annotations:
+              summary: 100% of finished notifications failed or were dead-lettered
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
+          - exp_labels: {severity: page, namespace: c}
+            exp_annotations:
+              summary: 100% of finished notifications failed or were dead-lettered
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
+      - alertname: NotifyqRetrying
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b}
+            exp_annotations:
+              summary: 75% of delivery attempts are failing and will be retried
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying

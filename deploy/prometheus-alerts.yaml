@@ -194,7 +194,8 @@ groups:
       - alert: NotifyqRetrying
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome="retried"}[5m]))
-            / sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"sent|retried|failed|dead_lettered"}[5m])) > 0.5
+            / sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"sent|retried|failed|dead_lettered"}[5m])
+                                  or -rate(notifyq_worker_account_jobs_total[5m])) > 0.5
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -203,14 +204,20 @@ groups:
       - alert: NotifyqGivingUp
         # Requires ten failures, so that one bad address at low traffic does not page.
         # Isolated failures are subtracted inside the sum, because older workers do not export them.
+        # So are the jobs for tenants' own accounts. Jobs without an account page only as the majority.
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m])
-                              or -rate(notifyq_worker_isolated_failures_total[15m]))
+                              or -rate(notifyq_worker_isolated_failures_total[15m])
+                              or -rate(notifyq_worker_account_jobs_total{result="no_account"}[15m]))
             / sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"sent|failed|dead_lettered"}[15m])
-                                  or -rate(notifyq_worker_isolated_failures_total[15m])) > 0.05
+                                  or -rate(notifyq_worker_isolated_failures_total[15m])
+                                  or -rate(notifyq_worker_account_jobs_total[15m])) > 0.05
           and on (namespace)
             sum by (namespace) (increase(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m])
-                                or -increase(notifyq_worker_isolated_failures_total[15m])) >= 10
+                                or -increase(notifyq_worker_isolated_failures_total[15m])
+                                or -increase(notifyq_worker_account_jobs_total{result="no_account"}[15m])) >= 10
+          or (sum by (namespace) (increase(notifyq_worker_account_jobs_total{result="no_account"}[15m])) >= 10)
+            / sum by (namespace) (increase(notifyq_worker_outcomes_total{outcome=~"sent|failed|dead_lettered"}[15m])) > 0.5
         for: 10m
         labels: {severity: page}
         annotations:

@@ -119,6 +119,8 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 	t.Suppressed += s.Suppressed
 	t.IsolatedFailures += s.IsolatedFailures
 	t.AccountFailures += s.AccountFailures
+	t.AccountSent += s.AccountSent
+	t.NoAccount += s.NoAccount
 	t.LeaseLost += s.LeaseLost
 	t.Recovered += s.Recovered
 	addRelayCounters(&t.Relay, &s.Relay)

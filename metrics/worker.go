@@ -22,6 +22,7 @@ type workerCollector struct {
 	deliveries     *prometheus.Desc
 	late           *prometheus.Desc
 	isolated       *prometheus.Desc
+	accountJobs    *prometheus.Desc
 	tenantWebhooks *prometheus.Desc
 	relayClaimed   *prometheus.Desc
 	relayEvents    *prometheus.Desc
@@ -40,6 +41,7 @@ func newWorkerCollector(running *memberSet) *workerCollector {
 		recovered: newDesc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
 		isolated: newDesc("worker_isolated_failures_total",
 			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one chat webhook's repeated failures."),
+		accountJobs: newDesc("worker_account_jobs_total", "Jobs for tenants' accounts, by result: sent or no_account.", "result"),
 
 		jobs: newDesc("worker_jobs",
 			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).",
@@ -83,6 +85,7 @@ func (c *workerCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.relayPolled
 	ch <- c.tenantWebhooks
 	ch <- c.isolated
+	ch <- c.accountJobs
 }
 
 func (c *workerCollector) Collect(ch chan<- prometheus.Metric) {
@@ -112,6 +115,8 @@ func (c *workerCollector) collectWorker(ch chan<- prometheus.Metric, s *notifyq.
 
 	ch <- counter(c.recovered, float64(s.Recovered))
 	ch <- counter(c.isolated, float64(s.IsolatedFailures))
+	ch <- counter(c.accountJobs, float64(s.AccountSent), "sent")
+	ch <- counter(c.accountJobs, float64(s.NoAccount), "no_account")
 	ch <- gauge(c.jobs, float64(s.Waiting), "waiting")
 	ch <- gauge(c.jobs, float64(s.Running), "running")
 	ch <- gauge(c.jobs, float64(s.Unrecorded), "unrecorded")

@@ -27,6 +27,8 @@ type counters struct {
 	failing      failingUsers
 
 	accountFailures atomic.Int64
+	accountSent     atomic.Int64
+	noAccount       atomic.Int64
 }
 
 // failureWindow matches the window of the NotifyqGivingUp alert.
@@ -80,6 +82,8 @@ type Counts struct {
 	Isolated     int64
 
 	AccountFailures int64
+	AccountSent     int64
+	NoAccount       int64
 }
 
 // Counts reads the counters.
@@ -99,6 +103,8 @@ func (e *Engine) Counts() Counts {
 		Isolated:     c.isolated.Load(),
 
 		AccountFailures: c.accountFailures.Load(),
+		AccountSent:     c.accountSent.Load(),
+		NoAccount:       c.noAccount.Load(),
 	}
 
 	if at := c.polledAt.Load(); at != nil {
@@ -140,6 +146,9 @@ func (c *counters) countOutcome(o *outcome) {
 	switch o.kind {
 	case sent:
 		c.sent.Add(1)
+		if o.job.Provider() == store.TenantAccount {
+			c.accountSent.Add(1)
+		}
 	case retried:
 		c.retried.Add(1)
 	case finished:
@@ -152,6 +161,8 @@ func (c *counters) countOutcome(o *outcome) {
 		ownWebhook := o.job.User != "" && strings.HasPrefix(o.job.Recipient, store.WebhookDevicePrefix)
 		if ownWebhook && c.failing.add(store.UserKey{Tenant: o.job.Tenant, ID: o.job.User}, time.Now()) {
 			c.isolated.Add(1)
+		} else if o.result.ErrorCode == store.CodeNoAccount {
+			c.noAccount.Add(1)
 		}
 	case expiredUnsent, failedByCheck:
 		c.failed.Add(1)

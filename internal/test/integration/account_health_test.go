@@ -346,6 +346,10 @@ func TestMissingAccountConcernsTheOperator(t *testing.T) {
 	b.scheduleSpread("bolt", 1)
 	require.Eventually(t, func() bool { return worker.Stats().Failed == 1 }, patience, poll)
 	require.Contains(t, b.health(b.client, "warning jobs_failed").Problems[0].Error, "has no account")
+
+	b.scheduleSpread("acme", 2)
+	require.Eventually(t, func() bool { return worker.Stats().AccountSent == 2 }, patience, poll)
+	require.EqualValues(t, 1, worker.Stats().NoAccount)
 }
 
 // sentByAccount returns jobs that the tenant's own account has sent.
