@@ -55,7 +55,14 @@ func unwrapProvider(p Provider) Provider {
 
 // isUnusableNil reports whether p is a typed nil that is certain to panic. An application's own type may work without a value.
 func isUnusableNil(p Provider) bool {
+	if p == nil {
+		return false
+	}
+
 	p = unwrapProvider(p)
+	if p == nil { // a wrapper around nothing
+		return true
+	}
 	if f, ok := p.(ProviderFunc); ok {
 		return f == nil
 	}

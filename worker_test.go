@@ -31,6 +31,7 @@ import (
 	httpprovider "github.com/notifyq/notifyq/providers/http"
 	"github.com/notifyq/notifyq/providers/resend"
 	"github.com/notifyq/notifyq/providers/smtp"
+	"github.com/notifyq/notifyq/providers/tracing"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
@@ -817,6 +818,7 @@ func TestATypedNilAccountIsAFailedLookup(t *testing.T) {
 		"function": notifyq.ProviderFunc(nil),
 		"pointer":  (*untilFixed)(nil),
 		"map":      countingMap(nil),
+		"wrapped":  tracing.Provider(nil, tracing.Config{}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
