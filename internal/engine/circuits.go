@@ -50,7 +50,7 @@ func (cj *claimedJobs) observeCall(j *Job, result *Result, now time.Time) breake
 			Scope: result.Scope,
 			Wait:  result.RetryAfter,
 			Cost:  ch.costOf(j, now),
-			Retry: j.AttemptCount > 1,
+			Retry: j.AttemptCount > 1 || j.RefusedFor > 0,
 		}
 		if result.Postponed { // the provider holds back one server, and still makes the tenant's other calls
 			failure.Scope = store.ScopeRecipient

@@ -386,14 +386,24 @@ func (j *Job) probesForFree() bool {
 	return j.Priority == high && j.MaxAttempts < defaultMaxAttempts
 }
 
+// isDeferredByAccount reports whether j is a HIGH job whose account has asked for a long delay.
+func (j *Job) isDeferredByAccount(result *Result) bool {
+	return j.Priority == high && j.channel.isLookedUp(j.provider) && result.NotAccepted && result.RetryAfter > breaker.AccountProbeEvery
+}
+
+// expiresWhileDeferred reports whether j has attempts left, but would expire before its account's delay ends.
+func (j *Job) expiresWhileDeferred(result *Result) bool {
+	expires := j.ExpiresIn != 0 && j.ExpiresIn-result.SinceClaim <= result.RetryAfter
+	return expires && j.AttemptCount < j.MaxAttempts && j.isDeferredByAccount(result)
+}
+
 // retriesEarly reports whether j ignores a long delay that its account has asked for; see breaker.AccountProbeEvery. Such
 // retries use at most half of its attempts.
 func (j *Job) retriesEarly(result *Result, consequence breaker.Consequence) bool {
-	if j.Priority != high || !j.channel.isLookedUp(j.provider) {
+	if !j.isDeferredByAccount(result) {
 		return false
 	}
-	if !result.NotAccepted || result.RetryAfter <= breaker.AccountProbeEvery {
-		return false
-	}
-	return (consequence.Paused && j.probesForFree()) || j.AttemptCount < j.MaxAttempts-j.AttemptCount
+
+	free := j.probesForFree() && (consequence.Paused || j.expiresWhileDeferred(result))
+	return free || j.AttemptCount < j.MaxAttempts-j.AttemptCount
 }

@@ -193,7 +193,7 @@ func (e *Engine) outcomeOf(j *Job, result Result, consequence breaker.Consequenc
 
 	// A job that fails over on its last attempt keeps that attempt for the next provider.
 	keepsLastAttempt := failover && j.AttemptCount >= j.MaxAttempts
-	freeProbe := consequence.DuringPause && j.probesForFree()
+	freeProbe := j.probesForFree() && (consequence.DuringPause || j.expiresWhileDeferred(&result))
 	result.Refunded = result.NotAccepted && (blameless || keepsLastAttempt || freeProbe)
 
 	o := outcome{

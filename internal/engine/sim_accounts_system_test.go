@@ -349,6 +349,7 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 		codes       int
 		codesAt     time.Duration
 		fewAttempts bool
+		expires     bool
 		probed      bool
 	}{
 		"later codes":    {route: "looked up", answer: pause, mails: 60, codes: 5, codesAt: 90 * time.Second, probed: true},
@@ -357,6 +358,8 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 		"no scope":       {route: "looked up", answer: deferral, codes: 1, probed: true},
 		"many, no scope": {route: "looked up", answer: deferral, codes: 20, probed: true},
 		"throttled":      {route: "looked up", answer: simBusy, codes: 20, probed: true},
+		"expiring":       {route: "looked up", answer: deferral, codes: 1, fewAttempts: true, expires: true, probed: true},
+		"many expiring":  {route: "looked up", answer: deferral, codes: 20, fewAttempts: true, expires: true, probed: true},
 		"no code":        {route: "looked up", answer: pause, mails: 60},
 		"fixed account":  {route: "fixed", answer: pause, mails: 60, codes: 5},
 	} {
@@ -365,8 +368,13 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 			simulateWith(t, cfg, failsUntil(switched, c.answer), func(t *testing.T, s *simFleet) {
 				ofTenant("acme", normal, s.mails(2*time.Second, c.mails, 5))
 				codes := ofTenant("acme", high, s.mails(2*time.Second+c.codesAt, c.codes, 5))
-				if c.fewAttempts {
-					codes[0].MaxAttempts = 2
+				for _, j := range codes {
+					if c.fewAttempts {
+						j.MaxAttempts = 2
+					}
+					if c.expires {
+						j.expires = time.Now().Add(switched + 4*time.Minute)
+					}
 				}
 
 				s.run(switched + 130*time.Second)
@@ -382,5 +390,40 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 				require.Zero(t, late(codes, switched+70*time.Second-c.codesAt))
 			})
 		})
+	}
+}
+
+// The account defers only some recipients, and its replies do not say so.
+func TestSystemDeferredCodesDoNotPauseAWorkingAccount(t *testing.T) {
+	t.Parallel()
+	end := level.Size(140*time.Second, 10*time.Minute)
+
+	deferral := simDeferred
+	deferral.RetryAfter = 3000 * time.Second
+
+	for _, priority := range []int16{normal, high} {
+		for _, codes := range []int{3, 20} {
+			t.Run(fmt.Sprint(priority, codes), func(t *testing.T) {
+				var deferred []*simJob
+				answer := func(_ int, j *simJob) (Result, time.Duration) {
+					if slices.Contains(deferred, j) {
+						return deferral, simRoundTrip
+					}
+					return simSent, simRoundTrip
+				}
+
+				synctest.Test(t, func(t *testing.T) {
+					route := accountRoutes([]string{"acme"})["looked up"]
+					cfg := simConfig{workers: 2, concurrency: 10, channels: []string{"EMAIL"}, route: route}
+					s := newSimFleet(t, 1, cfg, answer)
+					deferred = ofTenant("acme", high, s.mails(2*time.Second, codes, 5))
+					others := ofTenant("acme", priority, s.trickle(130*time.Second, end, 200*time.Second, priority))
+
+					s.run(end + 5*time.Second)
+					t.Logf("%d calls, and others waited up to %v", len(s.calls), longestWait(others))
+					require.Zero(t, late(others, 5*time.Second))
+				})
+			})
+		}
 	}
 }

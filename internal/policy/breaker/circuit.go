@@ -96,6 +96,10 @@ type circuit struct {
 	pauseEnd time.Time // until then, only HIGH jobs may probe; see AccountProbeEvery
 	idleAt   time.Time // when the circuit closes if it holds back no jobs
 	sharing
+
+	// deferring means that retries share one probe per AccountProbeEvery. Untried jobs probe as usual, because the account may
+	// defer only some recipients.
+	deferring bool
 }
 
 // holds reports whether the circuit stops jobs of a priority. A higher priority passes until it has failed too, because
@@ -110,6 +114,14 @@ func (c *circuit) probeAllowedAt(isHigh bool) time.Time {
 		return c.waitEnd
 	}
 	return latest(c.waitEnd, c.pauseEnd)
+}
+
+// retryIn returns the time until the next grant for a retry.
+func (c *circuit) retryIn(cooldown time.Duration) time.Duration {
+	if c.deferring {
+		return AccountProbeEvery
+	}
+	return cooldown
 }
 
 // pausedAt reports whether t is within an account's long pause.
@@ -176,8 +188,6 @@ func (b *Breaker) close(scope *scopeState, call *Call) {
 
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
 func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
-	b.inferAccountPause(call, &failure)
-
 	held := b.widestOpenCircuit(call.Traits, low)
 	duringPause := held != nil && held.circuit.pausedAt(call.Started)
 
@@ -215,20 +225,9 @@ func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
 	}
 }
 
-// inferAccountPause gives a scope to a long wait that an account repeats to a HIGH job, if several jobs fail there and none
-// succeeds. Each of them would otherwise call once a minute. The pause is short, because the scope is a guess.
-func (b *Breaker) inferAccountPause(call *Call, failure *Failure) {
-	earlyRetry := b.cfg.Serves == EachTenant && call.Priority == high && failure.Retry
-	if !earlyRetry || failure.Scope != 0 || failure.Wait <= AccountProbeEvery {
-		return
-	}
-
-	for s := range b.statesOf(call.Traits) {
-		if b.fleet.isOpen(s.Scope) || s.circuit.failures.spans(s.Kind, 0, minDistinct, minDistinct) {
-			failure.Scope = s.Kind
-			failure.Wait = min(failure.Wait, 2*AccountProbeEvery)
-		}
-	}
+// defersHighJob reports whether a tenant's account has asked a HIGH job for a long wait, without saying what else must wait.
+func (b *Breaker) defersHighJob(call *Call, failure *Failure) bool {
+	return b.cfg.Serves == EachTenant && call.Priority == high && failure.Scope == 0 && failure.Wait > AccountProbeEvery
 }
 
 // addEvidence counts a failure against its suspects, and returns the widest one whose circuit should open, or nil. held is
@@ -346,6 +345,8 @@ func (b *Breaker) shouldOpen(s *scopeState, call *Call, failure *Failure) bool {
 		return false
 	case failure.pausesScope():
 		return true
+	case failure.Retry && b.defersHighJob(call, failure) && len(run.jobs) >= minDistinct:
+		return true // each job would otherwise call once a minute
 	case failure.concernsAccount() && floor >= store.ScopeTenant && b.successes.latest.IsZero():
 		return true // nothing has ever worked
 	case failure.Cause == Misconfigured && failure.Scope == store.ScopeProvider:
@@ -383,6 +384,7 @@ func (b *Breaker) open(scope *scopeState, call *Call, failure *Failure) {
 	circuit.openedAt = call.Ended
 	circuit.waitEnd = time.Time{}
 	circuit.pauseEnd = time.Time{}
+	circuit.deferring = false
 	circuit.ramp = ramp{}
 
 	// Even a narrow circuit counts as an outage of the channel if nothing has succeeded since its failures began.
@@ -436,6 +438,10 @@ func (b *Breaker) extendOpenCircuit(scope *scopeState, call *Call, failure *Fail
 			circuit.pauseEnd = latest(circuit.pauseEnd, call.Ended.Add(wait))
 		}
 		wait = AccountProbeEvery
+	}
+
+	if call.Priority == high {
+		circuit.deferring = b.defersHighJob(call, failure)
 	}
 
 	circuit.cause = failure.Cause

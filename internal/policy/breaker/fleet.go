@@ -165,7 +165,7 @@ func (b *Breaker) publishCircuit(changes *store.HoldChanges, s *scopeState, now 
 
 	switch {
 	case !circuit.published && !circuit.failsAlone(now):
-		hold.RetryIn = b.cooldown(circuit)
+		hold.RetryIn = circuit.retryIn(b.cooldown(circuit))
 		if !b.fleet.isOpen(s.Scope) {
 			firstProbe := circuit.openedAt.Add(b.probeEvery())
 			hold.ProbeIn = max(hold.ProbeIn, firstProbe.Sub(now))
@@ -197,7 +197,7 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 
 	var holds []store.Hold
 	for _, s := range due[:n] {
-		next := b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random())
+		next := s.circuit.retryIn(b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random()))
 		pause := min(s.circuit.pauseEnd.Sub(now), AccountProbeEvery)
 		holds = append(holds, store.Hold{Scope: s.Scope, Open: true, ProbeIn: max(b.probeEvery(), pause), RetryIn: next})
 	}

@@ -53,6 +53,10 @@ func (b *Breaker) Rank(grant store.ProbeGrant, candidates []store.Candidate, now
 		}
 	}
 
+	if s.circuit.deferring && !grant.Retry {
+		all = slices.DeleteFunc(all, func(r rankedCandidate) bool { return r.Tried })
+	}
+
 	// If only retries are left, and the grant is not for a retry, only a HIGH job may probe.
 	anyUntried := slices.ContainsFunc(all, func(r rankedCandidate) bool { return !r.Tried })
 	if !grant.Retry && !anyUntried {
