@@ -542,7 +542,7 @@ type ChannelState struct {
 	AccountReports ReportRates
 
 	// AccountsDown counts the failing providers from Route.LookUp during an outage of all of them, and is zero otherwise. In an
-	// outage, at least ten began to fail within 15 minutes, and none has succeeded since.
+	// outage, at least ten began to fail within 15 minutes, and none is succeeding.
 	AccountsDown int
 
 	// Budget is the channel's own budget, or zero. BudgetUsed is how much of it is used today, including jobs that are in

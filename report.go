@@ -372,7 +372,7 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name: "expect reports",
-		run:  func(q store.Querier) (none, error) { return none{}, c.store.CountReports(ctx, q, counts, false) },
+		run:  func(q store.Querier) (none, error) { return none{}, c.store.CountReports(ctx, q, counts) },
 	})
 	return err
 }

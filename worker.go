@@ -437,7 +437,7 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 		Name:         w.cfg.ID,
 		Version:      buildinfo.Version(),
 		Channels:     channelNames(cfg.Channels),
-		Hooks:        cfg.Hooks(),
+		Hooks:        cfg.RegisteredHooks(),
 		Settings:     append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...),
 		Events:       w.cfg.RecordEvents,
 		CheckEvery:   min(10*w.cfg.RecoveryInterval, store.HeartbeatInterval),

@@ -22,16 +22,18 @@ CREATE INDEX api_keys_tenant ON api_keys (tenant, name);
 
 -- Hourly counts of hard bounces and complaints by tenant, group and category, for Health; kept for a day.
 CREATE TABLE bounce_counts (
-    first_job  uuid NOT NULL,
-    last_job   uuid NOT NULL,
-    hour       integer NOT NULL,
-    bounced    integer NOT NULL,
-    complained integer NOT NULL,
-    shard      smallint NOT NULL,
-    tenant     text COLLATE "C" NOT NULL,
-    channel    text COLLATE "C" NOT NULL,
-    group_name text COLLATE "C" NOT NULL,
-    category   text COLLATE "C" NOT NULL,
+    first_job          uuid NOT NULL,
+    last_job           uuid NOT NULL,
+    hour               integer NOT NULL,
+    bounced            integer NOT NULL,
+    complained         integer NOT NULL,
+    shard              smallint NOT NULL,
+    tenant             text COLLATE "C" NOT NULL,
+    channel            text COLLATE "C" NOT NULL,
+    group_name         text COLLATE "C" NOT NULL,
+    category           text COLLATE "C" NOT NULL,
+    account_bounced    integer NOT NULL DEFAULT 0,
+    account_complained integer NOT NULL DEFAULT 0,
 
     CONSTRAINT bounce_counts_pkey PRIMARY KEY (tenant, hour, channel, group_name, category, shard)
 ) WITH (fillfactor=70);
@@ -622,13 +624,16 @@ CREATE INDEX redrives_reason ON redrives USING gin (reason_terms((((reason || ' 
 
 -- Hourly report counts per channel; kept for 30 days.
 CREATE TABLE report_counts (
-    channel    text COLLATE "C" NOT NULL,
-    hour       integer NOT NULL,
-    shard      smallint NOT NULL,
-    expected   boolean NOT NULL,
-    delivered  bigint NOT NULL,
-    bounced    bigint NOT NULL,
-    complained bigint NOT NULL,
+    channel            text COLLATE "C" NOT NULL,
+    hour               integer NOT NULL,
+    shard              smallint NOT NULL,
+    expected           boolean NOT NULL,
+    delivered          bigint NOT NULL,
+    bounced            bigint NOT NULL,
+    complained         bigint NOT NULL,
+    account_delivered  bigint NOT NULL DEFAULT 0,
+    account_bounced    bigint NOT NULL DEFAULT 0,
+    account_complained bigint NOT NULL DEFAULT 0,
 
     CONSTRAINT report_counts_pkey PRIMARY KEY (channel, hour, shard)
 ) WITH (fillfactor=50);
@@ -1002,7 +1007,7 @@ CREATE TABLE workers (
     left_alone  text[] COLLATE "C" NOT NULL,
     left_until  timestamptz[] NOT NULL,
     left_for    uuid[] NOT NULL,
-    known_rules smallint, -- encoded: a bit set of the worker's hooks: 4096 Resolve, 8192 Prepare
+    known_rules smallint, -- encoded: a bit set of the worker's hooks: 4096 Resolve, 8192 Prepare, 16384 Route.LookUp
     settings    jsonb,
     resumed_at  timestamptz,
 

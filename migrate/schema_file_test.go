@@ -44,7 +44,7 @@ var encodedColumns = map[string]string{
 	"tenant_usage.tenant":                "a line feed marks the count for budgets",
 	"tenant_usage_log.tenant":            "a line feed marks the count for budgets",
 	"user_notices.key":                   "ends with a line feed and a checksum if the user got nothing",
-	"workers.known_rules":                "a bit set of the worker's hooks: 4096 Resolve, 8192 Prepare",
+	"workers.known_rules":                "a bit set of the worker's hooks: 4096 Resolve, 8192 Prepare, 16384 Route.LookUp",
 }
 
 // The output of pg_dump depends on its version, and separates a table from its keys and indexes.

@@ -119,7 +119,7 @@ func weighMissingAccounts(result store.Results) store.Results {
 	}
 
 	result.Failed -= result.NoAccount
-	result.Replaced = min(result.Replaced, result.Failed)
+	result.Replaced -= result.NoAccountReplaced
 	return result
 }
 
@@ -129,13 +129,17 @@ const (
 	outageOnset  = 15 * time.Minute
 )
 
-// AccountOutage describes the accounts that began to fail together, if none has succeeded since. Otherwise it is zero.
+// AccountOutage describes the accounts that began to fail together, if none is succeeding. Otherwise it is zero.
 type AccountOutage struct {
 	Accounts int
 	Since    time.Time
 }
 
-func (r Reader) loadAccountOutages(ctx context.Context, channels []Channel) error {
+func (r Reader) loadAccountOutages(ctx context.Context, channels []Channel, workers []store.KnownWorker) error {
+	if !slices.ContainsFunc(workers, func(worker store.KnownWorker) bool { return worker.Hooks.Has(store.HookLookUp) }) {
+		return nil
+	}
+
 	failures, err := r.Store.AccountFailures(ctx, r.Pool)
 	if err != nil {
 		return err
@@ -156,16 +160,10 @@ func (r Reader) loadAccountOutages(ctx context.Context, channels []Channel) erro
 }
 
 func accountOutage(channel string, failures, successes []store.AccountCall) AccountOutage {
-	var lastSuccess time.Time
 	succeededAt := map[string]time.Time{}
 	for _, success := range successes {
-		if success.Channel != channel {
-			continue
-		}
-
-		succeededAt[success.Tenant] = success.At
-		if success.At.After(lastSuccess) {
-			lastSuccess = success.At
+		if success.Channel == channel {
+			succeededAt[success.Tenant] = success.At
 		}
 	}
 
@@ -173,6 +171,14 @@ func accountOutage(channel string, failures, successes []store.AccountCall) Acco
 	for _, failure := range failures {
 		if failure.Channel == channel && failure.At.After(succeededAt[failure.Tenant]) {
 			failingSince[failure.Tenant] = earliest(failingSince[failure.Tenant], failure.At)
+		}
+	}
+
+	// Open connections can outlast a firewall change, so a success counts only if its account has not failed since.
+	var lastSuccess time.Time
+	for tenant, at := range succeededAt {
+		if failingSince[tenant].IsZero() && at.After(lastSuccess) {
+			lastSuccess = at
 		}
 	}
 
@@ -208,7 +214,7 @@ func (s *snapshot) accountOutageProblems() []Problem {
 			Channel: name,
 			Count:   outage.Accounts,
 			Since:   outage.Since,
-			Text:    "The " + name + " accounts of " + countNoun(outage.Accounts, "tenant") + " began to fail, and no account has succeeded since.",
+			Text:    "The " + name + " accounts of " + countNoun(outage.Accounts, "tenant") + " began to fail, and no account is succeeding.",
 			Advice:  Advice{Do: "Check the workers' firewall and DNS, and the providers that Route.LookUp returns."},
 		})
 	}

@@ -62,7 +62,7 @@ func (r Reader) loadChannels(ctx context.Context, withWaits bool) ([]Channel, []
 		return nil, nil, err
 	}
 
-	if err := r.loadAccountOutages(ctx, channels); err != nil {
+	if err := r.loadAccountOutages(ctx, channels, workers); err != nil {
 		return nil, nil, err
 	}
 

@@ -128,7 +128,9 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) ([]hookWait, 
 		return nil, err
 	}
 
-	hooked := slices.ContainsFunc(workers, func(worker store.KnownWorker) bool { return worker.Alive && worker.Hooks != 0 })
+	hooked := slices.ContainsFunc(workers, func(worker store.KnownWorker) bool {
+		return worker.Alive && worker.Hooks&(store.HookResolve|store.HookPrepare) != 0
+	})
 	var names []string
 	for i := range channels {
 		if hooked || channels[i].Due > 0 {

@@ -55,6 +55,16 @@ func (cfg *Config) Hooks() (h store.Hooks) {
 	return h
 }
 
+// RegisteredHooks returns the hooks for the worker's row. Health checks tenants' accounts only if some worker looks them up.
+func (cfg *Config) RegisteredHooks() store.Hooks {
+	for i := range cfg.Channels {
+		if route := cfg.Channels[i].Route; route != nil && route.LookUp != nil {
+			return cfg.Hooks() | store.HookLookUp
+		}
+	}
+	return cfg.Hooks()
+}
+
 // hooksReady reports whether ch can take jobs that need the given hooks now.
 func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time) bool {
 	if !ch.hooks.Has(need) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -260,6 +261,10 @@ type BounceCounts struct {
 	LastJob    uuid.UUID
 	Bounced    int
 	Complained int
+
+	// The part of each count that concerns the tenant's own account.
+	AccountBounced    int
+	AccountComplained int
 }
 
 // Include extends the range of job IDs.
@@ -281,21 +286,25 @@ var bounceCountColumns = columns[BounceCounts]{
 	{"last_job", "uuid", perItem(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.LastJob) })},
 	{"bounced", "integer", perItem(func(c *BounceCounts) pgtype.Int4 { return int4(c.Bounced) })},
 	{"complained", "integer", perItem(func(c *BounceCounts) pgtype.Int4 { return int4(c.Complained) })},
+	{"account_bounced", "integer", perItem(func(c *BounceCounts) pgtype.Int4 { return int4(c.AccountBounced) })},
+	{"account_complained", "integer", perItem(func(c *BounceCounts) pgtype.Int4 { return int4(c.AccountComplained) })},
 }
 
 var countBouncesSQL = register(`
 insert into @bounce_counts as c (hour, shard, {columns}) select `+thisHourSQL+`, $1::smallint, {unnested}
 on conflict (tenant, hour, channel, group_name, category, shard) do update
    set first_job = least(c.first_job, excluded.first_job), last_job = greatest(c.last_job, excluded.last_job),
-       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, bounceCountColumns.placeholders(2)...)
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained,
+       account_bounced = c.account_bounced + excluded.account_bounced,
+       account_complained = c.account_complained + excluded.account_complained`, bounceCountColumns.placeholders(2)...)
 
 // CountBounces adds to this hour's counts. Sources must be distinct. The rows are shared, so call it late in a transaction.
-func (s *Store) CountBounces(ctx context.Context, tx Querier, counts []BounceCounts, ownAccount bool) error {
+func (s *Store) CountBounces(ctx context.Context, tx Querier, counts []BounceCounts) error {
 	if len(counts) == 0 {
 		return nil
 	}
 	slices.SortFunc(counts, func(a, b BounceCounts) int { return a.Compare(b.Source) })
-	_, err := tx.Exec(ctx, s.sql(countBouncesSQL), bounceCountColumns.args(counts, reportCountShard(ownAccount))...)
+	_, err := tx.Exec(ctx, s.sql(countBouncesSQL), bounceCountColumns.args(counts, rand.IntN(reportCountShards))...)
 	return err
 }
 
@@ -347,7 +356,8 @@ const (
 // one has all of its reports. The tenant's usage gives a lower bound of each rate, which ranks the scopes.
 const bouncingScopesTemplate = `
 with recent as materialized (
-    select c.*, case when c.category <> '' or c.group_name = '' then c.category end as kind
+    select c.tenant, c.channel, c.group_name, c.category, c.first_job, c.last_job, {counts},
+           case when c.category <> '' or c.group_name = '' then c.category end as kind
       from @bounce_counts c where {filter} and c.hour >= ` + thisHourSQL + ` - 24 order by {order} limit $4
 ), scopes as materialized (
     select r.tenant, r.channel, r.group_name, r.kind, min(r.first_job::text collate "C")::uuid as first_job,
@@ -372,11 +382,13 @@ select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.com
 
 var (
 	bouncingScopesSQL = register(bouncingScopesTemplate,
-		"{filter}", `$1::text is null and c.shard >= 0 and not `+accountShardSQL,
+		"{filter}", `$1::text is null and c.shard >= 0 and (c.bounced, c.complained) <> (c.account_bounced, c.account_complained)`,
+		"{counts}", `c.bounced - c.account_bounced as bounced, c.complained - c.account_complained as complained`,
 		"{order}", `c.hour desc`,
 	)
 	bouncingScopesOfTenantSQL = register(bouncingScopesTemplate,
 		"{filter}", `c.tenant = any(array[$1::text])`,
+		"{counts}", `c.bounced, c.complained`,
 		"{order}", `c.tenant desc, c.hour desc`,
 	)
 )

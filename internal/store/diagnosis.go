@@ -401,8 +401,9 @@ type Results struct {
 	RetryingJob   uuid.UUID // the latest one, or Nil
 	OwnAccount    bool      // some of the jobs used their tenant's own account
 
-	SentByAccounts int // for the operator, whose Sent leaves these out
-	NoAccount      int // the failed jobs whose tenant has no account
+	SentByAccounts    int // for the operator, whose Sent leaves these out
+	NoAccount         int // the failed jobs whose tenant has no account
+	NoAccountReplaced int // the part of NoAccount that Replaced counts
 }
 
 // resultsSample is how many of the latest jobs Results examines.
@@ -438,7 +439,8 @@ select n.channel, count(*) filter (where o.status = {sent} and ($1::text is not 
        coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid,
        coalesce(bool_or(o.own_account or ` + onOwnAccountSQL("q") + `), false),
        count(*) filter (where o.status = {sent} and $1::text is null and o.own_account),
-       count(*) filter (where o.status in ({failed}, {dead_lettered}) and o.error_code = '` + CodeNoAccount + `')
+       count(*) filter (where o.status in ({failed}, {dead_lettered}) and o.error_code = '` + CodeNoAccount + `'),
+       count(*) filter (where o.status in ({failed}, {dead_lettered}) and o.error_code = '` + CodeNoAccount + `' and ` + supersededSQL + `)
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not ` + onOwnAccountSQL("q") + `)
   left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, ` + onOwnAccountSQL("o") + ` as own_account
@@ -485,6 +487,7 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 				&results.OwnAccount,
 				&results.SentByAccounts,
 				&results.NoAccount,
+				&results.NoAccountReplaced,
 			)
 			if err != nil {
 				return err

@@ -19,6 +19,7 @@ type Hooks uint8
 const (
 	HookResolve Hooks = 1 << iota
 	HookPrepare
+	HookLookUp // Route.LookUp; only in a worker's row
 )
 
 // hooksShift is the position of a worker's Hooks in known_rules. The lower bits are ignored, but earlier releases set them.

@@ -363,23 +363,17 @@ type ReportCounts struct {
 	Bounced    int
 	Complained int
 	Expected   bool // retries on the channel wait for reports
+
+	// The part of each count that concerns tenants' own accounts.
+	AccountDelivered  int
+	AccountBounced    int
+	AccountComplained int
 }
 
 const (
 	thisHourSQL       = `(extract(epoch from statement_timestamp())::bigint / 3600)::integer`
 	reportCountShards = 4
-
-	// Reports about tenants' own accounts are counted in a second set of shards. A sum over all shards is the total.
-	accountShardSQL = `c.shard >= 4`
 )
-
-func reportCountShard(ownAccount bool) int {
-	shard := rand.IntN(reportCountShards)
-	if ownAccount {
-		return reportCountShards + shard
-	}
-	return shard
-}
 
 var reportCountColumns = columns[ReportCounts]{
 	{"channel", "text", perItem(func(c *ReportCounts) pgtype.Text { return text(c.Channel) })},
@@ -387,21 +381,27 @@ var reportCountColumns = columns[ReportCounts]{
 	{"delivered", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Delivered) })},
 	{"bounced", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Bounced) })},
 	{"complained", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Complained) })},
+	{"account_delivered", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.AccountDelivered) })},
+	{"account_bounced", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.AccountBounced) })},
+	{"account_complained", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.AccountComplained) })},
 }
 
 var countReportsSQL = register(`
 insert into @report_counts as c (hour, shard, {columns}) select `+thisHourSQL+`, $1::smallint, {unnested}
 on conflict (channel, hour, shard) do update
    set expected = c.expected or excluded.expected, delivered = c.delivered + excluded.delivered,
-       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, reportCountColumns.placeholders(2)...)
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained,
+       account_delivered = c.account_delivered + excluded.account_delivered,
+       account_bounced = c.account_bounced + excluded.account_bounced,
+       account_complained = c.account_complained + excluded.account_complained`, reportCountColumns.placeholders(2)...)
 
 // CountReports adds to this hour's counts. Channels must be distinct. The rows are shared, so call it last in a transaction.
-func (s *Store) CountReports(ctx context.Context, tx Querier, counts []ReportCounts, ownAccount bool) error {
+func (s *Store) CountReports(ctx context.Context, tx Querier, counts []ReportCounts) error {
 	if len(counts) == 0 {
 		return nil
 	}
 	slices.SortFunc(counts, func(a, b ReportCounts) int { return cmp.Compare(a.Channel, b.Channel) })
-	_, err := tx.Exec(ctx, s.sql(countReportsSQL), reportCountColumns.args(counts, reportCountShard(ownAccount))...)
+	_, err := tx.Exec(ctx, s.sql(countReportsSQL), reportCountColumns.args(counts, rand.IntN(reportCountShards))...)
 	return err
 }
 
@@ -429,11 +429,11 @@ select c.channel, greatest(c.reported, c.complained, (
            select sum(m.count) from @outcome_minutes m
             where m.minute >= to_timestamp((` + thisHourSQL + ` - 24) * 3600.0) and m.channel = c.channel and m.outcome = {sent}
        ))::bigint, c.bounced::bigint, c.complained::bigint,
-       greatest(c.own_reported, c.own_complained, 0)::bigint, coalesce(c.own_bounced, 0)::bigint, coalesce(c.own_complained, 0)::bigint
+       greatest(c.own_reported, c.own_complained)::bigint, c.own_bounced::bigint, c.own_complained::bigint
   from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained,
-               sum(c.delivered + c.bounced) filter (where ` + accountShardSQL + `) as own_reported,
-               sum(c.bounced) filter (where ` + accountShardSQL + `) as own_bounced,
-               sum(c.complained) filter (where ` + accountShardSQL + `) as own_complained
+               sum(c.account_delivered + c.account_bounced) as own_reported,
+               sum(c.account_bounced) as own_bounced,
+               sum(c.account_complained) as own_complained
           from @report_counts c where c.hour >= ` + thisHourSQL + ` - 24 group by c.channel limit 1000) c
  where c.reported + c.complained > 0`)
 

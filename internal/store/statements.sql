@@ -834,7 +834,8 @@ select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, c
 
 -- name: store.bouncingScopesOfTenantSQL
 with recent as materialized (
-    select c.*, case when c.category <> '' or c.group_name = '' then c.category end as kind
+    select c.tenant, c.channel, c.group_name, c.category, c.first_job, c.last_job, c.bounced, c.complained,
+           case when c.category <> '' or c.group_name = '' then c.category end as kind
       from "notifyq".bounce_counts c where c.tenant = any(array[$1::text]) and c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 order by c.tenant desc, c.hour desc limit $4
 ), scopes as materialized (
     select r.tenant, r.channel, r.group_name, r.kind, min(r.first_job::text collate "C")::uuid as first_job,
@@ -859,8 +860,9 @@ select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.com
 
 -- name: store.bouncingScopesSQL
 with recent as materialized (
-    select c.*, case when c.category <> '' or c.group_name = '' then c.category end as kind
-      from "notifyq".bounce_counts c where $1::text is null and c.shard >= 0 and not c.shard >= 4 and c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 order by c.hour desc limit $4
+    select c.tenant, c.channel, c.group_name, c.category, c.first_job, c.last_job, c.bounced - c.account_bounced as bounced, c.complained - c.account_complained as complained,
+           case when c.category <> '' or c.group_name = '' then c.category end as kind
+      from "notifyq".bounce_counts c where $1::text is null and c.shard >= 0 and (c.bounced, c.complained) <> (c.account_bounced, c.account_complained) and c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 order by c.hour desc limit $4
 ), scopes as materialized (
     select r.tenant, r.channel, r.group_name, r.kind, min(r.first_job::text collate "C")::uuid as first_job,
            max(r.last_job::text collate "C")::uuid as last_job, sum(r.bounced) as bounced, sum(r.complained) as complained,
@@ -2161,10 +2163,12 @@ select count(*) from (
      order by n.group_name limit $8::bigint) n;
 
 -- name: store.countBouncesSQL
-insert into "notifyq".bounce_counts as c (hour, shard, tenant, channel, group_name, category, first_job, last_job, bounced, complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as tenant, unnest($3::text[]) as channel, unnest($4::text[]) as group_name, unnest($5::text[]) as category, unnest($6::uuid[]) as first_job, unnest($7::uuid[]) as last_job, unnest($8::integer[]) as bounced, unnest($9::integer[]) as complained
+insert into "notifyq".bounce_counts as c (hour, shard, tenant, channel, group_name, category, first_job, last_job, bounced, complained, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as tenant, unnest($3::text[]) as channel, unnest($4::text[]) as group_name, unnest($5::text[]) as category, unnest($6::uuid[]) as first_job, unnest($7::uuid[]) as last_job, unnest($8::integer[]) as bounced, unnest($9::integer[]) as complained, unnest($10::integer[]) as account_bounced, unnest($11::integer[]) as account_complained
 on conflict (tenant, hour, channel, group_name, category, shard) do update
    set first_job = least(c.first_job, excluded.first_job), last_job = greatest(c.last_job, excluded.last_job),
-       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained;
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained,
+       account_bounced = c.account_bounced + excluded.account_bounced,
+       account_complained = c.account_complained + excluded.account_complained;
 
 -- name: store.countCopiesSQL
 insert into "notifyq".tenant_usage_log (tenant, channel, day, sent, copies)
@@ -2196,10 +2200,13 @@ select count(*) from (
      order by n.group_name limit $8::bigint) n;
 
 -- name: store.countReportsSQL
-insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained
+insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as account_delivered, unnest($8::integer[]) as account_bounced, unnest($9::integer[]) as account_complained
 on conflict (channel, hour, shard) do update
    set expected = c.expected or excluded.expected, delivered = c.delivered + excluded.delivered,
-       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained;
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained,
+       account_delivered = c.account_delivered + excluded.account_delivered,
+       account_bounced = c.account_bounced + excluded.account_bounced,
+       account_complained = c.account_complained + excluded.account_complained;
 
 -- name: store.countUserItemsSQL
 select count(*) from (
@@ -8574,11 +8581,11 @@ select c.channel, greatest(c.reported, c.complained, (
            select sum(m.count) from "notifyq".outcome_minutes m
             where m.minute >= to_timestamp(((extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24) * 3600.0) and m.channel = c.channel and m.outcome = 2
        ))::bigint, c.bounced::bigint, c.complained::bigint,
-       greatest(c.own_reported, c.own_complained, 0)::bigint, coalesce(c.own_bounced, 0)::bigint, coalesce(c.own_complained, 0)::bigint
+       greatest(c.own_reported, c.own_complained)::bigint, c.own_bounced::bigint, c.own_complained::bigint
   from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained,
-               sum(c.delivered + c.bounced) filter (where c.shard >= 4) as own_reported,
-               sum(c.bounced) filter (where c.shard >= 4) as own_bounced,
-               sum(c.complained) filter (where c.shard >= 4) as own_complained
+               sum(c.account_delivered + c.account_bounced) as own_reported,
+               sum(c.account_bounced) as own_bounced,
+               sum(c.account_complained) as own_complained
           from "notifyq".report_counts c where c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 group by c.channel limit 1000) c
  where c.reported + c.complained > 0;
 
@@ -8844,7 +8851,8 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false),
        count(*) filter (where o.status = 2 and $1::text is null and o.own_account),
-       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account')
+       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account'),
+       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account' and (n.fallback_for is null and n.fallback_state is not distinct from 'started'))
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id]) and ($1::text is not null or not (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing'))
   left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') as own_account
@@ -8872,7 +8880,8 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(bool_or(o.own_account or (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing')), false),
        count(*) filter (where o.status = 2 and $1::text is null and o.own_account),
-       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account')
+       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account'),
+       count(*) filter (where o.status in (3, 4) and o.error_code = 'no_account' and (n.fallback_for is null and n.fallback_state is not distinct from 'started'))
   from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state
           from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit 20 * $2::bigint) x
  where x.tenant = '' or (x.channel, x.tenant) not in (select w.channel, w.tenant from (

@@ -184,19 +184,12 @@ func (b *batch) insert(ctx context.Context) error {
 
 // countBounces notes whose jobs had a hard bounce or a complaint, so that Health knows which rates to check.
 func (b *batch) countBounces(ctx context.Context) error {
-	if err := b.countBouncesOf(ctx, false); err != nil {
-		return err
-	}
-	return b.countBouncesOf(ctx, true)
-}
-
-func (b *batch) countBouncesOf(ctx context.Context, ownAccount bool) error {
 	counts := make(map[store.Source]store.BounceCounts)
 	for _, r := range b.reports {
 		if r.Kind != bounced && r.Kind != complained {
 			continue
 		}
-		if !r.isAboutRecipient() || r.Result != Stored || r.isOnOwnAccount() != ownAccount {
+		if !r.isAboutRecipient() || r.Result != Stored {
 			continue
 		}
 
@@ -211,29 +204,24 @@ func (b *batch) countBouncesOf(ctx context.Context, ownAccount bool) error {
 		c.Source = source
 		if r.Kind == bounced {
 			c.Bounced++
+			c.AccountBounced += r.accountCount()
 		} else {
 			c.Complained++
+			c.AccountComplained += r.accountCount()
 		}
 
 		c.Include(r.JobID)
 		counts[source] = c
 	}
 
-	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)), ownAccount)
+	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)))
 }
 
 // countReports updates the rates. Like the vendors' rates, they exclude soft bounces.
 func (b *batch) countReports(ctx context.Context) error {
-	if err := b.countReportsOf(ctx, false); err != nil {
-		return err
-	}
-	return b.countReportsOf(ctx, true)
-}
-
-func (b *batch) countReportsOf(ctx context.Context, ownAccount bool) error {
 	var counts []store.ReportCounts
 	for _, r := range b.reports {
-		if r.Channel == "" || r.counted || r.Result != Stored || r.isOnOwnAccount() != ownAccount {
+		if r.Channel == "" || r.counted || r.Result != Stored {
 			continue
 		}
 
@@ -247,12 +235,15 @@ func (b *batch) countReportsOf(ctx context.Context, ownAccount bool) error {
 		switch r.Kind {
 		case delivered:
 			counts[i].Delivered++
+			counts[i].AccountDelivered += r.accountCount()
 		case bounced:
 			counts[i].Bounced++
+			counts[i].AccountBounced += r.accountCount()
 		case complained:
 			counts[i].Complained++
+			counts[i].AccountComplained += r.accountCount()
 		}
 	}
 
-	return b.store.CountReports(ctx, b.tx, counts, ownAccount)
+	return b.store.CountReports(ctx, b.tx, counts)
 }

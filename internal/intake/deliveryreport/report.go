@@ -61,7 +61,13 @@ func (r *Report) disprovesSend() bool {
 // isAboutRecipient reports whether r has a job and is about that job's own recipient, not about a copy.
 func (r *Report) isAboutRecipient() bool { return r.job != nil && !r.isCopy }
 
-func (r *Report) isOnOwnAccount() bool { return r.job != nil && r.job.OwnAccount }
+// accountCount is what r adds to the counts of tenants' own accounts.
+func (r *Report) accountCount() int {
+	if r.job != nil && r.job.OwnAccount {
+		return 1
+	}
+	return 0
+}
 
 // isReversible reports whether the report's effect depends on its order among others.
 func (r *Report) isReversible() bool { return effects[r.Kind].opposite != "" }

@@ -394,12 +394,21 @@ func TestOutageOfAccountsNeedsTenThatBeginTogetherAndNoSuccess(t *testing.T) {
 		since, probe_at, retry_at, expires_at) select 'EMAIL', true, 4, 't' || i, '', 0, '_tenant', 'failing', false, gen_random_uuid(),
 		now() - interval '2 hours' + i * interval '100 seconds', now(), now(), now() + interval '1 hour' from generate_series(0, 9) i`)
 	b.sentMail(1, ownedBy("bolt"))
+	b.health(b.client) // no worker has Route.LookUp, so accounts are not checked
+
+	b.exec(`update @workers set known_rules = 16384`)
 	b.health(b.client, "warning channel_failing")
 
 	b.exec(`update @holds set since = since - interval '1 second' where tenant = 't0'`)
 	b.health(b.client)
 
 	b.exec(`update @holds set since = now() - interval '1 minute'`)
+	b.health(b.client, "warning channel_failing")
+
+	// An open connection outlasts the firewall change, so one account is cut off later.
+	b.sentByAccount("t0", 1)
+	b.health(b.client)
+	b.exec(`update @holds set since = now() where tenant = 't0'`)
 	b.health(b.client, "warning channel_failing")
 
 	b.sentByAccount("acme", 1)
@@ -423,6 +432,19 @@ func TestAccountsSuccessesOutweighOnlyMissingAccounts(t *testing.T) {
 	b.health(b.client, "critical channel_failing", "warning jobs_failed")
 }
 
+func TestFallbacksOfMissingAccountsHideNoSharedOutage(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	b.end(notifyq.StatusFailed, "permanent", b.scheduleSpread("bolt", 12)...)
+	b.exec(`update @notification_outcomes set provider = '_tenant', error_code = 'no_account'`)
+	b.exec(`update @notifications set fallback_id = gen_random_uuid(), fallback_state = 'started'`)
+	b.sentByAccount("acme", 20)
+
+	b.end(notifyq.StatusFailed, "permanent", b.scheduleSpread("dune", 12)...)
+	b.health(b.client, "critical channel_failing", "warning jobs_failed")
+}
+
 func TestReportsOnAnAccountConcernOnlyItsTenant(t *testing.T) {
 	t.Parallel()
 	for kind, problem := range map[notifyq.ReportKind]string{
@@ -443,6 +465,10 @@ func TestReportsOnAnAccountConcernOnlyItsTenant(t *testing.T) {
 
 			b.reportEach(kind, shared[1:10]...)
 			require.Contains(t, b.health(b.client, problem).Problems[0].Text, "10 of 20 sent")
+
+			for _, table := range []string{"@report_counts", "@bounce_counts"} {
+				require.Equal(t, 15, one[int](b, `select sum(account_bounced + account_complained)::int from `+table))
+			}
 		})
 	}
 }
