@@ -41,13 +41,16 @@ func readAll(t *testing.T, patterns ...string) string {
 func TestDocumentedSQLRuns(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	rename := strings.NewReplacer("notifyq.", db.Schema+".", "'notifyq'", "'"+db.Schema+"'", "owner to notifyq_app", "owner to current_user")
+	rename := strings.NewReplacer("notifyq.", db.Schema+".", "'notifyq'", "'"+db.Schema+"'", "owner to notifyq_app", "owner to current_user",
+		"on schema notifyq", "on schema "+db.Schema, "to shop", "to current_user")
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(readAll(t, "docs/*.md", "docs/*/*.md"), -1)
 	require.Greater(t, len(blocks), 10)
+
+	const orders = "create temp table orders (id bigint, email text, status text);\n"
 	for _, block := range blocks {
 		tx, err := db.Pool.Begin(t.Context())
 		require.NoError(t, err)
-		_, err = tx.Exec(t.Context(), "set local search_path = "+db.Schema+"; create temp table orders (id bigint, email text);\n"+rename.Replace(block[1]))
+		_, err = tx.Exec(t.Context(), "set local search_path = "+db.Schema+";\n"+orders+rename.Replace(block[1]))
 		require.NoError(t, tx.Rollback(t.Context()))
 		require.NoError(t, err, block[1])
 	}

@@ -90,6 +90,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @category_usage values ($1, $1, $1, now(), now(), 'EMAIL')`, ids[0])
 	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, gone_at)
 		values ($1, 1, false, false, 'w', '', '{EMAIL}', '{EMAIL}', '{infinity}', '{null}', now())`, ids[0])
+	b.exec(`update @workers set resumed_at = now()`)
 	b.exec(`insert into @api_keys (hash, name, tenant, scopes, expires_at, replaced_at, revoked_at)
 		values (sha256('k'), 'k', '*', '{read}', now(), now(), now())`)
 	b.exec(`insert into @redrives (id, ended_at, ended_since, ended_before, not_before, per_second, total, status, more, state, actor, reason)
