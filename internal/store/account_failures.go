@@ -104,7 +104,7 @@ type AccountCall struct {
 const accountSuccessSample = 10_000
 
 var (
-	// An account with few jobs opens no circuit, so hanging calls and the latest jobs count too.
+	// An account with few jobs opens no circuit, so hanging calls and the latest jobs count too. A server that refuses a message works.
 	accountFailuresSQL = register(`
 select h.channel, h.tenant, h.since
   from @holds h where h.channel >= '' and h.open and h.provider = '` + TenantAccount + `' and ` + holdIsLiveSQL + `
@@ -125,6 +125,7 @@ select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at)
  cross join lateral (select x.* from ` + outcomeScan(nil, "", "s.status").latest("x") + ` limit $1) o
  cross join lateral (select n.channel from @notifications n where n.id = o.id offset 0) n
  where ` + onOwnAccountSQL("o") + ` and o.finished_at > statement_timestamp() - interval '1 hour'
+   and o.reason is distinct from 'refused'
  limit $2`)
 
 	accountSuccessesSQL = register(`

@@ -179,6 +179,7 @@ select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at)
  cross join lateral (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.status desc, x.id desc limit $1) o
  cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
  where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') and o.finished_at > statement_timestamp() - interval '1 hour'
+   and o.reason is distinct from 'refused'
  limit $2;
 
 -- name: store.accountSuccessesSQL

@@ -386,6 +386,21 @@ func TestOutageOfAllAccountsConcernsTheOperator(t *testing.T) {
 	}
 }
 
+func TestRefusedAddressesAreNoOutageOfAccounts(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	route := failover(returning("shared", nil))
+	route.LookUp = func(context.Context, string) (notifyq.Provider, error) {
+		return failing(notifyq.Permanent(errors.New("no such mailbox"))), nil
+	}
+	b.startRouted(route)
+
+	for i := range 10 {
+		b.await(b.schedule(ownedBy(fmt.Sprint("t", i))), notifyq.StatusFailed)
+	}
+	b.health(b.client)
+}
+
 func TestOutageOfAccountsNeedsTenThatBeginTogetherAndNoSuccess(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
