@@ -372,6 +372,7 @@ func TestOutageOfAllAccountsConcernsTheOperator(t *testing.T) {
 			}
 			b.sentByAccount("t0", 1)
 			b.startRouted(route)
+			require.Eventually(t, func() bool { return b.count("@workers") == 1 }, patience, poll)
 
 			for i := range 10 {
 				b.scheduleSpread(fmt.Sprint("t", i), 1, atMostAttempts(attempts))
@@ -394,6 +395,7 @@ func TestRefusedAddressesAreNoOutageOfAccounts(t *testing.T) {
 		return failing(notifyq.Permanent(errors.New("no such mailbox"))), nil
 	}
 	b.startRouted(route)
+	require.Eventually(t, func() bool { return b.count("@workers") == 1 }, patience, poll)
 
 	for i := range 10 {
 		b.await(b.schedule(ownedBy(fmt.Sprint("t", i))), notifyq.StatusFailed)
