@@ -378,7 +378,7 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 		quota := ceilDiv(total*turn.weight, weights) - turn.load.waiting[a.priority]
 		if byWeight {
 			if tenant.credit <= 0 {
-				tenant.credit = ceilDiv(max(a.want, 1), weights) * turn.weight // the capacity varies too much between turns
+				tenant.credit = ceilDiv(a.roundSize(), weights) * turn.weight
 			}
 			quota = min(tenant.credit, quota+turn.weight)
 		} else {
@@ -392,6 +392,14 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 			return
 		}
 	}
+}
+
+// roundSize returns how many jobs the tenants share in one round. Under a rate limit, the capacity varies too much between turns.
+func (a *allowance) roundSize() int {
+	if a.channel.sendRate.limited() {
+		return max(min(a.want, a.channel.share.maxClaimed, claimSize), a.capacity)
+	}
+	return a.capacity
 }
 
 // addClaimed adds the result of a claim. It returns the jobs to release, and whether the claim may have left due
