@@ -146,11 +146,10 @@ func (f *inFlight) room(now time.Time, limit int) (room claimRoom, again time.Ti
 	defer f.mu.Unlock()
 
 	free := f.freeSlots() - f.spare
-	bytes := maxBodyBytes - f.bytes - f.spare*(maxBodyBytes/f.size)
-	spare := f.slow && (free <= 0 || bytes <= 0)
+	bytes := maxBodyBytes - f.bytes
+	spare := f.slow && free <= 0
 	if spare {
 		free = f.freeSlots()
-		bytes = maxBodyBytes - f.bytes
 	}
 	if now.Before(f.pausedUntil) || free <= 0 || bytes <= 0 {
 		return claimRoom{}, f.pausedUntil
