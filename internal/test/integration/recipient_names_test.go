@@ -43,7 +43,7 @@ func TestUpgradeGuideRekeysOldDisplayNames(t *testing.T) {
 	require.True(t, b.scheduled(n).Replayed)
 	require.Equal(t, ids, b.idsOf(notifyq.ListParams{Recipient: n.Recipient}))
 
-	page, err := os.ReadFile("../../../docs/guides/upgrade.md")
+	page, err := os.ReadFile("../../../CHANGELOG.md")
 	require.NoError(t, err)
 	b.exec(strings.ReplaceAll(regexp.MustCompile(`update notifyq[^;]+`).FindString(string(page)), "notifyq.", "@"))
 	require.Equal(t, ids, b.idsOf(notifyq.ListParams{Recipient: "ann@example.test"}))

@@ -22,6 +22,6 @@ func TestOperationsWorkAfterSequencesAreReset(t *testing.T) {
 	b.park(3, "b", notifyq.ParkedExhausted)
 	_, err := b.client.RedriveEvents(t.Context(), notifyq.RedriveEventsParams{Operation: by})
 	require.NoError(t, err)
-	require.Equal(t, 10, one[int](b, `select count(distinct what) from @operations`), "every operation was asked for")
+	require.Equal(t, 11, one[int](b, `select count(distinct what) from @operations`), "every operation was asked for")
 	require.Zero(t, b.count(`(select o.id > lag(o.id) over (order by o.at, o.id) as grows from @operations o) t where not grows`))
 }
