@@ -209,9 +209,14 @@ func (t *target) setParameter(name, value string) (err error) {
 }
 
 func parseNumber(name, value string, lowest, highest int) (int, error) {
+	rule := fmt.Sprintf("must have a %s from %d to %d", name, lowest, highest)
+
 	n, err := strconv.Atoi(value)
-	if err != nil || n < lowest || n > highest {
-		return 0, invalidURL(fmt.Sprintf("must have a %s from %d to %d", name, lowest, highest))
+	if err != nil {
+		return 0, invalidURL(rule)
+	}
+	if n < lowest || n > highest {
+		return 0, invalidURL(rule)
 	}
 	return n, nil
 }

@@ -74,7 +74,10 @@ func TestDiscardByTopicTakesOnlyTheCountedEvents(t *testing.T) {
 	b, ctx := newBundle(t), t.Context()
 	ordered := b.publish(2, orderedBy("a"))
 	plain := b.publish(4)
-	failsLater, inFlight, recovers, parked := plain[0], plain[1], plain[2], plain[3]
+	failsLater := plain[0]
+	inFlight := plain[1]
+	recovers := plain[2]
+	parked := plain[3]
 	for _, id := range []uuid.UUID{ordered[0], inFlight, recovers} {
 		b.blockKey(id)
 	}
