@@ -31,7 +31,6 @@ import (
 	httpprovider "github.com/notifyq/notifyq/providers/http"
 	"github.com/notifyq/notifyq/providers/resend"
 	"github.com/notifyq/notifyq/providers/smtp"
-	"github.com/notifyq/notifyq/providers/tracing"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
@@ -818,7 +817,7 @@ func TestATypedNilAccountIsAFailedLookup(t *testing.T) {
 		"function": notifyq.ProviderFunc(nil),
 		"pointer":  (*untilFixed)(nil),
 		"map":      countingMap(nil),
-		"wrapped":  tracing.Provider(nil, tracing.Config{}),
+		"wrapped":  wrapperAroundNil{},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -865,3 +864,8 @@ func TestATypedNilInARouteIsRefused(t *testing.T) {
 		require.ErrorContains(t, err, "Accounts[0].Provider")
 	}
 }
+
+// wrapperAroundNil stands for tracing.Provider(nil). Importing that here would add OpenTelemetry to every application's go.sum.
+type wrapperAroundNil struct{ notifyq.Provider }
+
+func (w wrapperAroundNil) WrappedProvider() notifyq.Provider { return w.Provider }
