@@ -188,6 +188,7 @@ type Client struct {
 
 	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // RecordReports has warned of list mail without a category
+	warnedOfMove      *atomic.Bool // RecordReports has warned of a moved tenant's report
 	itemChecks        *itemChecks
 	lastLogged        *lastLogged
 
@@ -253,6 +254,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		ownValidators:     !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
 		unusedConversions: new(sync.Map),
 		warnedOfList:      new(atomic.Bool),
+		warnedOfMove:      new(atomic.Bool),
 		itemChecks:        new(itemChecks),
 		lastLogged:        new(lastLogged),
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -190,12 +191,14 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 		return total, invalid("reports", "must have at most 10,000 items")
 	}
 
+	hop := core.ReportHopOf(ctx)
 	batch := make([]deliveryreport.Report, len(reports))
 	for i := range reports {
 		if err := reports[i].check(fmt.Sprintf("reports[%d].", i)); err != nil {
 			return total, err
 		}
 		batch[i] = c.normalizeReport(&reports[i])
+		batch[i].Repeated = hop.Repeated
 	}
 
 	if len(batch) <= maxSharedReports {
@@ -214,12 +217,29 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 				"Give list mail a category.")
 	}
 
+	c.noteMoved(batch, hop)
+
 	total = countRecorded(batch)
 	mayHaveEvents := total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0)
 	if mayHaveEvents {
 		c.relayWakers.wake(ctx)
 	}
 	return total, nil
+}
+
+// noteMoved asks for the reports to be repeated at the next database, or warns that nothing will do so.
+func (c *Client) noteMoved(batch []deliveryreport.Report, hop *core.ReportHop) {
+	if !slices.ContainsFunc(batch, func(r deliveryreport.Report) bool { return r.Moved }) {
+		return
+	}
+
+	hop.Moved = true
+	if hop.HasNext || hop.Repeated || c.warnedOfMove.Swap(true) {
+		return
+	}
+
+	c.log.Warn("operation.warning", "action", "record reports", "warning",
+		"A report concerns a tenant that has moved, and does not reach its new database. See docs/guides/scale.md.")
 }
 
 func (r *Report) check(field string) error {

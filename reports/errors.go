@@ -40,6 +40,11 @@ var (
 		code:   codeOverloaded,
 		text:   "the reports were not stored in time, although the database responds",
 	}
+	errMoved = &statusError{
+		status: http.StatusGone,
+		code:   "tenant_moved",
+		text:   "some reports concern a tenant that has moved to another database",
+	}
 
 	errSignature = unauthorized("the signature is missing or does not match")
 	errTimestamp = unauthorized("the signature's timestamp is missing, too old or in the future")

@@ -39,6 +39,7 @@ type source struct {
 	allowGET          bool
 	dropsUnauthorized bool // the vendor never retries a 401, so it gets a 429 instead
 	twiML             bool // Twilio logs an error if the response to an inbound message is JSON
+	signsURL          bool // a database at another URL cannot verify its requests
 
 	// parsing limits the bodies that are being parsed or stored to maxParsingBytes.
 	parsing *semaphore.Weighted
@@ -83,7 +84,13 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	counts, err := h.receive(w, r, provider, src)
+	hop, err := hopOf(r, src)
+	if err != nil {
+		h.failRequest(w, r, provider, src, err)
+		return
+	}
+
+	counts, err := h.receive(w, r.WithContext(core.WithReportHop(r.Context(), hop)), provider, src)
 	if err != nil {
 		h.failRequest(w, r, provider, src, err)
 		return
@@ -94,6 +101,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.noteAuth(r.Context(), provider, true)
 	}
 
+	if hop.Moved && hop.HasNext {
+		writeError(w, r, errMoved)
+		return
+	}
+
 	if src.twiML {
 		w.Header().Set("Content-Type", "text/xml")
 		_, _ = io.WriteString(w, "<Response/>")
@@ -102,6 +114,24 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(counts) // a failed write means that the client is gone
+}
+
+// hopHeader is set by the proxy of docs/guides/scale.md. Without it, no request gets a 410, which makes some vendors disable
+// the webhook.
+const hopHeader = "Notifyq-Hop"
+
+func hopOf(r *http.Request, src source) (*core.ReportHop, error) {
+	switch r.Header.Get(hopHeader) {
+	case "":
+		return &core.ReportHop{}, nil
+	case "first":
+		return &core.ReportHop{HasNext: !src.signsURL}, nil
+	case "middle":
+		return &core.ReportHop{Repeated: true, HasNext: true}, nil
+	case "last":
+		return &core.ReportHop{Repeated: true}, nil
+	}
+	return nil, invalid(hopHeader, "must be first, middle or last")
 }
 
 // failRequest logs a failed request and responds to it.

@@ -43,6 +43,7 @@ func (c Config) newTwilio(tokens []string) (source, error) {
 		channel:  notifyq.ChannelSMS,
 		maxBytes: maxFormBytes,
 		twiML:    true,
+		signsURL: true,
 		parse:    v.parse,
 	}, nil
 }

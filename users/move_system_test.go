@@ -19,6 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/unsubscribe"
 	"github.com/notifyq/notifyq/users"
 )
@@ -162,15 +163,64 @@ func TestSystemLateComplaintOfAMovedTenantStopsNoOther(t *testing.T) {
 	require.Equal(t, 2, m.from.count("suppressions where tenant = 'bolt'"))
 }
 
-func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
+func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("nginx is not installed")
+	m := newMove(t)
+	old := servePublic(m.from)
+	proxy := startProxy(t, old, servePublic(m.to))
+
+	complaint := func(tenant, address string) string {
+		return fmt.Sprintf(`{"kind":"complained","channel":"EMAIL","jobId":%q,"address":%q}`, m.mail[tenant].Key, address)
+	}
+	report := func(server string, reports ...string) int {
+		return statusOf(t, "POST", server+"/reports/generic", reportToken, "["+strings.Join(reports, ",")+"]")
 	}
 
+	// The new database knows neither this job nor whose the last complaint is.
+	_, err := m.from.queue.ForTenant("late").Schedule(t.Context(), offer())
+	require.NoError(t, err)
+	m.from.run(0)
+
+	batch := []string{
+		complaint("acme", "ann@example.com"),
+		complaint("bolt", "ann@example.com"),
+		complaint("late", "ann@example.com"),
+		`{"kind":"complained","channel":"EMAIL","providerId":"a-unique-message-of-bolt","address":"cc@example.com"}`,
+		`{"kind":"complained","channel":"EMAIL","address":"unknown@example.com"}`,
+	}
+	require.Equal(t, http.StatusOK, report(old, batch...), "a 410 could make the vendor disable the webhook")
+	require.Zero(t, m.to.count("suppressions"))
+
+	require.Equal(t, http.StatusOK, report(proxy, batch...))
+	require.Equal(t, 2, m.to.count("suppressions"))
+	require.Equal(t, 2, m.to.count("suppressions where tenant = 'bolt'"))
+	require.Equal(t, 2, m.from.count("suppressions where tenant in ('acme', 'late')"))
+
+	_, err = m.to.queue.ForTenant("bolt").Schedule(t.Context(), offer())
+	require.NoError(t, err)
+	m.to.worker.UnsubscribeURL = "https://new.example.com/unsubscribe"
+	require.Empty(t, m.to.run(0))
+
+	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
+	defer broken.Close()
+
+	duringOutage := startProxy(t, old, broken.URL)
+	require.Equal(t, http.StatusServiceUnavailable, report(duringOutage, batch...), "the vendor must retry")
+	require.Equal(t, http.StatusOK, report(duringOutage, complaint("acme", "bcc@example.com")))
+
+	bolt := moveOut(m.to, "'{bolt}'")
+	chain := startProxy(t, old, servePublic(m.to), servePublic(bolt))
+	require.Equal(t, http.StatusOK, report(chain, complaint("bolt", "bcc@example.com"), complaint("late", "cc@example.com")))
+	require.Equal(t, 3, bolt.count("suppressions"))
+	require.Equal(t, 3, bolt.count("suppressions where tenant = 'bolt'"))
+	require.Zero(t, m.to.count("suppressions"))
+}
+
+func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
+	t.Parallel()
 	m := newMove(t)
-	old := serveLinks(m.from)
-	proxy := startProxy(t, old, serveLinks(m.to))
+	old := servePublic(m.from)
+	proxy := startProxy(t, old, servePublic(m.to))
 
 	people := m.to.tenant("people")
 	page, err := people.PreferencesURL(t.Context(), "zoe")
@@ -179,16 +229,7 @@ func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
 	require.NoError(t, err)
 
 	status := func(server, method, link, body string) int {
-		request, err := http.NewRequest(method, server+strings.TrimPrefix(link, "https://example.com"), strings.NewReader(body))
-		require.NoError(t, err)
-		request.Close = true
-		request.Header.Set("Authorization", "Bearer "+token)
-		request.Header.Set("Content-Type", "application/json")
-
-		response, err := (&http.Client{Timeout: time.Minute}).Do(request)
-		require.NoError(t, err)
-		defer response.Body.Close()
-		return response.StatusCode
+		return statusOf(t, method, server+strings.TrimPrefix(link, "https://example.com"), token, body)
 	}
 	requireRepeated := func(method, link, body string) {
 		t.Helper()
@@ -228,10 +269,7 @@ func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
 
 	late := moveOut(m.from, "'{late}'")
 	bolt := moveOut(m.to, "'{bolt}'")
-	chain := serveLinks(bolt)
-	for _, earlier := range []*app{m.to, late, m.from} {
-		chain = startProxy(t, serveLinks(earlier), chain)
-	}
+	chain := startProxy(t, old, servePublic(late), servePublic(m.to), servePublic(bolt))
 
 	for tenant, home := range map[string]*app{"late": late, "bolt": bolt} {
 		require.Equal(t, http.StatusOK, status(chain, "POST", m.mail[tenant].UnsubscribeURL, oneClick))
@@ -239,8 +277,27 @@ func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
 	}
 }
 
-func serveLinks(a *app) (url string) {
+func statusOf(t *testing.T, method, url, token, body string) int {
+	request, err := http.NewRequest(method, url, strings.NewReader(body))
+	require.NoError(t, err)
+	request.Close = true
+	request.Header.Set("Authorization", "Bearer "+token)
+	request.Header.Set("Content-Type", "application/json")
+
+	response, err := (&http.Client{Timeout: time.Minute}).Do(request)
+	require.NoError(t, err)
+	defer response.Body.Close()
+	return response.StatusCode
+}
+
+const reportToken = "a-token-of-the-vendor"
+
+func servePublic(a *app) (url string) {
+	vendors, err := reports.New(reports.Config{Client: a.queue, GenericTokens: []string{reportToken}})
+	require.NoError(a.t, err)
+
 	mux := http.NewServeMux()
+	mux.Handle("/reports/", vendors)
 	mux.Handle("/me/", a.Handler())
 	mux.Handle("/unsubscribe/", unsubscribe.Handler(a.queue, unsubscribe.Options{}))
 
@@ -258,14 +315,34 @@ http {
     server { listen %s; %s }
 }`
 
-// startProxy runs nginx with the guide's rule. It inherits its socket, so requests wait until it is ready.
-func startProxy(t *testing.T, oldAPI, newAPI string) (url string) {
+// proxyRule returns the guide's rule for a chain of APIs. Those in the middle get copies of its first location.
+func proxyRule(t *testing.T, apis []string) string {
 	guide, err := os.ReadFile("../docs/guides/scale.md")
 	require.NoError(t, err)
-	block := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(guide)
+	block := regexp.MustCompile("(?s)```nginx\nlocation ([^{]*) (.*?)location @moved (.*?)```").FindStringSubmatch(string(guide))
 	require.NotNil(t, block)
-	rule := strings.NewReplacer("http://old-api:8080", oldAPI, "http://new-api:8080", newAPI).Replace(string(block[1]))
 
+	var rule strings.Builder
+	name := block[1]
+	hop := "first"
+	for i, api := range apis[:len(apis)-1] {
+		next := fmt.Sprint("@moved", i)
+		rule.WriteString("location " + name + " " + strings.NewReplacer("http://old-api:8080", api, "@moved", next, "first", hop).Replace(block[2]))
+		name = next
+		hop = "middle"
+	}
+
+	rule.WriteString("location " + name + " " + strings.Replace(block[3], "http://new-api:8080", apis[len(apis)-1], 1))
+	return rule.String()
+}
+
+// startProxy runs nginx with the guide's rule. It inherits its socket, so requests wait until it is ready.
+func startProxy(t *testing.T, apis ...string) (url string) {
+	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("nginx is not installed")
+	}
+
+	rule := proxyRule(t, apis)
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	defer listener.Close()

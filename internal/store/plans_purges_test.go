@@ -40,6 +40,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 			args:  []any{[]string{tenant}},
 			reads: []string{"tenant_limits_pkey", "tenant_purges_pkey"},
 		},
+		"moved tenants":  {sql: sql(movedTenantsSQL), args: []any{[]string{"acme"}}, reads: []string{"tenant_limits_pkey"}},
 		"moved messages": {sql: sql(findMovedMessagesSQL), args: []any{[]string{"id"}}, reads: []string{"job_owners_provider_id"}},
 		"purges":         {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},
 		"keep owners":    {sql: sql(keepUnfinishedOwnersSQL), args: []any{uuids(ids)}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},

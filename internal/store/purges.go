@@ -90,6 +90,16 @@ func (s *Store) CheckWritable(ctx context.Context, q Querier, tenants ...string)
 	return nil
 }
 
+var movedTenantsSQL = register(`select l.tenant from @tenant_limits l where l.tenant = any($1::text[]) and l.moved_at is not null`)
+
+// MovedTenants returns those of the tenants that have moved to another database.
+func (s *Store) MovedTenants(ctx context.Context, q Querier, tenants []string) ([]string, error) {
+	if len(tenants) == 0 {
+		return nil, nil
+	}
+	return collect(ctx, q, s.sql(movedTenantsSQL), []any{distinct(tenants)}, pgx.RowTo[string])
+}
+
 // CheckNotMoved is CheckWritable for what a purge allows, such as an opt-out.
 func (s *Store) CheckNotMoved(ctx context.Context, q Querier, tenants ...string) error {
 	err := s.CheckWritable(ctx, q, tenants...)

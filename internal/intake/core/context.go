@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // The values that packages pass to each other through the context of a public method.
@@ -92,7 +93,8 @@ const RequestMark = "\x01notifyq.forward:"
 // Forwarded is what package forward knows about one notification of a batch.
 type Forwarded struct {
 	Trace   string
-	Refusal error // applies unless the notification repeats the request of an existing job
+	Transit time.Duration // how long it has been due
+	Refusal error         // applies unless the notification repeats the request of an existing job
 }
 
 type forwardedKey struct{}
@@ -106,6 +108,30 @@ func WithForwarded(ctx context.Context, batch []Forwarded) context.Context {
 func ForwardedOf(ctx context.Context) []Forwarded {
 	batch, _ := ctx.Value(forwardedKey{}).([]Forwarded)
 	return batch
+}
+
+// ReportHop is the place of one database among those at which a proxy repeats a vendor's request.
+type ReportHop struct {
+	Repeated bool // an earlier database has had the request
+	HasNext  bool // a later one can still get it
+
+	// Moved is set by RecordReports if a report concerns a tenant that has moved.
+	Moved bool
+}
+
+type reportHopKey struct{}
+
+// WithReportHop returns the context for the calls of RecordReports that serve one request.
+func WithReportHop(ctx context.Context, hop *ReportHop) context.Context {
+	return context.WithValue(ctx, reportHopKey{}, hop)
+}
+
+// ReportHopOf returns the argument of [WithReportHop], or else the place of a database without a proxy.
+func ReportHopOf(ctx context.Context) *ReportHop {
+	if hop, ok := ctx.Value(reportHopKey{}).(*ReportHop); ok {
+		return hop
+	}
+	return &ReportHop{}
 }
 
 type actorKey struct{}

@@ -3,6 +3,7 @@ package deliveryreport
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -189,6 +190,10 @@ func (b *batch) attach(ctx context.Context) error {
 		return err
 	}
 
+	if err := b.markMoved(ctx, jobs, owners); err != nil {
+		return err
+	}
+
 	copies := make(map[uuid.UUID][]string) // so that a payload is read once
 	for _, r := range b.reports {
 		r.attach(jobs[r.JobID], owners[r.JobID])
@@ -215,12 +220,45 @@ func (b *batch) attach(ctx context.Context) error {
 	return nil
 }
 
+// markMoved finds the reports that another database needs too.
+func (b *batch) markMoved(ctx context.Context, jobs map[uuid.UUID]*store.ReportedJob, owners map[uuid.UUID]*store.Owner) error {
+	if !b.rules.Has(store.RuleTenantLimits) { // every move leaves a row of limits
+		return nil
+	}
+
+	byTenant := make(map[string][]*Report)
+	for _, r := range b.reports {
+		owner := owners[r.JobID]
+		switch {
+		case jobs[r.JobID] != nil:
+			continue
+		case r.Tenant != nil:
+			byTenant[*r.Tenant] = append(byTenant[*r.Tenant], r)
+		case owner != nil:
+			byTenant[owner.Tenant] = append(byTenant[owner.Tenant], r)
+		}
+	}
+
+	moved, err := b.store.MovedTenants(ctx, b.tx, slices.Collect(maps.Keys(byTenant)))
+	if err != nil {
+		return err
+	}
+
+	for _, tenant := range moved {
+		for _, r := range byTenant[tenant] {
+			r.Moved = true
+		}
+	}
+	return nil
+}
+
 // attach links the report to its job and owner, which may be nil.
 func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 	// An unauthenticated report counts only if its address can be checked against a job. It can never lift a suppression.
 	forgeable := job == nil || job.Erased || r.Address == "" || effects[r.Kind].lifts != ""
 	otherTenant := owner != nil && !r.allowsTenant(owner.Tenant)
-	if (forgeable && !r.Authenticated) || otherTenant {
+	otherDatabase := r.Repeated && (r.Moved || (owner == nil && r.Tenant == nil))
+	if (forgeable && !r.Authenticated) || otherTenant || otherDatabase {
 		r.Result = Ignored
 		return
 	}

@@ -16,12 +16,16 @@ type Report struct {
 	store.Report
 	EventID string
 
+	// Repeated means that another database has had the report, so it is ignored unless it concerns a tenant of this one.
+	Repeated bool
+
 	// International, if set, returns the canonical international form of a national phone number, or "".
 	International func(channel, recipient string) string
 
 	Result  Result
 	Settled bool // it made its job SENT
 	Widened bool // it left one list, but suppressed all categories because its job has none
+	Moved   bool // its tenant is now in another database
 
 	job            *store.ReportedJob // nil if unmatched
 	owner          *store.Owner       // nil if unmatched, unless retention has deleted its job
