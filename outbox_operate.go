@@ -23,8 +23,9 @@ const (
 	ParkedDisabled  ParkedReason = "disabled"  // the event's endpoint is disabled
 )
 
-// ParkedNoRelay is the reason of an ordered event that has been due for 30 s, in which relays ran and none took its topic. The event
-// needs no redrive: it is published as soon as a relay takes the topic. Lists examine the oldest 200,000 events of such a topic.
+// ParkedNoRelay is the reason of an ordered event or a forwarded request that has been due for 30 s, in which relays ran and none
+// took its topic. The event needs no redrive: it is published as soon as a relay takes the topic. Lists examine the oldest 200,000
+// events of such a topic.
 const ParkedNoRelay ParkedReason = "no_relay"
 
 // ParkedEvent is an event that is no longer retried. Redrive it to publish it again.

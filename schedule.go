@@ -295,6 +295,9 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		}
 
 		job.TraceContext = cmp.Or(forwarded[i].Trace, trace)
+		if job.Category != "" { // only a policy's expiry needs it
+			job.Transit = forwarded[i].Transit
+		}
 		return job, cmp.Or(err, forwarded[i].Refusal)
 	}), nil
 }

@@ -21,8 +21,8 @@ import (
 type Config struct {
 	// MaxAge is the age from which a request is refused, unless its job exists. It is required, and at least 1 min. Choose
 	// more than your longest outage, and at most WorkerConfig.Retention: once a job is deleted, a replay would send it again.
-	// If a running worker's retention is shorter, that applies instead. If a service may write a key again later, subtract
-	// that time from the retention.
+	// If a running worker's retention is shorter, that applies instead. A request that repeats a finished job's key restarts
+	// that job's retention.
 	MaxAge time.Duration
 
 	// Channels lists the channels that requests may name. By default, any is stored, and its jobs wait for a worker.
@@ -153,17 +153,15 @@ func (r *Receiver) storeBatch(ctx context.Context, batch []received) {
 }
 
 func (r *Receiver) schedule(ctx context.Context, batch []received) error {
-	stale, err := r.findStale(ctx, batch)
+	details, err := r.checkArrival(ctx, batch)
 	if err != nil {
 		return core.Of(r.client).DatabaseError("check requests", err)
 	}
 
 	notifications := make([]notifyq.Notification, len(batch))
-	details := make([]core.Forwarded, len(batch))
 	for i := range batch {
 		notifications[i] = batch[i].Notification
-		details[i] = core.Forwarded{Trace: batch[i].trace, Refusal: stale[i]}
-		if stale[i] == nil {
+		if details[i].Refusal == nil {
 			details[i].Refusal = r.checkChannels(&notifications[i])
 		}
 	}
@@ -176,7 +174,7 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 	for i := range batch {
 		*batch[i].result = classify(scheduled[i].Err)
 	}
-	return nil
+	return core.Of(r.client).DatabaseError("keep jobs", r.keepRepeated(ctx, batch, scheduled))
 }
 
 func (r *Receiver) checkChannels(n *notifyq.Notification) error {

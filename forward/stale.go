@@ -1,14 +1,18 @@
 package forward
 
 // Deleting a job frees its idempotency key, so the key alone cannot stop a replay. A request is therefore refused if it is so old
-// that retention or a purge may have deleted its job.
+// that retention or a purge may have deleted its job. A request that is younger than its key's job makes retention keep that job.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -21,8 +25,8 @@ const maxClockLead = 5 * time.Second
 
 var errClockAhead = errors.New("forward: the request was written in the future; synchronize the clocks of the service and the database")
 
-// findStale returns for each request why it must not create a job, or nil.
-func (r *Receiver) findStale(ctx context.Context, batch []received) ([]error, error) {
+// checkArrival returns for each request how long it has been due, and why it must not create a job.
+func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.Forwarded, error) {
 	maxAge, err := r.maxAge(ctx)
 	if err != nil {
 		return nil, err
@@ -39,16 +43,23 @@ func (r *Receiver) findStale(ctx context.Context, batch []received) ([]error, er
 		return nil, err
 	}
 
-	stale := make([]error, len(batch))
+	details := make([]core.Forwarded, len(batch))
 	for i := range batch {
-		stale[i] = batch[i].checkFresh(&states[i], maxAge)
+		details[i] = core.Forwarded{
+			Trace:   batch[i].trace,
+			Transit: batch[i].dueFor(states[i].Now),
+			Refusal: batch[i].checkFresh(&states[i], maxAge),
+		}
 	}
-	return stale, nil
+	return details, nil
+}
+
+func (r *request) dueFor(now time.Time) time.Duration {
+	return max(min(now.Sub(r.writtenAt), now.Sub(r.SendAt)), 0)
 }
 
 func (r *request) checkFresh(state *store.ForwardedState, maxAge time.Duration) error {
 	age := state.Now.Sub(r.writtenAt)
-	sinceDue := min(age, state.Now.Sub(r.SendAt))
 
 	switch {
 	case state.KeyUsed: // its job may be deleted before the insert
@@ -61,12 +72,60 @@ func (r *request) checkFresh(state *store.ForwardedState, maxAge time.Duration) 
 		return invalid("body.writtenAt", fmt.Sprintf("must be within %v of now, which is MaxAge or the retention of jobs", maxAge))
 	case !r.ExpiresAt.IsZero() && !r.ExpiresAt.After(state.Now):
 		return invalid("ExpiresAt", "must be after the request arrives, but it has expired")
-	case r.ExpiresAt.IsZero() && state.ExpireAfter > 0 && sinceDue >= state.ExpireAfter:
+	case r.ExpiresAt.IsZero() && state.ExpireAfter > 0 && r.dueFor(state.Now) >= state.ExpireAfter:
 		return invalid("body.writtenAt", "must be within the ExpireAfter of the category's policy, but the request has expired")
 	case age < -maxClockLead:
 		return errClockAhead
 	}
 	return nil
+}
+
+var errJobChanged = errors.New("forward: the job with the request's key has just been redriven or deleted")
+
+// keepRepeated restarts the retention of the jobs that had finished when a request repeated their key. Otherwise, that request
+// could still be fresh after its job is deleted.
+func (r *Receiver) keepRepeated(ctx context.Context, batch []received, scheduled []notifyq.Scheduled) error {
+	latest := time.Now().Add(r.cfg.MaxAge) // a wrong clock must not keep a job forever
+
+	var repetitions []store.Repetition
+	var results []*error
+	for i := range batch {
+		if !scheduled[i].Replayed || outlives(&scheduled[i].Job, batch[i].writtenAt) {
+			continue
+		}
+
+		repetition := store.Repetition{JobID: scheduled[i].ID, WrittenAt: batch[i].writtenAt}
+		if repetition.WrittenAt.After(latest) {
+			repetition.WrittenAt = latest
+		}
+		repetitions = append(repetitions, repetition)
+		results = append(results, batch[i].result)
+	}
+	if len(repetitions) == 0 {
+		return nil
+	}
+
+	c := core.Of(r.client)
+	kept, err := c.Store.RecordRepetitions(ctx, c.Pool, repetitions)
+	if err != nil {
+		return err
+	}
+
+	for i, repetition := range repetitions {
+		if !slices.Contains(kept, repetition.JobID) {
+			*results[i] = notifyq.Rejected(errJobChanged)
+		}
+	}
+	return nil
+}
+
+// outlives reports whether job finished after t, or has not finished. The zero Job has been deleted.
+func outlives(job *notifyq.Job, t time.Time) bool {
+	finishedAt := cmp.Or(job.SentAt, job.FailedAt, job.DeadLetteredAt, job.CancelledAt)
+	if finishedAt.IsZero() {
+		return job.ID != uuid.Nil
+	}
+	return finishedAt.After(t)
 }
 
 // retention caches the shortest retention of jobs among the workers.

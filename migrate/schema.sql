@@ -276,6 +276,7 @@ CREATE TABLE notification_outcomes (
     warning                text,
     private_reason         boolean,
     rendering              json,
+    repeated_at            timestamptz,
 
     CONSTRAINT notification_outcomes_pkey PRIMARY KEY (id),
     CONSTRAINT notification_outcomes_attempts CHECK (attempt_count >= 0 AND attempt_count <= max_attempts),
@@ -388,6 +389,7 @@ CREATE TABLE notifications (
     shared_primaries    uuid[],
     shared_fallbacks    uuid[],
     unread_items        smallint,
+    transit_us          bigint,
 
     CONSTRAINT notifications_pkey PRIMARY KEY (id),
     CONSTRAINT notifications_idempotency UNIQUE (idempotency_key, tenant),
@@ -496,7 +498,8 @@ CREATE TABLE outbox_events (
     CONSTRAINT outbox_events_ended_unclaimed CHECK (claim_token IS NULL OR published_at IS NULL AND parked_at IS NULL),
     CONSTRAINT outbox_events_failures CHECK (failure_count >= 0),
     CONSTRAINT outbox_events_kind CHECK ( CASE WHEN job_id IS NULL THEN topic IS NOT NULL AND key IS NOT NULL AND body IS NOT NULL AND status IS NULL AND redrive_count IS NULL AND attempt_count IS NULL ELSE topic IS NULL AND key IS NULL AND body IS NULL AND status IS NOT NULL AND redrive_count IS NOT NULL AND attempt_count IS NOT NULL AND status >= 2 AND status <= 4 AND redrive_count >= 0 AND attempt_count >= 0 END),
-    CONSTRAINT outbox_events_parked CHECK ( CASE WHEN parked_at IS NULL THEN parked_reason IS NULL ELSE parked_reason IS NOT NULL AND (parked_reason = ANY (ARRAY['exhausted'::text, 'refused'::text, 'disabled'::text])) END)
+    CONSTRAINT outbox_events_parked CHECK ( CASE WHEN parked_at IS NULL THEN parked_reason IS NULL ELSE parked_reason IS NOT NULL AND (parked_reason = ANY (ARRAY['exhausted'::text, 'refused'::text, 'disabled'::text])) END),
+    CONSTRAINT request_needs_newer_relay CHECK (claim_token IS NULL OR detailed IS NULL OR channel IS NULL OR NOT starts_with(topic COLLATE "C", 'notifyq.forward.'::text)) NOT VALID
 ) WITH (fillfactor=90, autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
 CREATE INDEX outbox_events_blocking ON outbox_events (id) WHERE order_key IS NOT NULL AND published_at IS NULL AND (parked_at IS NOT NULL OR failure_count > 0);

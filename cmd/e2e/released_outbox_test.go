@@ -1,16 +1,20 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/forward"
 )
 
 // The latest release's relay publishes the plain events of today's writers, first alone and then beside today's relay.
@@ -38,6 +42,56 @@ func TestSystemRollingUpgradeWithApplicationEvents(t *testing.T) {
 		received = append(received, e.body)
 	}
 	require.ElementsMatch(t, written, received)
+}
+
+// The latest release's relay would send a request to its webhook.
+func TestSystemEarlierRelayCannotTakeARequest(t *testing.T) {
+	begin(t)
+	ctx := t.Context()
+	r := newRolling(t)
+	old := r.released("notifyq-worker")
+	r.awaitReady(old)
+	r.migrate()
+
+	client, err := notifyq.NewClient(r.db.Pool, notifyq.ClientConfig{Schema: r.db.Schema})
+	require.NoError(t, err)
+
+	request, err := forward.Event("north", notifyq.Notification{
+		IdempotencyKey: "order",
+		Channel:        "chat",
+		Recipient:      "ann",
+		Payload:        []byte(`{}`),
+	})
+	require.NoError(t, err)
+	require.NoError(t, pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) error {
+		_, err := client.PublishTx(ctx, tx, request)
+		return err
+	}))
+
+	until(t, "the earlier relay has tried", func() bool {
+		return old.logged("relay.poll_failed", "") > 0 || len(r.receiver.of("")) > 0
+	})
+	require.Empty(t, r.receiver.of(""))
+
+	receiver, err := forward.NewReceiver(client, forward.Config{MaxAge: time.Hour})
+	require.NoError(t, err)
+	relay, err := receiver.NewRelay(r.db.Pool, "north", notifyq.RelayConfig{Schema: r.db.Schema})
+	require.NoError(t, err)
+
+	relayCtx, stop := context.WithCancel(ctx)
+	var running errgroup.Group
+	running.Go(func() error { return relay.Run(relayCtx) })
+	defer func() {
+		stop()
+		require.NoError(t, running.Wait())
+	}()
+
+	written := r.writeEvents()
+	r.published()
+	require.Len(t, r.receiver.of(""), len(written), "the earlier relay continues")
+
+	_, err = client.GetByKey(ctx, "order")
+	require.NoError(t, err)
 }
 
 // eventsPerWrite exceeds a webhook's concurrency, so that one claim cannot take them all.

@@ -263,7 +263,7 @@ func (s *snapshot) noRelayProblems(relays []relayGroup) []Problem {
 
 	if hasRequests {
 		problem.Advice.Do += ` Forwarded notifications match "@forward" but not "*", and must reach a forward.Receiver.` +
-			" If a database's name is misspelled, relay that name to the intended database."
+			" If a database's name is misspelled, relay that name to the intended database, or discard the topic's events."
 	}
 
 	slices.Sort(names)
@@ -289,7 +289,7 @@ func (s *snapshot) outdatedProblems(relays []relayGroup) []Problem {
 	}}
 }
 
-// earlierRelayProblems reports the relays that would take forwarded requests for ordinary events.
+// earlierRelayProblems reports the relays whose claims fail on forwarded requests.
 func (s *snapshot) earlierRelayProblems(relays []relayGroup) []Problem {
 	inUse := slices.ContainsFunc(slices.Collect(maps.Keys(s.dueTopics)), topics.Topic.IsForwarded)
 
@@ -309,8 +309,8 @@ func (s *snapshot) earlierRelayProblems(relays []relayGroup) []Problem {
 		Code:   ProblemWorkersOutdated,
 		Level:  LevelCritical,
 		Count:  len(earlier),
-		Text:   "The outbox forwards notifications, which the earlier release on " + processNames(earlier) + " takes for ordinary events.",
-		Advice: Advice{Do: "Upgrade or stop these processes before you forward. A request that they take is never scheduled."},
+		Text:   "The outbox forwards notifications, which the earlier release on " + processNames(earlier) + " cannot claim.",
+		Advice: Advice{Do: "Upgrade these processes. While a request is due, their relays may publish no event."},
 	}}
 }
 

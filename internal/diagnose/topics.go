@@ -42,9 +42,6 @@ func (r Reader) loadCoverage(ctx context.Context) (coverage, error) {
 		if !found {
 			continue
 		}
-		if relay.topics.IsZero() {
-			return nil, nil
-		}
 
 		filters = append(filters, relay.topics)
 		if process.RanThroughout && relay.revision > 0 { // an earlier one does not record the relays that restart
@@ -69,7 +66,7 @@ func (c coverage) untaken(candidates []topics.Topic) []topics.Topic {
 }
 
 // UntakenTopics returns the topics that no relay has taken in the last 30 s, although one has been running. It examines the
-// topics with the given name, or all that may have a due ordered event if name is empty.
+// topics with the given name, or all that may have a due ordered event or request if name is empty.
 func (r Reader) UntakenTopics(ctx context.Context, name string) ([]topics.Topic, error) {
 	relays, err := r.loadCoverage(ctx)
 	if err != nil {
@@ -82,7 +79,7 @@ func (r Reader) UntakenTopics(ctx context.Context, name string) ([]topics.Topic,
 		return relays.untaken([]topics.Topic{{Name: name}, {Name: name, Own: true}}), nil
 	}
 
-	due, err := r.Store.TopicsOfHeads(ctx, r.Pool)
+	due, err := r.Store.MayBeUntaken(ctx, r.Pool)
 	if err != nil {
 		return nil, err
 	}

@@ -60,9 +60,6 @@ func (b *Batch) add(job store.NewJob, index int) {
 	b.indexes = append(b.indexes, index)
 }
 
-// forwardedLockWait is needed because forwarded requests come from unrelated callers, so one locked key must not delay them all.
-const forwardedLockWait = 200 * time.Millisecond
-
 // Commit stores the batch in a transaction of its own. A batch that replaces groups needs [Batch.StoreIn].
 func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 	b.mayWait = true
@@ -73,7 +70,7 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 
 	var lockWait time.Duration
 	if core.ForwardedOf(ctx) != nil {
-		lockWait = forwardedLockWait
+		lockWait = store.ForwardedLockWait
 	}
 
 	if err := b.store(ctx, nil, lockWait); err != nil {

@@ -60,7 +60,8 @@ func (s *Store) Blocking(
 ) ([]BlockingEvent, error) {
 	var events []BlockingEvent
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(blockingSQL), pgUUID(after), limit, WaitingCap, indexedTopics(untaken)).Query(collectInto(&events, scanBlocking))
+		b.Queue(s.sql(blockingSQL), pgUUID(after), limit, WaitingCap, indexedTopics(withoutRequests(untaken))).
+			Query(collectInto(&events, scanBlocking))
 	})
 	return events, err
 }
@@ -145,7 +146,7 @@ func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By
 	return scanEventChange(q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason))
 }
 
-// DiscardEvent deletes an unpublished event that is parked, has failed or is an untaken head.
+// DiscardEvent deletes an unpublished event that is parked, has failed or is untaken.
 func (s *Store) DiscardEvent(ctx context.Context, q Querier, id uuid.UUID, untaken []topics.Topic, by By) (EventChange, error) {
 	return scanEventChange(q.QueryRow(ctx, s.sql(discardEventSQL), pgUUID(id), by.Actor, by.Reason, indexedTopics(untaken)))
 }

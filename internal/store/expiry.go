@@ -24,8 +24,11 @@ const (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from @category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end`
 
+	// dueSinceSQL is the time from which a policy's expiry counts for the notification n.
+	dueSinceSQL = `greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond'`
+
 	// expirySQL is the time at which the notification n expires, or NULL.
-	expirySQL       = `coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + ` + expireAfterSQL + ` * interval '1 second')`
+	expirySQL       = `coalesce(n.expires_at, ` + dueSinceSQL + ` + ` + expireAfterSQL + ` * interval '1 second')`
 	jobUnexpiredSQL = `coalesce(` + expirySQL + ` > statement_timestamp(), true)`
 )
 
@@ -80,12 +83,14 @@ func (s *Store) Expiries(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UU
 }
 
 // Fallbacks are marked with their primaries, or removing the policy would let them replace an expired job.
+//
+// A new policy can end a forwarded job before its arrival, but notifications_expiry requires a later time.
 var markExpiredSQL = register(`
 with wanted as materialized (
     select unnest(array[n.id, n.fallback_id] || n.shared_fallbacks) as id from @notifications n where n.id = any($1::uuid[])
 ), mine as materialized (
     select x.* from wanted cross join lateral (
-        select q.id, ` + expirySQL + ` as expiry
+        select q.id, greatest(` + expirySQL + `, n.scheduled_at + interval '1 microsecond') as expiry
           from @notification_queue q join @notifications n on n.id = any(array[q.id])
          where q.id = wanted.id and n.expires_at is null and not ` + jobUnexpiredSQL + `
            for no key update of q, n skip locked) x

@@ -1,6 +1,6 @@
 package store
 
-// This file finds, redrives and discards the failing events of a topic. Such an event has failed, is parked or is an untaken head.
+// This file finds, redrives and discards the failing events of a topic. Such an event has failed, is parked or is untaken.
 
 import (
 	"context"

@@ -73,7 +73,8 @@ with queued as (
       from queued f
      where p.id = any(array[f.job])
     returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
-              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
+              p.time_zone, p.sensitive, p.user_id, p.transit_us,
+              coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
               (p.on_ambiguous & 3) + case when f.packed then {packed} else 0 end
               + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
 ), fallbacks as materialized (
@@ -83,10 +84,10 @@ with queued as (
 ), stored as (
     insert into @notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
                                 priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
-                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated, transit_us)
     select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
            priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
-           group_name, category, time_zone, sensitive, job, after_us, user_id, templated
+           group_name, category, time_zone, sensitive, job, after_us, user_id, templated, transit_us
       from fallbacks
 ), waiting as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -97,6 +98,38 @@ func (s *Store) ForwardedStates(ctx context.Context, pool *pgxpool.Pool, keys []
 	return states, err
 }
 
+// Repetition is a forwarded request that was written after the job with its key had finished.
+type Repetition struct {
+	JobID     uuid.UUID
+	WrittenAt time.Time
+}
+
+var repetitionColumns = columns[Repetition]{
+	{"id", "uuid", perItem(func(r *Repetition) pgtype.UUID { return pgUUID(r.JobID) })},
+	{"written_at", "timestamptz", perItem(func(r *Repetition) pgtype.Timestamptz { return optionalTime(r.WrittenAt) })},
+}
+
+// Retention locks the same rows, and then reads repeated_at again. They are locked in ID order.
+var recordRepetitionsSQL = register(`
+with mine as materialized (
+    select o.id, r.written_at
+      from (select r.id, max(r.written_at) as written_at from unnest({arrays}) as r({columns}) group by r.id order by r.id) r
+     cross join lateral (select o.id from @notification_outcomes o where o.id = r.id for update) o
+)
+update @notification_outcomes o set repeated_at = greatest(o.repeated_at, mine.written_at)
+  from mine where o.id = any(array[mine.id])
+returning o.id`, repetitionColumns.placeholders(1)...)
+
+// RecordRepetitions restarts the retention of jobs. It returns those that are still finished and stored.
+func (s *Store) RecordRepetitions(ctx context.Context, pool *pgxpool.Pool, repetitions []Repetition) ([]uuid.UUID, error) {
+	var kept []uuid.UUID
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(lockTimeoutSQL, strconv.FormatInt(ForwardedLockWait.Milliseconds(), 10))
+		b.Queue(s.sql(recordRepetitionsSQL), repetitionColumns.args(repetitions)...).Query(collectIDs(&kept))
+	})
+	return kept, err
+}
+
 var shortestRetentionSQL = register(`
 select coalesce(min(jsonb_path_query_first(w.settings, '$[*].jobRetention')::bigint), 0), count(*) > 0
   from @workers w where w.gone_at is null`)
@@ -108,6 +141,9 @@ func (s *Store) ShortestRetention(ctx context.Context, pool *pgxpool.Pool) (shor
 	})
 	return shortest, known, err
 }
+
+// ForwardedLockWait is needed because forwarded requests come from unrelated callers, so one locked key must not delay them all.
+const ForwardedLockWait = 200 * time.Millisecond
 
 // LimitLockWait sets the lock timeout of tx, unless wait is 0.
 func LimitLockWait(ctx context.Context, tx Querier, wait time.Duration) error {

@@ -32,6 +32,9 @@ type Options struct {
 	User      string
 	Templated bool // the payload, or that of a digest's item, names a template; see content.IsTemplate
 
+	// Transit is how long a forwarded job with a category was due before it arrived.
+	Transit time.Duration
+
 	DigestKey    string
 	DigestWindow time.Duration // of an item
 	DigestID     uuid.UUID     // of an item; only InsertDigests writes it
@@ -66,6 +69,7 @@ var jobOptions = []jobOption{
 	textOption("user_id", func(o *Options) *string { return &o.User }),
 	boolOption("templated", func(o *Options) *bool { return &o.Templated }),
 	readOnlyOption("shared_fallbacks[1]", uuid.Parse, func(o *Options) *uuid.UUID { return &o.SharedFallback }),
+	durationOption("transit_us", func(o *Options) *time.Duration { return &o.Transit }),
 }
 
 // commonOptions is the number of leading jobOptions that campaigns set. optionsSQL omits the rest if they are all NULL.

@@ -14,7 +14,7 @@ var everyOption = Options{
 	Group: "news", Category: "offers", TimeZone: "Europe/Berlin", Sensitive: true,
 	DigestKey: "comments", DigestWindow: 90 * time.Second, DigestID: uuid.UUID{1}, DigestSize: 7,
 	FallbackStarted: true, FallbackID: uuid.UUID{2}, FallbackFor: uuid.UUID{3}, SharedFallback: uuid.UUID{5}, Withdrawn: "replaced",
-	User: "ann", Templated: true,
+	User: "ann", Templated: true, Transit: time.Minute,
 }
 
 // Each option is stored alone, which would expose one that is read only together with another, and then all at once.

@@ -316,6 +316,11 @@ func TestSystemPlansOfForwardedRequests(t *testing.T) {
 			args:  forwardedKeyColumns.args(keys),
 			reads: []string{"notifications_idempotency", "tenant_purges_pkey", "category_policies_pkey", "category_policies_expiry"},
 		},
+		"repetitions": {
+			sql:   p.store.sql(recordRepetitionsSQL),
+			args:  repetitionColumns.args([]Repetition{{JobID: uuid.New(), WrittenAt: time.Now()}}),
+			reads: []string{"notification_outcomes_pkey"},
+		},
 	}
 	p.check(t, "analyzed empty", plans)
 	p.analyze(t)

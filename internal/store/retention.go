@@ -38,7 +38,7 @@ type Pruned struct {
 // in between. Erasure locks the same rows.
 var takeOldSQL = register(`
 with walk as materialized (
-    select o.id, o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
+    select o.id, {outlived} as old
       from @notification_outcomes o
      where o.id > $1
        and o.id < (lpad(to_hex(((extract(epoch from statement_timestamp()) * 1000000)::bigint - $2::bigint) / 1000), 12, '0') || repeat('0', 20))::uuid
@@ -50,7 +50,7 @@ with walk as materialized (
       left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
                                 case when n.fallback_id is not null then n.shared_fallbacks end as siblings
                            from @notifications n where n.id = walk.id and walk.old offset 0) n on true
-     where walk.old and o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
+     where walk.old and {outlived}
        and not exists (select from @notification_queue q where q.id = any(n.carrier || n.siblings) offset 0)
        and not exists (select from @notification_outcomes c
                         where c.id = any(n.carrier || n.siblings) and c.status + 0 in ({failed}, {dead_lettered})
@@ -64,7 +64,8 @@ with walk as materialized (
        and (e.digest_size is null or not exists (
                select from @notifications r where r.digest_id = e.id and r.id not in (select id from ended) offset 0))
 )
-select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`)
+select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id)`,
+	"{outlived}", `greatest(o.finished_at, o.repeated_at) < statement_timestamp() - $2::bigint * interval '1 microsecond'`)
 
 // Unpublished events get a copy of their notification's details, because their bodies must not change. A job's event IDs
 // differ only in status and redrive count, so they can be enumerated.

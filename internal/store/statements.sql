@@ -223,7 +223,8 @@ with queued as (
       from queued f
      where p.id = any(array[f.job])
     returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
-              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
+              p.time_zone, p.sensitive, p.user_id, p.transit_us,
+              coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
               (p.on_ambiguous & 3) + case when f.packed then 4 else 0 end
               + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
 ), fallbacks as materialized (
@@ -233,10 +234,10 @@ with queued as (
 ), stored as (
     insert into "notifyq".notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
                                 priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
-                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated, transit_us)
     select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
            priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
-           group_name, category, time_zone, sensitive, job, after_us, user_id, templated
+           group_name, category, time_zone, sensitive, job, after_us, user_id, templated, transit_us
       from fallbacks
 ), waiting as (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
@@ -259,23 +260,24 @@ with shared_clock as materialized (select statement_timestamp() as now), queued 
       from queued f
      where p.id = any(array[f.job])
     returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
-              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
+              p.time_zone, p.sensitive, p.user_id, p.transit_us,
+              coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
               (p.on_ambiguous & 3) + case when f.packed then 4 else 0 end
               + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
 ), fallbacks as materialized (
     select p.*, least(p.next_attempt_at + coalesce(nullif(p.after_us, 0) * interval '1 microsecond', interval '8760 hours'),
                       p.primary_expires_at) as deadline
       from primaries p
-), stored_rows (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated) as materialized (
+), stored_rows (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated, transit_us) as materialized (
     select * from (select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
            priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
-           group_name, category, time_zone, sensitive, job, after_us, user_id, templated
+           group_name, category, time_zone, sensitive, job, after_us, user_id, templated, transit_us
       from fallbacks
 ) r (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
                                 priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
-                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated, transit_us)
 ), stored as (
-    insert into "notifyq".notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+    insert into "notifyq".notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated, transit_us)
     select * from stored_rows where not exists (select from "notifyq".schema_version limit 0)
     ), waiting_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue, waits_for, sensitive_payload, deadline_at) as materialized (
     select * from (select id, tenant, channel, priority, deadline, expires_at, max_attempts, flags,
@@ -579,7 +581,7 @@ select
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at), case when n.sensitive then 'null' else n.payload end, (n.on_ambiguous >= 4 and n.erased_at is null) and n.sensitive is null
   from unnest($1::uuid[]) x (id)
@@ -818,12 +820,12 @@ with page as materialized (
     union all (
 select e.id from unnest($4::text[]) as t(topic)
  cross join lateral (
-     select e.id, e.created_at, e.order_key is not null and e.failure_count = 0 as is_head from "notifyq".outbox_events e
+     select e.id, e.created_at, (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 as untaken from "notifyq".outbox_events e
       where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
         and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
       order by e.next_attempt_at, e.id limit 200000) e
- where e.is_head and e.id > $1::uuid
+ where e.untaken and e.id > $1::uuid
  order by e.id limit $2) order by id limit $2
 )
 select e.id, coalesce(e.tenant, ''), e.topic, e.key, coalesce(e.parked_reason, case when e.failure_count = 0 then 'no_relay' else '' end),
@@ -1254,7 +1256,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1324,7 +1326,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1369,7 +1371,8 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
+                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1410,7 +1413,8 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
+                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1472,7 +1476,8 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
+                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1517,7 +1522,8 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
+                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1558,7 +1564,8 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
+                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1595,7 +1602,8 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
+       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
+                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1664,7 +1672,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1741,7 +1749,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1815,7 +1823,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1892,7 +1900,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1974,7 +1982,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -2044,7 +2052,7 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
           q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
           case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -2600,7 +2608,7 @@ delete from "notifyq".contents c where c.id = any($1::uuid[]);
 -- name: store.discardEventSQL
 with target as materialized (
     select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
-        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+        or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($4::text[])) is true for update
 ), changed as (
@@ -2618,7 +2626,7 @@ select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select
 -- name: store.discardEventSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), target as materialized (
     select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
-        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
+        or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($4::text[])) is true for update
 ), changed as (
@@ -2643,14 +2651,14 @@ select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select
 with eligible as materialized (
     select e.id from unnest($1::uuid[]) as given(id)
      cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
-        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+        or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
      cross join lateral (select e.id from "notifyq".outbox_events e
                           where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
-        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
+        or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
                             for update skip locked) e
@@ -2669,14 +2677,14 @@ select count(*), (select count(*) from eligible) - count(*) from changed;
 with shared_clock as materialized (select statement_timestamp() as now), eligible as materialized (
     select e.id from unnest($1::uuid[]) as given(id)
      cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
-        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
+        or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
      cross join lateral (select e.id from "notifyq".outbox_events e
                           where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
-        or e.order_key is not null and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
+        or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
                             for update skip locked) e
@@ -2836,7 +2844,7 @@ select count(*)
         and q.channel || ' ' || (q.priority = 3)::text || ' ' || chr(10) <> all($3::text[])
         and not exists (select from "notifyq".tenant_limits l where l.tenant = q.tenant and l.paused_at is not null)
         and ($4::boolean or strpos(q.subqueue, '#~u') = 0) and ($5::boolean or strpos(q.subqueue, '#~t') = 0))
-    or q.status = 0 and exists (select from "notifyq".notifications n where n.id = q.id and not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+    or q.status = 0 and exists (select from "notifyq".notifications n where n.id = q.id and not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -3752,7 +3760,7 @@ select array(select id from gone where status = 3),
        ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expiriesSQL
-select n.id, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+select n.id, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -3826,12 +3834,12 @@ select e.id
  order by e.id limit $2) union all (
 select e.id from unnest($4::text[]) as t(topic)
  cross join lateral (
-     select e.id, e.created_at, e.order_key is not null and e.failure_count = 0 as is_head from "notifyq".outbox_events e
+     select e.id, e.created_at, (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 as untaken from "notifyq".outbox_events e
       where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
         and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
       order by e.next_attempt_at, e.id limit 200000) e
- where e.is_head and e.id > $1::uuid
+ where e.untaken and e.id > $1::uuid
  order by e.id limit $2) order by id limit $2
 )
 select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, coalesce(e.parked_reason, case when e.failure_count = 0 then 'no_relay' else '' end),
@@ -4021,7 +4029,7 @@ select b.position - 1, x.id, x.bytes
                  then n.id = b.item or coalesce(case when strpos(n.payload::text, '"subscription"') > 0
                     then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, '') = coalesce((select coalesce(case when strpos(n.payload::text, '"subscription"') > 0
                     then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, '') from "notifyq".notifications n where n.id = b.item), '') end
-        and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+        and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -4055,7 +4063,7 @@ with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timest
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -4085,7 +4093,7 @@ with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timest
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -4121,7 +4129,7 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
 
 -- name: store.findStaleSQL
 select q.id, case when q.status = 0 and q.expires_at is null and q.on_ambiguous & 2 > 0
-                  then (select not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+                  then (select not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -4136,7 +4144,7 @@ select q.tenant, q.id
          where q.status = 0 and q.channel = $1 and q.priority = $2 and q.next_attempt_at <= statement_timestamp()
          order by q.next_attempt_at desc limit $4) q
  where $3::text[] && array[q.tenant, $5::text]
-   and (select coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+   and (select coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -4959,10 +4967,10 @@ with i as materialized (
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated) j
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated from i
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
      where case when not $4::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
     on conflict (tenant, idempotency_key) do nothing
@@ -4979,14 +4987,14 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated) j
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
-    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated from i
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
+    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us
@@ -5061,10 +5069,10 @@ with i as materialized (
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated) j
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated from i
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
      where case when not $4::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0 and ($4::boolean or (
            select case when l.tenant = '' then (
@@ -5089,9 +5097,9 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated) j
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
-    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated from i
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
+    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0 and ($4::boolean or (
            select case when l.tenant = '' then (
@@ -5102,9 +5110,9 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
              from "notifyq".tenant_limits l
             where l.tenant = any(array['', i.tenant]) and (l.backlog > 0 or l.horizon_us > 0)
             order by l.tenant limit 1) is not true)
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us
@@ -5218,16 +5226,16 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select i.tail::uuid, i.due_at, 
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6)), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
@@ -5267,25 +5275,25 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
     select * from (select i.tail::uuid, i.due_at, 
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6)), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
             where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
        and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
@@ -5324,14 +5332,14 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
@@ -5372,23 +5380,23 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
     select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
             where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
        and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
@@ -5428,14 +5436,14 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
@@ -5475,23 +5483,23 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
     select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
             where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
        and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
@@ -5537,7 +5545,7 @@ select
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from "notifyq".notifications n
@@ -5574,7 +5582,7 @@ insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenan
 on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.jobWithOptionsValuesSQL
-insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text, $16::text, $17::text, $18::text, $19::boolean, $20::text, $21::bigint, $22::integer, $23::text, $24::boolean)
+insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text, $16::text, $17::text, $18::text, $19::boolean, $20::text, $21::bigint, $22::integer, $23::text, $24::boolean, $25::bigint)
 on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.jobsByKeySQL
@@ -5584,7 +5592,7 @@ select
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from "notifyq".notifications n
@@ -5608,7 +5616,7 @@ select
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from found f
@@ -5624,7 +5632,7 @@ select
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from "notifyq".notifications n
@@ -5722,7 +5730,7 @@ select a.class in ('timeout', 'ambiguous') and exists (select from "notifyq".not
 
 -- name: store.latestFailuresOfTenantSQL
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
-       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -5742,7 +5750,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
 
 -- name: store.latestFailuresSQL
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
-       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -5804,7 +5812,7 @@ with job as materialized (
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
            from "notifyq".notifications n
@@ -5874,7 +5882,7 @@ with mine as materialized (
     select q.id from "notifyq".notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & 1 > 0, n.templated is true, n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       n.priority, n.max_attempts, n.on_ambiguous & 1 > 0, n.templated is true, n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -6004,15 +6012,15 @@ with wanted as materialized (
     select unnest(array[n.id, n.fallback_id] || n.shared_fallbacks) as id from "notifyq".notifications n where n.id = any($1::uuid[])
 ), mine as materialized (
     select x.* from wanted cross join lateral (
-        select q.id, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+        select q.id, greatest(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') as expiry
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second'), n.scheduled_at + interval '1 microsecond') as expiry
           from "notifyq".notification_queue q join "notifyq".notifications n on n.id = any(array[q.id])
-         where q.id = wanted.id and n.expires_at is null and not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+         where q.id = wanted.id and n.expires_at is null and not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -6148,6 +6156,9 @@ with back as (
 )
 select id from back;
 
+-- name: store.movedTenantsSQL
+select l.tenant from "notifyq".tenant_limits l where l.tenant = any($1::text[]) and l.moved_at is not null;
+
 -- name: store.namedFormsSQL
 select distinct on (n.recipient_key) n.recipient_key, n.recipient
   from "notifyq".notifications n
@@ -6231,7 +6242,7 @@ select k.id, q.id from unnest($1::uuid[]) k (id)
 select not exists (select from "notifyq".outbox_events) and not exists (select from "notifyq".tenant_purges)
    and exists (select from "notifyq".notification_queue q
                 where q.status = 0 and q.next_attempt_at <= statement_timestamp()
-                  and exists (select from "notifyq".notifications n where n.id = q.id and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+                  and exists (select from "notifyq".notifications n where n.id = q.id and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -6274,7 +6285,7 @@ values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + 
 
 -- name: store.operatorFailuresSQL
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
-       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -6537,7 +6548,7 @@ select date_bin($3::bigint * interval '1 microsecond', m.minute, timestamptz '20
  order by 1, 2;
 
 -- name: store.overdueEventsSQL
-select e.next_attempt_at, e.id, e.order_key is not null and e.failure_count = 0 from "notifyq".outbox_events e
+select e.next_attempt_at, e.id, (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 from "notifyq".outbox_events e
  where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
    and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = $1::text
@@ -7563,6 +7574,16 @@ select r.job_id, r.key, r.occurred_at, r.received_at, coalesce(r.suppress_for_us
 -- name: store.recordErasureSQL
 select "notifyq".record_erasure($1::text[], $2::text, $3::text, $4::text, $5::integer);
 
+-- name: store.recordRepetitionsSQL
+with mine as materialized (
+    select o.id, r.written_at
+      from (select r.id, max(r.written_at) as written_at from unnest($1::uuid[], $2::timestamptz[]) as r(id, written_at) group by r.id order by r.id) r
+     cross join lateral (select o.id from "notifyq".notification_outcomes o where o.id = r.id for update) o
+)
+update "notifyq".notification_outcomes o set repeated_at = greatest(o.repeated_at, mine.written_at)
+  from mine where o.id = any(array[mine.id])
+returning o.id;
+
 -- name: store.recordingPrelude.before17
 select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
@@ -7771,7 +7792,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -7799,7 +7820,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -7983,7 +8004,7 @@ with chosen as materialized (
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -8031,7 +8052,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -8080,7 +8101,7 @@ with chosen as materialized (
            n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous
       from "notifyq".notification_outcomes o
       join "notifyq".notifications n on n.id = any(array[o.id])
-     where o.id = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant = $2) and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+     where o.id = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant = $2) and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -8116,7 +8137,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
            n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous
       from "notifyq".notification_outcomes o
       join "notifyq".notifications n on n.id = any(array[o.id])
-     where o.id = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant = $2) and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+     where o.id = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant = $2) and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -8162,7 +8183,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -8190,7 +8211,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -9011,7 +9032,7 @@ with waiting as materialized (
     select id, due, due - greatest(lag(due, 1, due) over (order by due, id), last_redriven_at) as gap from waiting
 ), planned as materialized (
     select id, statement_timestamp() + sum(gap) over (order by due, id) as due,
-           case when ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (select coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           case when ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (select coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -9302,7 +9323,7 @@ select
        coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
        coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
        coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
-       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at), case when n.sensitive then 'null' else n.payload end, (n.on_ambiguous >= 4 and n.erased_at is null) and n.sensitive is null
   from "notifyq".notifications n
@@ -9430,7 +9451,7 @@ with due as (
     update "notifyq".notification_queue q
        set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
      where q.id = $1::uuid and q.status + 0 = 0 and ($2::text is null or q.tenant = $2)
-       and (select coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and (select coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -9449,7 +9470,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     update "notifyq".notification_queue q
        set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
      where q.id = $1::uuid and q.status + 0 = 0 and ($2::text is null or q.tenant = $2)
-       and (select coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and (select coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -10025,7 +10046,7 @@ with chosen as materialized (
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -10069,7 +10090,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -10220,7 +10241,7 @@ select s.job_id, s.finished_at,
 
 -- name: store.takeOldSQL
 with walk as materialized (
-    select o.id, o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
+    select o.id, greatest(o.finished_at, o.repeated_at) < statement_timestamp() - $2::bigint * interval '1 microsecond' as old
       from "notifyq".notification_outcomes o
      where o.id > $1
        and o.id < (lpad(to_hex(((extract(epoch from statement_timestamp()) * 1000000)::bigint - $2::bigint) / 1000), 12, '0') || repeat('0', 20))::uuid
@@ -10232,7 +10253,7 @@ with walk as materialized (
       left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
                                 case when n.fallback_id is not null then n.shared_fallbacks end as siblings
                            from "notifyq".notifications n where n.id = walk.id and walk.old offset 0) n on true
-     where walk.old and o.finished_at < statement_timestamp() - $2::bigint * interval '1 microsecond'
+     where walk.old and greatest(o.finished_at, o.repeated_at) < statement_timestamp() - $2::bigint * interval '1 microsecond'
        and not exists (select from "notifyq".notification_queue q where q.id = any(n.carrier || n.siblings) offset 0)
        and not exists (select from "notifyq".notification_outcomes c
                         where c.id = any(n.carrier || n.siblings) and c.status + 0 in (3, 4)
@@ -10556,9 +10577,9 @@ select x.id, j.tenant, j.status = 1
 select coalesce(sum(s.heads), 0)::bigint, coalesce(bool_or(s.heads > 0 and s.events = $2::bigint), false), min(s.since)
   from unnest($1::text[]) as t(topic)
  cross join lateral (
-     select count(*) as events, count(*) filter (where e.is_head) as heads, min(e.created_at) filter (where e.is_head) as since
+     select count(*) as events, count(*) filter (where e.untaken) as heads, min(e.created_at) filter (where e.untaken) as since
        from (
-     select e.id, e.created_at, e.order_key is not null and e.failure_count = 0 as is_head from "notifyq".outbox_events e
+     select e.id, e.created_at, (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 as untaken from "notifyq".outbox_events e
       where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
         and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = t.topic
@@ -10654,7 +10675,7 @@ select coalesce(array_agg(id) filter (where waiting), '{}'), coalesce(array_agg(
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
        case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
                     then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
-                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)

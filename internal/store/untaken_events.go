@@ -1,10 +1,11 @@
 package store
 
-// An untaken head is an ordered event that has been due for 30 s, and whose topic no relay takes. Callers say which topics
-// those are. Such heads have no index of their own, because every ordered event would pay for it.
+// An untaken event is an ordered event or a forwarded request that has been due for 30 s, and whose topic no relay takes. Callers
+// say which topics those are. Such events have no index of their own, because every ordered event would pay for it.
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,19 +17,19 @@ import (
 )
 
 const (
-	isOverdueSQL     = inTopicIndexSQL + ` and e.next_attempt_at <= statement_timestamp() - ` + processTTL
-	isUntriedHeadSQL = `e.order_key is not null and e.failure_count = 0`
+	isOverdueSQL    = inTopicIndexSQL + ` and e.next_attempt_at <= statement_timestamp() - ` + processTTL
+	mayBeUntakenSQL = `(e.order_key is not null or ` + isForwardedSQL + `) and e.failure_count = 0`
 
 	isDiscardableTemplate = hasFailedSQL + `
-        or ` + isUntriedHeadSQL + ` and ` + isOverdueSQL + `
+        or ` + mayBeUntakenSQL + ` and ` + isOverdueSQL + `
        and ` + indexedTopicSQL + ` = any({untaken}::text[])`
 
-	// stuckReasonSQL is the reason and the last error of an event that has failed, is parked or is an untaken head.
+	// stuckReasonSQL is the reason and the last error of an event that has failed, is parked or is untaken.
 	stuckReasonSQL = `coalesce(e.parked_reason, case when e.failure_count = 0 then 'no_relay' else '' end),
        case when e.parked_at is null and e.failure_count = 0 then 'no running relay takes this topic' else coalesce(e.last_error, '') end`
 
 	overdueOfTopicSQL = `
-     select e.id, e.created_at, ` + isUntriedHeadSQL + ` as is_head from @outbox_events e
+     select e.id, e.created_at, ` + mayBeUntakenSQL + ` as untaken from @outbox_events e
       where ` + isOverdueSQL + `
         and ` + indexedTopicSQL + ` = t.topic
       order by e.next_attempt_at, e.id`
@@ -37,7 +38,7 @@ const (
 	untakenPageSQL = `
 select e.id from unnest($4::text[]) as t(topic)
  cross join lateral (` + overdueOfTopicSQL + ` limit 200000) e
- where e.is_head and e.id > $1::uuid
+ where e.untaken and e.id > $1::uuid
  order by e.id limit $2`
 )
 
@@ -49,11 +50,17 @@ var untakenKeysSQL = register(`
 select coalesce(sum(s.heads), 0)::bigint, coalesce(bool_or(s.heads > 0 and s.events = $2::bigint), false), min(s.since)
   from unnest($1::text[]) as t(topic)
  cross join lateral (
-     select count(*) as events, count(*) filter (where e.is_head) as heads, min(e.created_at) filter (where e.is_head) as since
+     select count(*) as events, count(*) filter (where e.untaken) as heads, min(e.created_at) filter (where e.untaken) as since
        from (` + overdueOfTopicSQL + ` limit $2::bigint) e) s`)
+
+// withoutRequests returns the topics whose untaken events are heads.
+func withoutRequests(untaken []topics.Topic) []topics.Topic {
+	return slices.DeleteFunc(slices.Clone(untaken), topics.Topic.IsForwarded)
+}
 
 // UntakenKeys counts the untaken heads in a sample, which the topics share equally.
 func (s *Store) UntakenKeys(ctx context.Context, pool *pgxpool.Pool, untaken []topics.Topic) (BlockedKeys, error) {
+	untaken = withoutRequests(untaken)
 	if len(untaken) == 0 {
 		return BlockedKeys{}, nil
 	}
@@ -67,27 +74,27 @@ func (s *Store) UntakenKeys(ctx context.Context, pool *pgxpool.Pool, untaken []t
 }
 
 var overdueEventsSQL = register(`
-select e.next_attempt_at, e.id, ` + isUntriedHeadSQL + ` from @outbox_events e
+select e.next_attempt_at, e.id, ` + mayBeUntakenSQL + ` from @outbox_events e
  where ` + isOverdueSQL + `
    and ` + indexedTopicSQL + ` = $1::text
    and (e.next_attempt_at, e.id) > ($2::timestamptz, $3::uuid)
  order by e.next_attempt_at, e.id limit $4`)
 
-// forEachUntaken passes the IDs of all untaken heads of a topic to do, in batches.
+// forEachUntaken passes the IDs of all untaken events of a topic to do, in batches.
 func (s *Store) forEachUntaken(ctx context.Context, pool *pgxpool.Pool, topic topics.Topic, do func(ids []uuid.UUID) error) error {
 	var after Cursor
 	for {
-		var heads []uuid.UUID
+		var untaken []uuid.UUID
 		scanned := 0
 		scan := func(row pgx.CollectableRow) error {
-			var isHead bool
-			if err := row.Scan(timeScanner{&after.At}, &after.ID, &isHead); err != nil {
+			var isUntaken bool
+			if err := row.Scan(timeScanner{&after.At}, &after.ID, &isUntaken); err != nil {
 				return err
 			}
 
 			scanned++
-			if isHead {
-				heads = append(heads, after.ID)
+			if isUntaken {
+				untaken = append(untaken, after.ID)
 			}
 			return nil
 		}
@@ -99,8 +106,8 @@ func (s *Store) forEachUntaken(ctx context.Context, pool *pgxpool.Pool, topic to
 			return err
 		}
 
-		if len(heads) > 0 {
-			if err := do(heads); err != nil {
+		if len(untaken) > 0 {
+			if err := do(untaken); err != nil {
 				return err
 			}
 		}
@@ -110,11 +117,11 @@ func (s *Store) forEachUntaken(ctx context.Context, pool *pgxpool.Pool, topic to
 	}
 }
 
-// maxHeadTopics bounds TopicsOfHeads, because an application may put an ID into its topics.
-const maxHeadTopics = 100_000
+// maxUntakenTopics bounds MayBeUntaken, because an application may put an ID into its topics.
+const maxUntakenTopics = 100_000
 
-// TopicsOfHeads returns the topics that may have a due head. These are all that have due events, unless no event is ordered.
-func (s *Store) TopicsOfHeads(ctx context.Context, pool *pgxpool.Pool) ([]topics.Topic, error) {
+// MayBeUntaken returns the topics that have due events, unless no event is ordered or forwarded.
+func (s *Store) MayBeUntaken(ctx context.Context, pool *pgxpool.Pool) ([]topics.Topic, error) {
 	var hasOrdered bool
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(hasOrderedEventsSQL)).QueryRow(scanInto(&hasOrdered))
@@ -122,13 +129,18 @@ func (s *Store) TopicsOfHeads(ctx context.Context, pool *pgxpool.Pool) ([]topics
 	if err != nil {
 		return nil, err
 	}
-	if !hasOrdered {
+
+	hasForwarded, err := s.HasForwarded(ctx, pool)
+	if err != nil {
+		return nil, err
+	}
+	if !hasOrdered && !hasForwarded {
 		return nil, nil
 	}
 
 	var due []topics.Topic
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		s.queueDueTopics(b, maxHeadTopics, func(topic topics.Topic, _ time.Time) { due = append(due, topic) })
+		s.queueDueTopics(b, maxUntakenTopics, func(topic topics.Topic, _ time.Time) { due = append(due, topic) })
 	})
 	return due, err
 }

@@ -20,6 +20,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/forward"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -339,6 +341,114 @@ func TestReplayedRequestCreatesNoSecondJob(t *testing.T) {
 	require.Zero(t, b.count("@notifications"))
 	requireRequestRefused(t, b.storeRequests(request)[0], "last purge")
 	require.NoError(t, b.storeRequests(b.requestOfAge(0, tenantJob("acme", "c")))[0])
+}
+
+func TestReplayOfARepeatedKeyCreatesNoSecondJob(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	n := email("order")
+	require.Equal(t, []error{nil, nil}, b.storeRequests(b.requestsTo("north", n, email("other"))...))
+	b.runDue(b.config(accepting()))
+
+	// The service writes the key again, an hour before retention would delete its job.
+	b.exec(`update @notification_outcomes set finished_at = now() - interval '23 hours'`)
+	repeated := b.requestOfAge(0, n)
+	require.Equal(t, []error{nil, nil}, b.storeRequests(repeated, repeated))
+
+	require.Equal(t, 1, b.pruneAfter(2*time.Hour), "only the other job")
+	require.NoError(t, b.storeRequests(b.requestOfAge(2*time.Hour, n))[0])
+	require.Zero(t, b.count("@notification_queue"))
+
+	require.Equal(t, 1, b.pruneAfter(23*time.Hour), "a replay does not restart the retention")
+	requireRequestRefused(t, b.storeRequests(b.requestOfAge(25*time.Hour, n))[0], "MaxAge")
+}
+
+// pruneAfter lets time pass for the finished jobs, and returns how many of them a retention of a day then deletes.
+func (b *bundle) pruneAfter(d time.Duration) int {
+	b.t.Helper()
+	// Retention also reads the time in a job's ID, so the day passes in the columns instead.
+	const shift = `update @notification_outcomes set finished_at = finished_at + $1, repeated_at = repeated_at + $1`
+	b.exec(shift, 24*time.Hour-d)
+	defer b.exec(shift, -24*time.Hour)
+
+	c := core.Of(b.client)
+	pruned, err := c.Store.PruneJobs(b.t.Context(), c.Pool, uuid.Nil, -time.Second, 100)
+	require.NoError(b.t, err)
+	return pruned.Deleted
+}
+
+func TestRepeatedKeyIsRetriedIfRetentionDeletesItsJobFirst(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	n := email("order")
+	require.NoError(t, b.storeRequests(b.requestOfAge(0, n))[0])
+	b.runDue(b.config(accepting()))
+
+	c := core.Of(b.client)
+	_, err := c.Store.ArchiveJobs(t.Context(), c.Pool, uuid.Nil, -time.Second, 100, func(pgx.Tx, []store.Archived) error {
+		results := b.storeRequests(b.requestsTo("north", n, email("other"))...)
+		require.Error(t, results[0], "a later replay would send it")
+		require.False(t, notifyq.IsPermanent(results[0]))
+		require.NoError(t, results[1])
+		return nil
+	})
+	require.NoError(t, err)
+}
+
+func TestTimeInTransitCountsTowardsAPolicysExpiry(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	expireAfter := func(d time.Duration) {
+		require.NoError(t, b.client.Policies().Set(t.Context(), "code", notifyq.Policy{ExpireAfter: d}, operator))
+	}
+	code := func(key string, age time.Duration, sendAt time.Time) notifyq.Event {
+		n := email(key)
+		n.Category = "code"
+		n.SendAt = sendAt
+		n.Fallback = &notifyq.Fallback{Channel: notifyq.ChannelEmail, Recipient: "other@example.test", Payload: n.Payload}
+		return b.requestOfAge(age, n)
+	}
+
+	expireAfter(time.Hour)
+	require.Equal(t, make([]error, 4), b.storeRequests(
+		code("late", 45*time.Minute, time.Time{}),
+		code("later", 55*time.Minute, time.Time{}),
+		code("prompt", 0, time.Time{}),
+		code("scheduled", 55*time.Minute, time.Now().Add(-time.Minute)),
+	))
+
+	require.NoError(t, notifyqtest.Advance(t.Context(), b.Pool, b.Schema, 10*time.Minute))
+	expireAfter(50 * time.Minute) // which "later" had passed before it arrived
+	b.runDue(b.config(accepting()))
+
+	const keys = `select array_agg(n.idempotency_key order by n.idempotency_key) from @notifications n join @notification_outcomes o using (id) where `
+	require.Equal(t, []string{"prompt", "scheduled"}, one[[]string](b, keys+"o.status = 2"))
+	require.Equal(t, []string{"late", "later"}, one[[]string](b, keys+"o.reason = 'expired' and n.fallback_for is null"))
+}
+
+func TestRequestsForAMisspelledDatabaseCanBeDiscarded(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ctx := t.Context()
+	ids := b.publishAll(b.requestsTo("nroth", emails("order", 3)...))
+	topic, _ := forward.Topics("nroth")
+
+	b.relay(acknowledging())
+	b.awaitRegistered(1)
+	require.ErrorIs(t, b.client.DiscardEvent(ctx, ids[0], operator), notifyq.ErrNotDiscardable, "its relay may be starting")
+
+	b.ageRelays(3)
+	require.Contains(t, fmt.Sprint(b.health(b.client, "warning no_relay").Problems), "discard")
+	require.Empty(t, b.blocked())
+
+	listed := b.failingEvents(topic)
+	require.Len(t, listed, 3)
+	require.Equal(t, notifyq.ParkedNoRelay, listed[0].Reason)
+
+	require.NoError(t, b.client.DiscardEvent(ctx, ids[0], operator))
+	_, err := b.client.DiscardEvents(ctx, b.countForDiscard(topic, 2))
+	require.NoError(t, err)
+	require.Zero(t, b.count("@outbox_events"))
 }
 
 func TestShorterRetentionLimitsTheAgeOfRequests(t *testing.T) {
