@@ -199,6 +199,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 		}
 		batch[i] = c.normalizeReport(&reports[i])
 		batch[i].Repeated = hop.Repeated
+		batch[i].HasNext = hop.HasNext
 	}
 
 	if len(batch) <= maxSharedReports {

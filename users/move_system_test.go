@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/unsubscribe"
@@ -46,7 +47,7 @@ func (m *move) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, 
 	return notifyq.Receipt{ProviderID: "a-unique-message-of-" + d.Tenant}, nil
 }
 
-// newMove gives acme and bolt a job and events. The tenant people has only a user, and limited has only limits.
+// newMove gives acme, bolt and the empty tenant a job and events. The tenant people has only a user, and limited has only limits.
 func newMove(t *testing.T) *move {
 	ctx := t.Context()
 	m := &move{from: newApp(t, users.Via{Channel: email}), mail: map[string]notifyq.Delivery{}}
@@ -56,7 +57,7 @@ func newMove(t *testing.T) *move {
 	require.NoError(t, m.from.queue.Limits().Set(ctx, "limited", notifyq.TenantLimits{Paused: true}, op))
 	m.from.tenant("people").put(person("zoe", "zoe@example.com"))
 
-	for _, tenant := range []string{"acme", "bolt"} {
+	for _, tenant := range []string{"", "acme", "bolt"} {
 		_, err := m.from.queue.ForTenant(tenant).Schedule(ctx, offer())
 		require.NoError(t, err)
 		m.from.run(0)
@@ -182,16 +183,15 @@ func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 	m.from.run(0)
 
 	batch := []string{
+		complaint("", "ann@example.com"),
 		complaint("acme", "ann@example.com"),
 		complaint("bolt", "ann@example.com"),
 		complaint("late", "ann@example.com"),
 		`{"kind":"complained","channel":"EMAIL","providerId":"a-unique-message-of-bolt","address":"cc@example.com"}`,
 		`{"kind":"complained","channel":"EMAIL","address":"unknown@example.com"}`,
 	}
-	require.Equal(t, http.StatusOK, report(old, batch...), "a 410 could make the vendor disable the webhook")
-	require.Zero(t, m.to.count("suppressions"))
-
 	require.Equal(t, http.StatusOK, report(proxy, batch...))
+	require.Zero(t, m.from.count("suppressions where tenant = 'bolt'"))
 	require.Equal(t, 2, m.to.count("suppressions"))
 	require.Equal(t, 2, m.to.count("suppressions where tenant = 'bolt'"))
 	require.Equal(t, 2, m.from.count("suppressions where tenant in ('acme', 'late')"))
@@ -200,6 +200,17 @@ func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 	require.NoError(t, err)
 	m.to.worker.UnsubscribeURL = "https://new.example.com/unsubscribe"
 	require.Empty(t, m.to.run(0))
+
+	// A search of recent jobs no longer finds this one.
+	queue := core.Of(m.to.queue)
+	_, err = queue.Store.PruneJobs(t.Context(), queue.Pool, uuid.Nil, -time.Second, 100)
+	require.NoError(t, err)
+
+	bounce := `{"kind":"bounced","channel":"EMAIL","providerId":"a-unique-message-of-bolt","address":"gone@example.com"}`
+	require.Equal(t, http.StatusOK, report(proxy, bounce+strings.Repeat(" ", 1<<20)))
+	require.Equal(t, 3, m.to.count("suppressions"))
+
+	require.Equal(t, http.StatusOK, report(old, batch...), "without the proxy, a 410 could make the vendor disable the webhook")
 
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer broken.Close()
@@ -211,8 +222,8 @@ func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 	bolt := moveOut(m.to, "'{bolt}'")
 	chain := startProxy(t, old, servePublic(m.to), servePublic(bolt))
 	require.Equal(t, http.StatusOK, report(chain, complaint("bolt", "bcc@example.com"), complaint("late", "cc@example.com")))
-	require.Equal(t, 3, bolt.count("suppressions"))
-	require.Equal(t, 3, bolt.count("suppressions where tenant = 'bolt'"))
+	require.Equal(t, 4, bolt.count("suppressions"))
+	require.Equal(t, 4, bolt.count("suppressions where tenant = 'bolt'"))
 	require.Zero(t, m.to.count("suppressions"))
 }
 
@@ -350,7 +361,9 @@ func startProxy(t *testing.T, apis ...string) (url string) {
 	require.NoError(t, err)
 	defer socket.Close()
 
+	// The worker process of nginx drops root's privileges, and must reach its temporary files.
 	dir := t.TempDir()
+	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), rule), 0o600))
 
 	cmd := exec.CommandContext(t.Context(), "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")

@@ -72,10 +72,11 @@ insert into tenant_limits (tenant, updated_at, moved_at, backlog) select tenant,
 insert into moved_users (ref, tenant) select ref, tenant from users where tenant <> '' and (:gone) on conflict do nothing;
 
 -- Without its job's owner, a late complaint would suppress the address for all tenants. Waiting jobs count too, because their
--- reports may still come here.
+-- reports may still come here. The new database also indexes its own provider IDs, because it gets only one try at a repeated report.
 insert into job_owners (id, finished_at, tenant, channel, category, provider_id_hash)
 select n.id, now(), n.tenant, n.channel, n.category, sha256(convert_to(o.provider_id, 'UTF8'))
-  from gone join notifications n using (id) left join notification_outcomes o using (id)
+  from notifications n left join notification_outcomes o using (id)
+ where n.id in (select id from gone) or (o.provider_id is not null and exists (select from leaving where tenant = ''))
     on conflict do nothing;
 
 -- Events follow their tenant. Forwarded requests stay with the empty tenant, because their relays read the old database.

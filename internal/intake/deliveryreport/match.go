@@ -257,8 +257,7 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 	// An unauthenticated report counts only if its address can be checked against a job. It can never lift a suppression.
 	forgeable := job == nil || job.Erased || r.Address == "" || effects[r.Kind].lifts != ""
 	otherTenant := owner != nil && !r.allowsTenant(owner.Tenant)
-	otherDatabase := r.Repeated && (r.Moved || (owner == nil && r.Tenant == nil))
-	if (forgeable && !r.Authenticated) || otherTenant || otherDatabase {
+	if (forgeable && !r.Authenticated) || otherTenant || r.belongsElsewhere(owner) {
 		r.Result = Ignored
 		return
 	}

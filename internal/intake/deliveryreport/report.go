@@ -16,8 +16,9 @@ type Report struct {
 	store.Report
 	EventID string
 
-	// Repeated means that another database has had the report, so it is ignored unless it concerns a tenant of this one.
-	Repeated bool
+	// A proxy may pass the report through several databases. Each then ignores what belongs to another.
+	Repeated bool // an earlier one has had it
+	HasNext  bool // a later one gets it if its tenant has moved
 
 	// International, if set, returns the canonical international form of a national phone number, or "".
 	International func(channel, recipient string) string
@@ -82,6 +83,16 @@ func (r *Report) tenant() *string {
 		return &r.owner.Tenant
 	}
 	return r.Tenant
+}
+
+// belongsElsewhere reports whether another database of the proxy stores the report. The first keeps those without a tenant.
+func (r *Report) belongsElsewhere(owner *store.Owner) bool {
+	if r.Moved {
+		return r.Repeated || r.HasNext
+	}
+
+	hasTenant := r.Tenant != nil || (owner != nil && owner.Tenant != "")
+	return r.Repeated && !hasTenant
 }
 
 // eventKey identifies the event at its source.
