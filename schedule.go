@@ -295,7 +295,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		}
 
 		job.TraceContext = cmp.Or(forwarded[i].Trace, trace)
-		if job.Category != "" { // only a policy's expiry needs it
+		if job.Category != "" || job.DigestWindow > 0 { // a fallback's deadline starts again, as after a worker's outage
 			job.Transit = forwarded[i].Transit
 		}
 		return job, cmp.Or(err, forwarded[i].Refusal)

@@ -174,7 +174,7 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 	for i := range batch {
 		*batch[i].result = classify(scheduled[i].Err)
 	}
-	return core.Of(r.client).DatabaseError("keep jobs", r.keepRepeated(ctx, batch, scheduled))
+	return nil
 }
 
 func (r *Receiver) checkChannels(n *notifyq.Notification) error {
@@ -191,7 +191,7 @@ func (r *Receiver) checkChannels(n *notifyq.Notification) error {
 
 // classify marks the error of one request.
 func classify(err error) error {
-	if isOverLimit(err) || errors.Is(err, errClockAhead) {
+	if isOverLimit(err) || errors.Is(err, errClockAhead) || errors.Is(err, errJobChanged) {
 		return notifyq.Rejected(err)
 	}
 	return notifyq.Permanent(err)

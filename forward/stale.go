@@ -4,11 +4,9 @@ package forward
 // that retention or a purge may have deleted its job. A request that is younger than its key's job makes retention keep that job.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -43,12 +41,20 @@ func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.F
 		return nil, err
 	}
 
+	missed, err := r.keepRepeated(ctx, batch, states)
+	if err != nil {
+		return nil, err
+	}
+
 	details := make([]core.Forwarded, len(batch))
 	for i := range batch {
 		details[i] = core.Forwarded{
 			Trace:   batch[i].trace,
 			Transit: batch[i].dueFor(states[i].Now),
 			Refusal: batch[i].checkFresh(&states[i], maxAge),
+		}
+		if missed[states[i].JobID] {
+			details[i].Refusal = errJobChanged
 		}
 	}
 	return details, nil
@@ -62,7 +68,7 @@ func (r *request) checkFresh(state *store.ForwardedState, maxAge time.Duration) 
 	age := state.Now.Sub(r.writtenAt)
 
 	switch {
-	case state.KeyUsed: // its job may be deleted before the insert
+	case state.JobID != uuid.Nil: // its job may be deleted before the insert
 		return notifyq.ErrKeyReused
 	case state.Purging:
 		return notifyq.ErrTenantPurging
@@ -83,49 +89,36 @@ func (r *request) checkFresh(state *store.ForwardedState, maxAge time.Duration) 
 var errJobChanged = errors.New("forward: the job with the request's key has just been redriven or deleted")
 
 // keepRepeated restarts the retention of the jobs that had finished when a request repeated their key. Otherwise, that request
-// could still be fresh after its job is deleted.
-func (r *Receiver) keepRepeated(ctx context.Context, batch []received, scheduled []notifyq.Scheduled) error {
-	latest := time.Now().Add(r.cfg.MaxAge) // a wrong clock must not keep a job forever
+// could still be fresh after its job is deleted. It returns the jobs that it was too late for.
+func (r *Receiver) keepRepeated(ctx context.Context, batch []received, states []store.ForwardedState) (map[uuid.UUID]bool, error) {
+	c := core.Of(r.client)
 
 	var repetitions []store.Repetition
-	var results []*error
-	for i := range batch {
-		if !scheduled[i].Replayed || outlives(&scheduled[i].Job, batch[i].writtenAt) {
+	missed := make(map[uuid.UUID]bool)
+	for i, state := range states {
+		otherTenant := c.Tenant != nil && *c.Tenant != batch[i].Tenant
+		if otherTenant || state.KeptSince.IsZero() {
 			continue
 		}
 
-		repetition := store.Repetition{JobID: scheduled[i].ID, WrittenAt: batch[i].writtenAt}
-		if repetition.WrittenAt.After(latest) {
-			repetition.WrittenAt = latest
+		// A wrong clock must not keep a job forever. The database rounds to microseconds.
+		ahead := min(batch[i].writtenAt.Sub(state.Now), r.cfg.MaxAge)
+		writtenAt := state.Now.Add(ahead).Truncate(time.Microsecond)
+		if writtenAt.After(state.KeptSince) {
+			repetitions = append(repetitions, store.Repetition{JobID: state.JobID, WrittenAt: writtenAt})
+			missed[state.JobID] = true
 		}
-		repetitions = append(repetitions, repetition)
-		results = append(results, batch[i].result)
-	}
-	if len(repetitions) == 0 {
-		return nil
 	}
 
-	c := core.Of(r.client)
 	kept, err := c.Store.RecordRepetitions(ctx, c.Pool, repetitions)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
-	for i, repetition := range repetitions {
-		if !slices.Contains(kept, repetition.JobID) {
-			*results[i] = notifyq.Rejected(errJobChanged)
-		}
+	for _, id := range kept {
+		delete(missed, id)
 	}
-	return nil
-}
-
-// outlives reports whether job finished after t, or has not finished. The zero Job has been deleted.
-func outlives(job *notifyq.Job, t time.Time) bool {
-	finishedAt := cmp.Or(job.SentAt, job.FailedAt, job.DeadLetteredAt, job.CancelledAt)
-	if finishedAt.IsZero() {
-		return job.ID != uuid.Nil
-	}
-	return finishedAt.After(t)
+	return missed, nil
 }
 
 // retention caches the shortest retention of jobs among the workers.

@@ -52,7 +52,8 @@ type ForwardedKey struct {
 // ForwardedState is what decides whether a request is stale.
 type ForwardedState struct {
 	Now         time.Time
-	KeyUsed     bool
+	JobID       uuid.UUID // of the job that has the key, if any
+	KeptSince   time.Time // from when that job's retention counts; zero until it has finished
 	Purging     bool
 	PurgedAt    time.Time     // when the tenant's last purge ended
 	ExpireAfter time.Duration // of the category's policy
@@ -66,10 +67,11 @@ var forwardedKeyColumns = columns[ForwardedKey]{
 
 // All is read in one snapshot, and the clock after it. If a job has been deleted, the purge or the time therefore shows why.
 var forwardedStatesSQL = register(`
-select n.position - 1, (select clock_timestamp()),
-       exists (select from @notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0),
+select n.position - 1, (select clock_timestamp()), j.id,
+       (select greatest(o.finished_at, o.repeated_at) from @notification_outcomes o where o.id = j.id),
        p.started_at is not null and p.finished_at is null, p.finished_at, coalesce(`+expireAfterSQL+`, 0)
   from unnest({arrays}) with ordinality as n({columns}, position)
+  left join lateral (select j.id from @notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
   left join lateral (select p.started_at, p.finished_at from @tenant_purges p where p.tenant = n.tenant offset 0) p on true`,
 	forwardedKeyColumns.placeholders(1)...)
 
@@ -79,10 +81,13 @@ func (s *Store) ForwardedStates(ctx context.Context, pool *pgxpool.Pool, keys []
 	scan := func(row pgx.CollectableRow) error {
 		var state ForwardedState
 		var position, seconds int64
-		if err := row.Scan(&position, &state.Now, &state.KeyUsed, &state.Purging, timeScanner{&state.PurgedAt}, &seconds); err != nil {
+		var job pgtype.UUID
+		err := row.Scan(&position, &state.Now, &job, timeScanner{&state.KeptSince}, &state.Purging, timeScanner{&state.PurgedAt}, &seconds)
+		if err != nil {
 			return err
 		}
 
+		state.JobID = job.Bytes
 		state.ExpireAfter = time.Duration(seconds) * time.Second
 		states[position] = state
 		return nil
@@ -122,6 +127,10 @@ returning o.id`, repetitionColumns.placeholders(1)...)
 
 // RecordRepetitions restarts the retention of jobs. It returns those that are still finished and stored.
 func (s *Store) RecordRepetitions(ctx context.Context, pool *pgxpool.Pool, repetitions []Repetition) ([]uuid.UUID, error) {
+	if len(repetitions) == 0 {
+		return nil, nil
+	}
+
 	var kept []uuid.UUID
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(lockTimeoutSQL, strconv.FormatInt(ForwardedLockWait.Milliseconds(), 10))

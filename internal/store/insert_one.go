@@ -63,7 +63,7 @@ var insertOneSQL = func() map[insertKind]statement {
 				"{materialized}", "materialized", // the group is counted before the insert
 				"{subqueue}", `coalesce($5::text, @group_subqueue(j.tenant, j.group_name))`,
 				"{its subqueue}", `(select subqueue || ` + hookSuffixesSQL + ` from i n)`,
-				"{options}", ", n.digest_window_us",
+				"{options}", ", n.digest_window_us, n.transit_us",
 				"{window}", digestWindowSQL,
 			}
 		}

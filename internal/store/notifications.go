@@ -157,7 +157,9 @@ const idPrefixSQL = `(
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p`
 
-const digestWindowSQL = ` + coalesce(digest_window_us, 0) * interval '1 microsecond'`
+// digestWindowSQL mirrors Options.windowLeft.
+const digestWindowSQL = ` + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond'`
 
 const insertCommits = `num_nonnulls(` + committingSQL + `)`
 
@@ -175,7 +177,7 @@ func registerInsert(jobCols columns[NewJob], handedOff, committing string, parts
 	subqueue := "''"
 	window := ""
 	if len(jobCols) > len(newJobColumns) { // with options
-		options = ", n.group_name, n.digest_window_us, n.user_id, n.templated"
+		options = ", n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated"
 		window = digestWindowSQL
 		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '') || ` + hookSuffixesSQL
 	}
@@ -426,7 +428,7 @@ func (r *Inserted) setTimes(j *NewJob) {
 	if r.CreatedAt.After(r.ScheduledAt) {
 		r.NextAttemptAt = r.CreatedAt
 	}
-	r.NextAttemptAt = r.NextAttemptAt.Add(j.DigestWindow)
+	r.NextAttemptAt = r.NextAttemptAt.Add(j.windowLeft())
 }
 
 // dueAt returns the due time that insertSQL computes for the given creation time.

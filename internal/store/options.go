@@ -32,7 +32,7 @@ type Options struct {
 	User      string
 	Templated bool // the payload, or that of a digest's item, names a template; see content.IsTemplate
 
-	// Transit is how long a forwarded job with a category was due before it arrived.
+	// Transit is how long a forwarded job was due before it arrived. It is set only with a category or a digest.
 	Transit time.Duration
 
 	DigestKey    string
@@ -194,6 +194,11 @@ func (o *Options) HasOptions() bool { return *o != Options{} }
 
 // Guarded reports whether the job has a user or a template; see guardedFlag.
 func (o *Options) Guarded() bool { return o.User != "" || o.Templated }
+
+// windowLeft is how long a new item waits for its digest. A late one still waits 10 s, so that the rest of its backlog can join.
+func (o *Options) windowLeft() time.Duration {
+	return o.DigestWindow - min(o.Transit, max(o.DigestWindow-10*time.Second, 0))
+}
 
 // Superseded reports whether the job's fallback has taken its place.
 func (o *Options) Superseded() bool { return o.FallbackStarted && o.FallbackFor == uuid.Nil }

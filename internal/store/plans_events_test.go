@@ -312,9 +312,11 @@ func TestSystemPlansOfForwardedRequests(t *testing.T) {
 	keys := []ForwardedKey{{Key: "a"}, {Tenant: "acme", Key: "b", Category: "codes"}}
 	plans := map[string]planned{
 		"states": {
-			sql:   p.store.sql(forwardedStatesSQL),
-			args:  forwardedKeyColumns.args(keys),
-			reads: []string{"notifications_idempotency", "tenant_purges_pkey", "category_policies_pkey", "category_policies_expiry"},
+			sql:  p.store.sql(forwardedStatesSQL),
+			args: forwardedKeyColumns.args(keys),
+			reads: []string{
+				"notifications_idempotency", "notification_outcomes_pkey", "tenant_purges_pkey", "category_policies_pkey", "category_policies_expiry",
+			},
 		},
 		"repetitions": {
 			sql:   p.store.sql(recordRepetitionsSQL),

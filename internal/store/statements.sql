@@ -4404,8 +4404,8 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
 select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
 -- name: store.forwardedStatesSQL
-select n.position - 1, (select clock_timestamp()),
-       exists (select from "notifyq".notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0),
+select n.position - 1, (select clock_timestamp()), j.id,
+       (select greatest(o.finished_at, o.repeated_at) from "notifyq".notification_outcomes o where o.id = j.id),
        p.started_at is not null and p.finished_at is null, p.finished_at, coalesce(case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
@@ -4414,6 +4414,7 @@ select n.position - 1, (select clock_timestamp()),
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0)
   from unnest($1::text[], $2::text[], $3::text[]) with ordinality as n(tenant, idempotency_key, category, position)
+  left join lateral (select j.id from "notifyq".notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
   left join lateral (select p.started_at, p.finished_at from "notifyq".tenant_purges p where p.tenant = n.tenant offset 0) p on true;
 
 -- name: store.freePlansPrelude.before17
@@ -4974,10 +4975,11 @@ with i as materialized (
      where case when not $4::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us, n.transit_us
 )
 insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue)
-select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
+select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
@@ -4997,10 +4999,11 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us, n.transit_us
 )
 insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue)
-select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
+select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
@@ -5084,10 +5087,11 @@ with i as materialized (
             where l.tenant = any(array['', i.tenant]) and (l.backlog > 0 or l.horizon_us > 0)
             order by l.tenant limit 1) is not true)
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us, n.transit_us
 )
 insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue)
-select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
+select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
@@ -5115,10 +5119,11 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us, n.transit_us
 )
 insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue)
-select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
+select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous, created_at, (select subqueue || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end from i n)
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
@@ -5243,7 +5248,7 @@ with clock as materialized (
        and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
 ), open_channels as materialized (
     select t.channel from unnest((select $1::text[])) as t(channel)
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
@@ -5253,7 +5258,8 @@ with clock as materialized (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
-    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -5296,14 +5302,15 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
 ), open_channels as materialized (
     select t.channel from unnest((select $1::text[])) as t(channel)
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
 ), in_use as materialized (
     select null::integer as rules
 ), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
-    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -5347,7 +5354,7 @@ with clock as materialized (
        and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
 ), open_channels as materialized (
     select t.channel from unnest((select $1::text[])) as t(channel)
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
@@ -5357,7 +5364,8 @@ with clock as materialized (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
-    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -5399,14 +5407,15 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
 ), open_channels as materialized (
     select t.channel from unnest((select $1::text[])) as t(channel)
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
 ), in_use as materialized (
     select null::integer as rules
 ), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
-    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -5451,7 +5460,7 @@ with clock as materialized (
        and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
 ), open_channels as materialized (
     select t.channel from unnest((select $1::text[])) as t(channel)
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
@@ -5461,7 +5470,8 @@ with clock as materialized (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
-    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -5502,14 +5512,15 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
 ), open_channels as materialized (
     select t.channel from unnest((select $1::text[])) as t(channel)
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
 ), in_use as materialized (
     select null::integer as rules
 ), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
-    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
            created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
@@ -5889,7 +5900,8 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second'),
-       greatest(n.scheduled_at, n.created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', statement_timestamp()
+       greatest(n.scheduled_at, n.created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
+           * interval '1 microsecond', statement_timestamp()
   from mine join "notifyq".notifications n on n.id = any(array[mine.id]);
 
 -- name: store.lockDigestsSQL

@@ -9,7 +9,7 @@ alter table {{.Schema}}.outbox_events
         check (claim_token is null or detailed is null or channel is null or not starts_with(topic collate "C", 'notifyq.forward.')) not valid;
 
 ---- step: add transit_us to notifications ----
--- How long a forwarded job was due before it arrived. That time counts towards its policy's expiry.
+-- How long a forwarded job was due before it arrived. That time counts towards its policy's expiry and its digest's window.
 alter table {{.Schema}}.notifications add column if not exists transit_us bigint;
 
 ---- step: add repeated_at to notification_outcomes ----

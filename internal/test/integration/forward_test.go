@@ -347,7 +347,8 @@ func TestReplayOfARepeatedKeyCreatesNoSecondJob(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := email("order")
-	require.Equal(t, []error{nil, nil}, b.storeRequests(b.requestsTo("north", n, email("other"))...))
+	changed := email("changed")
+	require.Equal(t, make([]error, 3), b.storeRequests(b.requestsTo("north", n, changed, email("other"))...))
 	b.runDue(b.config(accepting()))
 
 	// The service writes the key again, an hour before retention would delete its job.
@@ -355,11 +356,14 @@ func TestReplayOfARepeatedKeyCreatesNoSecondJob(t *testing.T) {
 	repeated := b.requestOfAge(0, n)
 	require.Equal(t, []error{nil, nil}, b.storeRequests(repeated, repeated))
 
+	changed.ExpiresAt = time.Now().Add(time.Hour)
+	require.ErrorIs(t, b.storeRequests(b.requestOfAge(0, changed))[0], notifyq.ErrKeyReused)
+
 	require.Equal(t, 1, b.pruneAfter(2*time.Hour), "only the other job")
 	require.NoError(t, b.storeRequests(b.requestOfAge(2*time.Hour, n))[0])
 	require.Zero(t, b.count("@notification_queue"))
 
-	require.Equal(t, 1, b.pruneAfter(23*time.Hour), "a replay does not restart the retention")
+	require.Equal(t, 2, b.pruneAfter(23*time.Hour), "a replay does not restart the retention")
 	requireRequestRefused(t, b.storeRequests(b.requestOfAge(25*time.Hour, n))[0], "MaxAge")
 }
 
@@ -424,6 +428,25 @@ func TestTimeInTransitCountsTowardsAPolicysExpiry(t *testing.T) {
 	const keys = `select array_agg(n.idempotency_key order by n.idempotency_key) from @notifications n join @notification_outcomes o using (id) where `
 	require.Equal(t, []string{"prompt", "scheduled"}, one[[]string](b, keys+"o.status = 2"))
 	require.Equal(t, []string{"late", "later"}, one[[]string](b, keys+"o.reason = 'expired' and n.fallback_for is null"))
+}
+
+func TestTimeInTransitShortensAWindowButNoDeadline(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	for age, want := range map[time.Duration]time.Duration{0: time.Hour, 15 * time.Minute: 45 * time.Minute, 2 * time.Hour: 10 * time.Second} {
+		item := email(fmt.Sprint("item-", age))
+		item.Digest = &notifyq.Digest{Window: time.Hour}
+		primary := email(fmt.Sprint("primary-", age))
+		primary.Fallback = &notifyq.Fallback{After: time.Hour, Channel: notifyq.ChannelEmail, Recipient: "other@example.test", Payload: primary.Payload}
+
+		requests := []notifyq.Event{b.requestOfAge(age, item), b.requestOfAge(age, primary)}
+		require.Equal(t, make([]error, 4), b.storeRequests(slices.Concat(requests, requests)...))
+
+		const waitSQL = `select extract(epoch from q.next_attempt_at - n.created_at)::float8
+			from @notifications n join @notification_queue q on q.id = coalesce(n.fallback_id, n.id) where n.idempotency_key = $1`
+		require.InEpsilon(t, want.Seconds(), one[float64](b, waitSQL, item.IdempotencyKey), 0.1)
+		require.InDelta(t, time.Hour.Seconds(), one[float64](b, waitSQL, primary.IdempotencyKey), 0, "the primary gets its chance")
+	}
 }
 
 func TestRequestsForAMisspelledDatabaseCanBeDiscarded(t *testing.T) {
