@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/tern/v2/migrate"
+
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // A schema-only dump has every object but not the row that holds the version. The version follows from the objects.
@@ -87,9 +89,7 @@ func inferVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error
 	for _, migration := range all {
 		missing := slices.DeleteFunc(createdObjects(migration), exists)
 		if len(missing) > 0 && version == 0 {
-			return 0, fmt.Errorf("%w: schema %s has no version and lacks %s, so it was probably loaded from an incomplete dump "+
-				"such as Rails's schema.rb; load a pg_dump (structure.sql) instead, or drop the schema if it holds no jobs and migrate again",
-				ErrSchema, opts.Schema, missing[0])
+			return 0, &schema.Error{Problem: schema.DumpIncomplete, Schema: opts.Schema, Object: missing[0]}
 		}
 
 		if len(missing) > 0 {

@@ -98,7 +98,7 @@ func explainConnect(err error) error {
 	case pgErr.Code == codeProtocolViolation && strings.Contains(pgErr.Message, "startup parameter"):
 		return fmt.Errorf("%w: %w", ErrPooled, err)
 	case pgErr.Code == codeUndefinedObject:
-		return fmt.Errorf("%w: PostgreSQL 14 or later is required: %w", ErrSchema, err)
+		return fmt.Errorf("%w: %w", &schema.Error{Problem: schema.ServerTooOld}, err)
 	}
 	return err
 }
@@ -150,7 +150,7 @@ func checkServer(ctx context.Context, conn *pgx.Conn, opts Options) error {
 
 	switch {
 	case server < oldestServer:
-		return fmt.Errorf("%w: PostgreSQL 14 or later is required", ErrSchema)
+		return &schema.Error{Problem: schema.ServerTooOld}
 	// A pooler configured to ignore startup parameters drops lock_timeout.
 	case lockTimeout != strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10):
 		return ErrPooled
@@ -186,13 +186,11 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 
 	switch {
 	case readOnly:
-		return fmt.Errorf("%w: cannot migrate schema %s because the session is read-only: the server is a standby, or "+
-			"default_transaction_read_only is set", ErrSchema, schemaName)
+		return &schema.Error{Problem: schema.ReadOnly, Schema: schemaName}
 	case exists && !onSchema:
 		return &schema.Error{Problem: schema.RightMissing, Schema: schemaName, Role: role, Right: "CREATE"}
 	case !exists && !onDatabase:
-		return fmt.Errorf("%w: schema %s does not exist, and role %s lacks the CREATE privilege on database %s",
-			ErrSchema, schemaName, role, database)
+		return &schema.Error{Problem: schema.CannotCreate, Schema: schemaName, Role: role, Object: database}
 	}
 
 	return nil

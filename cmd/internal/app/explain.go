@@ -57,8 +57,6 @@ func describeClientError(err error) string {
 		return "DATABASE_URL: cannot resolve the host name"
 	case errors.As(err, &errno):
 		return "DATABASE_URL: cannot connect to the server: " + errno.Error()
-	case errors.Is(err, migrate.ErrSchema):
-		return "unsupported database: it must run PostgreSQL 14 or later, accept writes and allow the role to create the schema"
 	default:
 		return store.Describe(err)
 	}

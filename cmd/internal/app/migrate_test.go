@@ -59,7 +59,11 @@ func TestSeparateRuntimeRoleIsReadyAfterMigrateUp(t *testing.T) {
 	}()
 	u.User = url.UserPassword(role, "p")
 
-	out, code := command(t, []string{"DATABASE_URL=" + owner}, "migrate", "up")
+	out, code := command(t, []string{"DATABASE_URL=" + u.String()}, "migrate", "up")
+	require.Equal(t, exitFailed, code, out)
+	require.Contains(t, out, "role "+role+" lacks the CREATE privilege on database")
+
+	out, code = command(t, []string{"DATABASE_URL=" + owner}, "migrate", "up")
 	require.Zero(t, code, out)
 	api := launch(t, settings.RoleAPI, "DATABASE_URL="+u.String())
 	until(t, "it names the grants", func() bool {

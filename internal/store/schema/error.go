@@ -25,15 +25,19 @@ const (
 	RowsHidden  // row level security hides Object's rows from Role
 	RoleMissing // the grantee Role does not exist
 	NamesTaken  // Object lists the application's objects whose names a migration needs
+	ServerTooOld
+	ReadOnly
+	CannotCreate   // Role lacks the CREATE privilege on the database Object
+	DumpIncomplete // the schema has no version, and lacks Object
 )
 
 // Error describes why a schema cannot be used and how to fix it.
 type Error struct {
 	Problem  Problem
 	Schema   string
-	Object   string // of RightMissing, ObjectMissing and NamesTaken
+	Object   string // of RightMissing, ObjectMissing, NamesTaken, CannotCreate and DumpIncomplete
 	Right    string // of RightMissing, such as SELECT
-	Role     string // of RightMissing, RowsHidden and RoleMissing
+	Role     string // of RightMissing, RowsHidden, RoleMissing and CannotCreate
 	Encoding string // of EncodingNotUTF8 and ClientEncodingNotUTF8
 	Found    int    // of Outdated
 }
@@ -83,6 +87,22 @@ func (e *Error) Error() string {
 		return fmt.Sprintf("schema %s already has objects with names that notifyq needs: %s; is the schema shared with another "+
 			"application? Install notifyq in a separate schema (DATABASE_SCHEMA or Options.Schema), or rename those objects "+
 			"to keep an existing installation", e.Schema, e.Object)
+
+	case ServerTooOld:
+		return "PostgreSQL 14 or later is required"
+
+	case ReadOnly:
+		return fmt.Sprintf("cannot migrate schema %s because the session is read-only: the server is a standby, or "+
+			"default_transaction_read_only is set", e.Schema)
+
+	case CannotCreate:
+		return fmt.Sprintf("schema %s does not exist, and role %s lacks the CREATE privilege on database %s; grant it, or create "+
+			"the schema with that role as its owner", e.Schema, e.Role, e.Object)
+
+	case DumpIncomplete:
+		return fmt.Sprintf("schema %s has no version and lacks %s, so it was probably loaded from an incomplete dump "+
+			"such as Rails's schema.rb; load a pg_dump (structure.sql) instead, or drop the schema if it holds no jobs and migrate again",
+			e.Schema, e.Object)
 
 	default:
 		return fmt.Sprintf("schema %s: problem %d", e.Schema, int(e.Problem))
