@@ -1,16 +1,13 @@
 package ses
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"mime/quotedprintable"
 	"net/http"
 	"net/http/httptest"
-	"net/mail"
-	"strings"
+	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -18,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
@@ -38,16 +36,6 @@ func notification(text string) notifyq.Delivery {
 	return notifyq.Delivery{Recipient: notifyqtest.Canary + "@example.test", Channel: notifyq.ChannelEmail, Payload: payload}
 }
 
-// text returns the body text of a message without attachments.
-func text(whole []byte) string {
-	m, err := mail.ReadMessage(bytes.NewReader(whole))
-	if err != nil {
-		return ""
-	}
-	read, _ := io.ReadAll(quotedprintable.NewReader(m.Body))
-	return strings.ReplaceAll(string(read), "\r\n", "\n")
-}
-
 func refused(code string) http.Header { return http.Header{"X-Amzn-Errortype": {code}} }
 
 const failed = `{"message":"` + notifyqtest.Canary + `"}`
@@ -60,7 +48,18 @@ func TestContract(t *testing.T) {
 		Request: func(_ *http.Request, body []byte) notifyqtest.Request {
 			var m requestBody
 			_ = json.Unmarshal(body, &m)
-			return notifyqtest.Request{Key: m.EmailTags[0].Value, Recipient: m.Destination.ToAddresses[0], Text: text(m.Content.Raw.Data)}
+
+			var envelope []string
+			for _, named := range slices.Concat(m.Destination.ToAddresses, m.Destination.CcAddresses, m.Destination.BccAddresses) {
+				address, _ := message.ParseAddress(named) // SES allows names here
+				envelope = append(envelope, address.Email)
+			}
+
+			e, err := vendortest.ReadEmail(m.Content.Raw.Data, envelope)
+			if err != nil {
+				return notifyqtest.Request{}
+			}
+			return notifyqtest.Request{Key: m.EmailTags[0].Value, Recipient: envelope[0], Text: e.Text, Email: e}
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
 			notifyqtest.Accepts: {Status: 200, Body: `{"MessageId":"1"}`},

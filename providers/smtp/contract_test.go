@@ -3,9 +3,6 @@ package smtp
 import (
 	"encoding/json"
 	"errors"
-	"io"
-	"mime/quotedprintable"
-	"net/mail"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
 // harness is a provider and a server whose reply to each message is configurable.
@@ -80,19 +78,15 @@ func (h *harness) greet(c *gosmtp.Conn) error {
 }
 
 func (h *harness) response(s *serverSession) error {
-	m, err := mail.ReadMessage(strings.NewReader(s.now.data))
+	envelope := strings.Fields(s.now.to)
+	e, err := vendortest.ReadEmail([]byte(s.now.data), envelope)
 	if err != nil {
 		return err
 	}
-	text, err := io.ReadAll(quotedprintable.NewReader(m.Body))
-	if err != nil {
-		return err
-	}
-	key, _, _ := strings.Cut(strings.Trim(m.Header.Get("Message-Id"), "<>"), "@")
+
+	key, _, _ := strings.Cut(strings.Trim(e.Headers["Message-Id"], "<>"), "@")
 	h.mu.Lock()
-	h.requests = append(h.requests, notifyqtest.Request{
-		Key: key, Recipient: s.now.to, Text: strings.ReplaceAll(string(text), "\r\n", "\n"),
-	})
+	h.requests = append(h.requests, notifyqtest.Request{Key: key, Recipient: envelope[0], Text: e.Text, Email: e})
 	h.mu.Unlock()
 	now, changed := h.behaviour()
 	switch now {
