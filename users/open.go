@@ -302,8 +302,12 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 		return invalid("Templates", "requires Config.Templates")
 	case c.cfg.Templates == nil:
 		return nil
-	case len(names) == 0:
+	}
+
+	advice := ""
+	if len(names) == 0 {
 		names = []string{category}
+		advice = "; if the category's notices set Notice.Template, list those names here"
 	}
 
 	files := templateaccess.Files(c.cfg.Templates)
@@ -315,7 +319,7 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 			})
 			if !found {
 				hint := templateaccess.PrefixHint(files, name)
-				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s%s", name, own, channel, hint))
+				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s%s%s", name, own, channel, hint, advice))
 			}
 		}
 	}

@@ -83,18 +83,18 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 		declaration = users.Declaration
 	)
 	for want, edit := range map[string]func(*setup, *declaration){
-		`Via\[2\].Channel.*"push".*did you mean "PUSH"`:  func(_ *setup, d *declaration) { d.Via[2].Channel = "push" },
-		`Via\[2\].Channel.*did you mean "PUSH.ios"`:      func(_ *setup, d *declaration) { d.Via[2].Channel = "PUSH.iOS" },
-		`Via\[0\].Channel.*did you mean "INBOX"`:         func(_ *setup, d *declaration) { d.Via[0].Channel = "inbox" },
-		`Via\[1\].Channel.*"EMAIL", which is in neither`: func(s *setup, _ *declaration) { delete(s.Worker.Providers, email) },
-		`Via\[2\].Fallback.*"SMS"`:                       func(_ *setup, d *declaration) { d.Via[2].Fallback = sms },
-		`news\].Templates.*news/sms.tmpl`:                func(s *setup, d *declaration) { d.Via[2].Fallback, s.Remote = sms, validatorsByChannel{sms: nil} },
-		`news\].Templates.*other/inbox.tmpl`:             func(_ *setup, d *declaration) { d.Templates = []string{"news", "other"} },
-		`Templates.*requires Config.Templates`:           func(s *setup, d *declaration) { d.Templates, s.Config.Templates = []string{"news"}, nil },
-		`news\].Policy.*is required`:                     func(_ *setup, d *declaration) { d.Policy = nil },
-		`Policy.Unsubscribe.*requires Config.URL`:        func(s *setup, _ *declaration) { s.Config.URL = "" },
-		`Policy.Unsubscribe.*essential`:                  func(_ *setup, d *declaration) { d.Policy.Essential = true },
-		`Via\[1\].Digest.*ExpireAfter`:                   func(_ *setup, d *declaration) { d.Via[1].Digest, d.Policy.ExpireAfter = time.Hour, time.Hour },
+		`Via\[2\].Channel.*"push".*did you mean "PUSH"`:    func(_ *setup, d *declaration) { d.Via[2].Channel = "push" },
+		`Via\[2\].Channel.*did you mean "PUSH.ios"`:        func(_ *setup, d *declaration) { d.Via[2].Channel = "PUSH.iOS" },
+		`Via\[0\].Channel.*did you mean "INBOX"`:           func(_ *setup, d *declaration) { d.Via[0].Channel = "inbox" },
+		`Via\[1\].Channel.*"EMAIL", which is in neither`:   func(s *setup, _ *declaration) { delete(s.Worker.Providers, email) },
+		`Via\[2\].Fallback.*"SMS"`:                         func(_ *setup, d *declaration) { d.Via[2].Fallback = sms },
+		`news\].Templates.*news/sms.tmpl.*Notice.Template`: func(s *setup, d *declaration) { d.Via[2].Fallback, s.Remote = sms, validatorsByChannel{sms: nil} },
+		`news\].Templates.*other/inbox.tmpl`:               func(_ *setup, d *declaration) { d.Templates = []string{"news", "other"} },
+		`Templates.*requires Config.Templates`:             func(s *setup, d *declaration) { d.Templates, s.Config.Templates = []string{"news"}, nil },
+		`news\].Policy.*is required`:                       func(_ *setup, d *declaration) { d.Policy = nil },
+		`Policy.Unsubscribe.*requires Config.URL`:          func(s *setup, _ *declaration) { s.Config.URL = "" },
+		`Policy.Unsubscribe.*essential`:                    func(_ *setup, d *declaration) { d.Policy.Essential = true },
+		`Via\[1\].Digest.*ExpireAfter`:                     func(_ *setup, d *declaration) { d.Via[1].Digest, d.Policy.ExpireAfter = time.Hour, time.Hour },
 		`Policy.Limits\[0\].Channel.*did you mean "PUSH"`: func(_ *setup, d *declaration) {
 			d.Policy.Limits = []notifyq.CategoryLimit{{Max: 1, Window: time.Hour, Channel: "push"}}
 		},
