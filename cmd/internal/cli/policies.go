@@ -175,7 +175,7 @@ func (s *session) storePolicy(ctx context.Context, method, category string, quer
 		return s.printJSON(raw)
 	}
 
-	s.println("Policy stored. " + policy.Category + " now uses the " + policy.kind() + ".")
+	s.println("Policy of " + policy.Category + " stored as the " + policy.kind() + ".")
 
 	// Printing the expiry reveals a number that was given in the wrong unit.
 	if seconds := policy.ExpireAfterSeconds + policy.InheritedExpireAfterSeconds; seconds > 0 {
