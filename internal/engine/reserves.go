@@ -47,11 +47,15 @@ type reserveHold struct {
 }
 
 func newReserveWarning(e *Engine) *reserveWarning {
-	return &reserveWarning{
+	w := &reserveWarning{
 		engine:  e,
 		newHold: make(chan struct{}, 1),
 		holds:   make(map[reserveHold]struct{}),
 	}
+	if e.cfg.Tenants != nil {
+		e.cfg.Tenants.OnReserveHold = w.watch
+	}
+	return w
 }
 
 func (w *reserveWarning) warn(action string, job uuid.UUID, channel string) {

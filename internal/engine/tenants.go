@@ -244,9 +244,6 @@ func (t *tenantAdmissions) refuse(j *Job, req tenant.Request, wait time.Duration
 		// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
 		e.cfg.Tenants.HoldRefused(&req, now.Add(min(wait, time.Hour)))
 		e.jobs.restartPartition(j)
-		if req.NeedsHigh {
-			e.reserves.watch(&req)
-		}
 	default:
 		t.holdTenant(req.Limits, req.Priority, now.Add(wait))
 	}

@@ -27,6 +27,9 @@ type Limits struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
 
+	// OnReserveHold, if set, gets each request that causes a hold because only a reserve is left.
+	OnReserveHold func(*Request)
+
 	refreshing sync.Mutex
 	readAt     time.Time
 	reloadedAt time.Time
@@ -137,6 +140,10 @@ func (ls *Limits) HoldBudget(budgets *store.TenantLimits, channel string, priori
 
 // HoldRefused holds the jobs that a quota or budget would refuse as it has refused r.
 func (ls *Limits) HoldRefused(r *Request, until time.Time) {
+	if r.NeedsHigh && ls.OnReserveHold != nil {
+		defer ls.OnReserveHold(r) // once the hold exists
+	}
+
 	if !r.overBudget {
 		ls.Hold(r.Limits, r.Channel, r.Priority, until)
 		return

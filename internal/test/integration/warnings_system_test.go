@@ -395,6 +395,22 @@ func TestSystemCodeBehindAReserveWarnsOnce(t *testing.T) {
 	})
 }
 
+func TestSystemCodeBehindAHeldDigestWarns(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	require.NoError(t, s.client.Policies().Set(t.Context(), "login", notifyq.Policy{Essential: true, ExpireAfter: time.Hour}, operator))
+	require.NoError(t, s.client.SetBudget(t.Context(), "EMAIL", notifyq.Budget{Daily: 2, Reserve: 1}, operator))
+	s.startWorker()
+	s.awaitEnd(s.request())
+
+	s.request(func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Window: time.Second} })
+	require.Eventually(t, func() bool {
+		return s.count("@notification_queue q join @notifications n using (id) where q.status = 0 and not q.xmin = n.xmin") > 0
+	}, patience, poll)
+
+	s.logs.awaitJob(t, "operation.warning", s.request(func(n *notifyq.Notification) { n.Category = "login" }))
+}
+
 func TestSystemDigestWarnsOfWhatItLeavesOut(t *testing.T) {
 	t.Parallel()
 	const rich = `{"subject":"Hi","text":"Hi","html":"<p>Hi</p>","cc":["bob@example.test"],"bcc":[]}`
