@@ -19,15 +19,15 @@ type poolOrTx interface{ store.Querier }
 // Jobs returns a recipient's jobs of all tenants, channels and statuses, oldest first. db is a *pgxpool.Pool, or a pgx.Tx that
 // need not be committed. An empty schema means notifyq.DefaultSchema.
 //
-// recipient is a user's ID or any spelling of an address, so "ann@example.com" finds "Ann Lee <Ann@example.com>".
-// To see the messages, use [RunDue].
+// recipient is a user's ID, a recipient key or an address. Case and display names are ignored, so "ann@example.com" finds
+// "Ann Lee <Ann@example.com>". To see the messages, use [RunDue].
 func Jobs(ctx context.Context, db poolOrTx, schema, recipient string) ([]notifyq.Job, error) {
 	if strings.TrimSpace(recipient) == "" {
 		return nil, &notifyq.InvalidError{Field: "recipient", Rule: "must not be blank"}
 	}
 
-	rows, err := storeOf(schema).JobsByRecipient(ctx, db, func(stored, user string) bool {
-		return user == recipient || address.Same(stored, recipient)
+	rows, err := storeOf(schema).JobsByRecipient(ctx, db, func(stored, key, user string) bool {
+		return user == recipient || key == recipient || address.Same(stored, recipient)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("notifyqtest: read jobs: %w", err)

@@ -58,3 +58,25 @@ func TestJobsShowsWhatATransactionHasScheduled(t *testing.T) {
 	_, err = notifyqtest.Jobs(ctx, db.Pool, "misspelled", "ann@example.test")
 	require.ErrorContains(t, err, "does not exist")
 }
+
+func TestJobsFindsARecipientKey(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{
+		Schema:       db.Schema,
+		RecipientKey: func(notifyq.Channel, string) string { return "ann@example.test" },
+	})
+	require.NoError(t, err)
+
+	_, err = client.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "a",
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      "ann+shop@example.test",
+		Payload:        []byte(`{}`),
+	})
+	require.NoError(t, err)
+
+	jobs, err := notifyqtest.Jobs(t.Context(), db.Pool, db.Schema, "ann@example.test")
+	require.NoError(t, err)
+	require.Len(t, jobs, 1)
+}

@@ -121,16 +121,17 @@ func (s *Store) JobsByPrefix(ctx context.Context, q Querier, prefix string, tena
 	return collectJobs(ctx, q, s.sql(jobsByPrefixSQL), prefix, prefix+"\U0010ffff", tenant)
 }
 
-var allRecipientsSQL = register(`select n.id, n.recipient, coalesce(n.user_id, '') from @notifications n`)
+var allRecipientsSQL = register(`select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from @notifications n`)
 
-// JobsByRecipient returns the jobs whose recipient or user matches. It reads the whole table, so it is only for notifyqtest.
-func (s *Store) JobsByRecipient(ctx context.Context, q Querier, matches func(recipient, user string) bool) ([]Job, error) {
+// JobsByRecipient returns the jobs whose recipient, recipient key or user matches. It reads the whole table, so it is only for
+// notifyqtest.
+func (s *Store) JobsByRecipient(ctx context.Context, q Querier, matches func(recipient, key, user string) bool) ([]Job, error) {
 	var ids []uuid.UUID
 	err := query(ctx, q, s.sql(allRecipientsSQL), nil, func(rows pgx.Rows) error {
 		var id uuid.UUID
-		var recipient, user string
-		_, err := pgx.ForEachRow(rows, []any{&id, &recipient, &user}, func() error {
-			if matches(recipient, user) {
+		var recipient, key, user string
+		_, err := pgx.ForEachRow(rows, []any{&id, &recipient, &key, &user}, func() error {
+			if matches(recipient, key, user) {
 				ids = append(ids, id)
 			}
 			return nil

@@ -522,7 +522,7 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
   left join counts on true;
 
 -- name: store.allRecipientsSQL
-select n.id, n.recipient, coalesce(n.user_id, '') from "notifyq".notifications n;
+select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from "notifyq".notifications n;
 
 -- name: store.allTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
