@@ -17,11 +17,15 @@ func checkEmail(tr *providerTrial) {
 	if tr.emailRequest(a).Email == nil {
 		return
 	}
+	if tr.receivedEmail(a).From.Email == "" {
+		tr.faultf("an email without \"from\" has no sender, want the configured one; see message.ComposeEmail")
+	}
 
 	checkEmailHeaders(tr)
 	checkEmailSender(tr)
 	checkEmailRecipient(tr)
 	checkEmailParts(tr)
+	checkEmailTemplate(tr)
 }
 
 func checkEmailHeaders(tr *providerTrial) {
@@ -97,43 +101,72 @@ func checkEmailParts(tr *providerTrial) {
 		return only(e.Bcc) && !disclosed
 	})
 	tr.expectPart("attachments", `[{"name":"note.txt","content":"aGk="}]`, func(e message.Email) bool {
-		return len(e.Attachments) == 1 && string(e.Attachments[0].Content) == "hi"
+		return len(e.Attachments) == 1 && e.Attachments[0].Name == "note.txt" && string(e.Attachments[0].Content) == "hi"
 	})
+
+	inline := tr.newEmail("attachments", `[{"name":"logo.png","content":"aGk=","contentId":"logo"}]`)
+	tr.setMember(&inline, "html", `"<img src=\"cid:logo\">"`)
+	tr.expectIntact(inline, "contentId", func(e message.Email) bool { return len(e.Attachments) == 1 && e.Attachments[0].ContentID == "logo" })
 }
+
+// checkEmailTemplate catches a blank email. Its request has no text to be found by.
+func checkEmailTemplate(tr *providerTrial) {
+	a := tr.newAttempt("")
+	a.Payload = []byte(`{"template":{"id":"welcome"}}`)
+
+	earlier := len(tr.Requests())
+	err := tr.deliverInTime(a)
+	requests := tr.Requests()[earlier:]
+
+	refused := notifyq.IsPermanent(err) && len(requests) == 0
+	hasTemplate := func(r Request) bool {
+		return r.Email != nil && r.Email.Template != nil && r.Email.Template.ID == "welcome"
+	}
+	if !refused && !slices.ContainsFunc(requests, hasTemplate) {
+		tr.faultf(`"template" %s`, intactRule)
+	}
+}
+
+const intactRule = "must arrive intact in Request.Email, or be refused with notifyq.Permanent"
 
 // expectPart sends an email with the given member, which must arrive or be refused.
 func (tr *providerTrial) expectPart(member, value string, intact func(message.Email) bool) {
-	a := tr.newEmail(member, value)
+	tr.expectIntact(tr.newEmail(member, value), member, intact)
+}
+
+func (tr *providerTrial) expectIntact(a attempt, member string, intact func(message.Email) bool) {
 	err := tr.deliverInTime(a)
 	if notifyq.IsPermanent(err) { // the vendor does not support it
 		tr.expectRequests(a, 0)
 		return
 	}
 
-	const rule = "must arrive intact in Request.Email, or be refused with notifyq.Permanent"
 	if err != nil {
-		tr.faultf("%q %s; Deliver returned: %v", member, rule, err)
+		tr.faultf("%q %s; Deliver returned: %v", member, intactRule, err)
 		return
 	}
 	if !intact(tr.receivedEmail(a)) {
-		tr.faultf("%q %s", member, rule)
+		tr.faultf("%q %s", member, intactRule)
 	}
 }
 
 // newEmail returns a new attempt whose payload has a member with the given JSON value.
 func (tr *providerTrial) newEmail(member, value string) attempt {
 	a := tr.newAttempt("")
+	tr.setMember(&a, member, value)
+	return a
+}
 
+func (tr *providerTrial) setMember(a *attempt, member, value string) {
 	var payload map[string]json.RawMessage
 	_ = json.Unmarshal(a.Payload, &payload) // anything but an object leaves it nil
 	if payload == nil {
 		tr.faultf("invalid harness: an email's payload must be a JSON object")
-		return a
+		return
 	}
 
 	payload[member] = json.RawMessage(value)
 	a.Payload, _ = json.Marshal(payload)
-	return a
 }
 
 // emailRequest returns the first request for a, or the zero value.

@@ -73,7 +73,14 @@ func TestBrokenEmailProvidersAreCaught(t *testing.T) {
 		`"cc" must`:                func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Cc = nil },
 		`"bcc" must`:               func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Cc = append(m.Cc, m.Bcc...) },
 		`"attachments" must`:       func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Attachments = nil },
-		"the recipient's address":  func(m *message.OutgoingEmail, d notifyq.Delivery) { m.To.Email = d.Recipient },
+		`"template" must`:          func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Template = nil },
+		"has no sender":            func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.From = message.Address{} },
+		`"contentId" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) {
+			for i := range m.Attachments {
+				m.Attachments[i].ContentID = ""
+			}
+		},
+		"the recipient's address": func(m *message.OutgoingEmail, d notifyq.Delivery) { m.To.Email = d.Recipient },
 		"without an allow-list": func(m *message.OutgoingEmail, d notifyq.Delivery) {
 			requested, _ := message.ParseEmail(d.Payload)
 			m.From = requested.From

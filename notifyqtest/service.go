@@ -22,9 +22,9 @@ type Request struct {
 	// Text is the message text.
 	Text string
 
-	// Email turns on the checks for email providers, if it is not nil. It needs the addresses, Subject, HTML, Headers and
-	// the Content of each attachment. Read the addresses as the vendor would: parse "Ann <ann@example.com>" only in a field
-	// that allows a name. Recipient is then the bare address, and Text is the plain-text body.
+	// Email turns on the checks for email providers, if it is not nil. It needs the addresses, Subject, HTML, Headers,
+	// the template's ID, and each attachment's Name, Content and ContentID. Read the addresses as the vendor would: parse
+	// "Ann <ann@example.com>" only in a field that allows a name. Recipient is then the bare address, and Text is the plain-text body.
 	Email *message.Email
 }
 

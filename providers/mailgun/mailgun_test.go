@@ -83,9 +83,15 @@ func TestContract(t *testing.T) {
 				if name, ok := strings.CutPrefix(field, "h:"); ok {
 					e.Headers[name] = value
 				}
-				if strings.HasPrefix(field, "attachment ") {
-					e.Attachments = append(e.Attachments, message.Attachment{Content: []byte(value)})
+				switch file := strings.Fields(field); file[0] {
+				case "attachment":
+					e.Attachments = append(e.Attachments, message.Attachment{Name: file[1], Content: []byte(value)})
+				case "inline":
+					e.Attachments = append(e.Attachments, message.Attachment{ContentID: file[1], Content: []byte(value)})
 				}
+			}
+			if form["template"] != "" {
+				e.Template = &message.Template{ID: form["template"]}
 			}
 			return notifyqtest.Request{Key: form["v:notifyq"], Recipient: to.Email, Text: form["text"], Email: e}
 		},

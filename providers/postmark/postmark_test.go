@@ -59,7 +59,11 @@ func TestContract(t *testing.T) {
 				e.Headers[h.Name] = h.Value
 			}
 			for _, a := range m.Attachments {
-				e.Attachments = append(e.Attachments, message.Attachment{Content: a.Content})
+				id := strings.TrimPrefix(a.ContentID, "cid:")
+				e.Attachments = append(e.Attachments, message.Attachment{Name: a.Name, Content: a.Content, ContentID: id})
+			}
+			if m.TemplateAlias != "" {
+				e.Template = &message.Template{ID: m.TemplateAlias}
 			}
 			return notifyqtest.Request{Key: m.Metadata["notifyq"], Recipient: to.Email, Text: m.TextBody, Email: e}
 		},

@@ -58,7 +58,10 @@ func TestContract(t *testing.T) {
 				Headers: m.Headers,
 			}
 			for _, a := range m.Attachments {
-				e.Attachments = append(e.Attachments, message.Attachment{Content: a.Content})
+				e.Attachments = append(e.Attachments, message.Attachment{Name: a.Filename, Content: a.Content, ContentID: a.ContentID})
+			}
+			if m.Template != nil {
+				e.Template = &message.Template{ID: m.Template.ID}
 			}
 			return notifyqtest.Request{Key: r.Header.Get("Idempotency-Key"), Recipient: to.Email, Text: m.Text, Email: e}
 		},

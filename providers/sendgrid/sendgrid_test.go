@@ -48,13 +48,19 @@ func TestContract(t *testing.T) {
 			if m.ReplyTo != nil {
 				e.ReplyTo = []message.Address{*m.ReplyTo}
 			}
+			if len(m.Content) > 0 {
+				e.Text = m.Content[0].Value
+			}
 			if len(m.Content) > 1 {
 				e.HTML = m.Content[1].Value
 			}
 			for _, a := range m.Attachments {
-				e.Attachments = append(e.Attachments, message.Attachment{Content: a.Content})
+				e.Attachments = append(e.Attachments, message.Attachment{Name: a.Filename, Content: a.Content, ContentID: a.ContentID})
 			}
-			return notifyqtest.Request{Key: person.CustomArgs["notifyq"], Recipient: person.To[0].Email, Text: m.Content[0].Value, Email: e}
+			if m.TemplateID != "" {
+				e.Template = &message.Template{ID: m.TemplateID}
+			}
+			return notifyqtest.Request{Key: person.CustomArgs["notifyq"], Recipient: person.To[0].Email, Text: e.Text, Email: e}
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
 			notifyqtest.Accepts: {Status: 202},

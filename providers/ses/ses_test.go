@@ -55,6 +55,10 @@ func TestContract(t *testing.T) {
 				envelope = append(envelope, address.Email)
 			}
 
+			if stored := m.Content.Template; stored != nil {
+				return notifyqtest.Request{Email: &message.Email{Template: &message.Template{ID: stored.TemplateName}}}
+			}
+
 			e, err := vendortest.ReadEmail(m.Content.Raw.Data, envelope)
 			if err != nil {
 				return notifyqtest.Request{}

@@ -78,7 +78,9 @@ func readPart(e *message.Email, header textproto.MIMEHeader, body io.Reader) err
 
 	switch {
 	case header.Get("Content-Disposition") != "":
-		e.Attachments = append(e.Attachments, message.Attachment{Content: content})
+		_, file, _ := mime.ParseMediaType(header.Get("Content-Disposition")) // a malformed header has no name
+		id := strings.Trim(header.Get("Content-Id"), "<>")
+		e.Attachments = append(e.Attachments, message.Attachment{Name: file["filename"], Content: content, ContentID: id})
 	case mediaType == "text/html":
 		e.HTML = string(content)
 	default:
