@@ -26,7 +26,7 @@ func TestOutcomeTemplateListsEveryColumn(t *testing.T) {
 	const sql = `select attname::text from pg_attribute where attrelid = $1::text::regclass and attnum > 0 and not attisdropped`
 	inTable, err := collect(t.Context(), db.Pool, sql, []any{db.Schema + ".notification_outcomes"}, pgx.RowTo[string])
 	require.NoError(t, err)
-	var listed []string
+	listed := []string{"repeated_at"} // it is set only after the job has ended
 	for _, c := range outcomeColumns {
 		listed = append(listed, c.name)
 	}

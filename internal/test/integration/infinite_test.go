@@ -83,6 +83,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @tenant_backlogs values ($1, $1, now(), 1, 'paused')`, ids[0])
 	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "gone@example.test", ExpiresAt: time.Now().Add(time.Hour)})
 	b.exec(`update @suppressions set repeated_at = now()`)
+	b.exec(`update @notification_outcomes set repeated_at = now()`)
 	b.exec(`insert into @job_owners values ($1, now(), 'acme', 'EMAIL')`, ids[0])
 	b.exec(`insert into @bounce_counts values ($1, $1, 1, 1, 0, 0, 'acme', 'EMAIL', '', '')`, ids[0])
 	b.exec(`insert into @processes (id, role, name, settings) values ($1, 'API', 'a', '[]')`, ids[0])
