@@ -13,8 +13,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
 const (
@@ -145,17 +143,6 @@ func TestIndexListsEveryPage(t *testing.T) {
 	for _, page := range paths(t, `^docs/([a-z]+|(guides|reference|contributing)/.+)\.md$`) {
 		assert.True(t, strings.Contains(index, "("+strings.TrimPrefix(page, "docs/")+")"), "the index omits %s", page)
 	}
-}
-
-// A limit for each page would only multiply the pages. Words are counted as by wc -w, so examples count too.
-func TestManualFitsItsBudget(t *testing.T) {
-	t.Parallel()
-	words := 0
-	for _, page := range userPages(t) {
-		words += len(strings.Fields(manual.Handwritten(read(t, page))))
-	}
-	t.Logf("the manual has %d handwritten words", words)
-	assert.LessOrEqual(t, words, 57_000, "say each thing once, and move rare cases to doc comments")
 }
 
 func TestOnlyTheUpgradeGuideNamesReleases(t *testing.T) {

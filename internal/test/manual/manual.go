@@ -3,7 +3,6 @@ package manual
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -14,8 +13,6 @@ const (
 	begin = "<!-- Begin generated tables: "
 	end   = "<!-- End generated tables -->\n"
 )
-
-var generated = regexp.MustCompile("(?s)" + begin + ".*?" + end)
 
 // Tables is the part of a page that a command generates. The page marks it with two comments:
 //
@@ -43,9 +40,4 @@ func (g Tables) Check(t *testing.T, update bool) {
 	}
 
 	require.Equal(t, wanted, current, "run: %s", g.Command)
-}
-
-// Handwritten returns a page without its generated tables.
-func Handwritten(page string) string {
-	return generated.ReplaceAllString(page, "")
 }
