@@ -79,8 +79,13 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"057_category_opt_outs.sql":  "6ae34cfd1e33cbb7d12bdd08777849c5166934bcb464fbfd2745632a3403c88b",
 		"058_timings.sql":            "abbe22d466235a7de9dcf0d0a27af29dc43d8aae3179ca7107caf48fde58c14d",
 		"059_outbox.sql":             "566eed8512135362370ac557a456bd197ea9b018b43ea0e5157bc2e0b691ac97",
-		"060_publish.sql":            "a7546de565042cb674f1e7b1bc27631c960f35a474eb0f4483c73f4b7d86922d",
+		"060_publish.sql":            "107ca859ca6822d29fd8d9037ee40a13ac38bc863e0877fe2af5e5b6c793cbd7",
 		"061_notice_upkeep.sql":      "6dcfd64ef600e25e9154bdd24cf46796c6323b68c66d4f8f755e8c1a85bc86c4",
+		"062_header_values.sql":      "a6cd72729349ff5e0c5767a54d532c400d952368c8c1ffdd013f3df0c5f0d513",
+		"063_failing_topics.sql":     "94d976b992062a7c733cd39b7e908c59c94c3910410f9333b5bdd302be8b8bee",
+		"064_account_counts.sql":     "d4a1d9846eec5b93d82c136d1bb6fdb3b4531aab41575b5dad8621c9c2831dcc",
+		"065_moves.sql":              "187b8f00fd25ebbf310e918a171e734cec7afe81fa64691e4b24a237c0514b08",
+		"066_requests.sql":           "1987ff4b21b0a1ff49bef879e7a0257b224e57cff79f6c124885383a939e0ae6",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")

@@ -121,7 +121,7 @@ declare grantee text;
 begin
     for grantee in select a.grantee::regrole::text from pg_class c, aclexplode(c.relacl) a
                     where c.oid = '{{.Schema}}.outbox_events'::regclass and a.privilege_type = 'INSERT' and a.grantee not in (0, c.relowner) loop
-        execute format('grant execute on function {{.Schema}}.publish to %s', grantee);
+        execute format('grant execute on function {{.Schema}}.publish(text, text, text, jsonb, boolean, text, uuid, bytea) to %s', grantee);
     end loop;
 end $$;
 
@@ -136,7 +136,7 @@ $$;
 
 ---- create above / drop below ----
 
-drop function {{.Schema}}.publish;
+drop function {{.Schema}}.publish(text, text, text, jsonb, boolean, text, uuid, bytea);
 
 create or replace function {{.Schema}}.wake() returns void
     language sql set search_path = pg_catalog, pg_temp

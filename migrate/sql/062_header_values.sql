@@ -121,11 +121,11 @@ end $$;
 
 ---- step: mark publish() ----
 -- This tells a schema-only dump from one of the previous version.
-comment on function {{.Schema}}.publish is 'changed in notifyq schema 62';
+comment on function {{.Schema}}.publish(text, text, text, jsonb, boolean, text, uuid, bytea) is 'changed in notifyq schema 62';
 
 ---- create above / drop below ----
 
-comment on function {{.Schema}}.publish is null;
+comment on function {{.Schema}}.publish(text, text, text, jsonb, boolean, text, uuid, bytea) is null;
 
 create or replace function {{.Schema}}.publish(
     topic text, body text default null, key text default null, headers jsonb default null, ordered boolean default null,
