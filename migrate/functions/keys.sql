@@ -19,7 +19,7 @@ declare
     audited text := action || '_key';
 begin
     -- A dump that is restored without privileges lets everybody execute every function.
-    if has_function_privilege('public', '{{.Schema}}.change_tenant_key'::regproc::oid, 'execute') then
+    if has_function_privilege('public', '{{.Schema}}.change_tenant_key(text, text, text, bytea, text[], bigint, text, text)', 'execute') then
         raise insufficient_privilege using message = 'change_tenant_key must not be executable by PUBLIC';
     elsif (action in ('create', 'rotate', 'revoke', 'revoke_all')) is not true then
         raise invalid_parameter_value using message = 'action must be create, rotate, revoke or revoke_all';

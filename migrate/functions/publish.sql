@@ -32,6 +32,7 @@ declare
         nats-*, kv-operation,
         bcc, cc, x-acquired-count, x-death, x-deduplication-header, x-delay, x-delivery-count, x-first-death-*,
         x-last-death-*, x-mqtt-*, x-opt-*, x-received-from, x-shovelled*, x-stream-filter-value, x-stream-offset}';
+    too_long constant text := 'headers: must have at most 8192 bytes of names and values in total';
     moment constant timestamptz := statement_timestamp();
     now_us constant bigint := extract(epoch from moment) * 1000000;
     event_id uuid := nullif(id, '00000000-0000-0000-0000-000000000000');
@@ -59,16 +60,26 @@ begin
             then 'headers: must be a JSON object whose values are strings, numbers, Booleans or null'
     end;
 
+    -- jsonb stores 1e131071 in a few bytes, but its text has 131,072 digits. The sum is a lower bound that needs no text: the
+    -- decimals, and the groups of four digits that follow the first. Bytes 3 and 4 of a number's binary form count those groups.
+    if detail is null and event_headers is not null then
+        select case when count(*) > 32 then 'headers: must have at most 32 entries'
+                    when sum(scale(h.n) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(h.n), 1)), 3, 2), 'hex'))::bit(16)::integer) > 8192
+                        then too_long end
+          into detail
+          from (select case jsonb_typeof(j.value) when 'number' then j.value::numeric end as n
+                  from jsonb_each(event_headers) j
+                 where j.value <> 'null'
+                   and not (j.key = 'traceparent' and j.value @? '$ ? (@ like_regex "^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$")')) h;
+    end if;
+
     -- A trigger passes columns as they are, and one that is null must not abort its transaction.
     if detail is null and event_headers is not null then
         select jsonb_object_agg(h.key, h.value) into event_headers from jsonb_each_text(event_headers) h where h.value is not null;
     end if;
 
     if detail is null and event_headers is not null then
-        select case when count(*) > 32 then 'headers: must have at most 32 entries'
-                    when sum(octet_length(h.key) + octet_length(h.value)) > 8192
-                        then 'headers: must have at most 8192 bytes of names and values in total' end
-          into detail
+        select case when sum(octet_length(h.key) + octet_length(h.value)) > 8192 then too_long end into detail
           from jsonb_each_text(event_headers) h
          where not (h.key = 'traceparent' and h.value ~ '^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$');
     end if;

@@ -48,14 +48,17 @@ create or replace function {{.Schema}}.request_member(kind text, member jsonb, o
     language plpgsql stable
 as $$
 declare
-    word constant text collate "C" := regexp_replace(member #>> '{}',
+    -- Other values are not converted to text, because that of 1e131071 has 131,072 digits.
+    word constant text collate "C" := regexp_replace(case jsonb_typeof(member) when 'string' then member #>> '{}' end,
         format('^%1$s|%1$s$', e'[\\t-\\r \\u0085\\u00a0\\u1680\\u2000-\\u200a\\u2028\\u2029\\u202f\\u205f\\u3000]+'), '', 'g');
     parts text[];
 begin
     if kind in ('integer', 'seconds') then
         if jsonb_typeof(member) = 'string' then
             rule := 'must be a whole number, without quotes';
-        elsif jsonb_typeof(member) <> 'number' or word ~ '[.]0*[1-9]' then
+        elsif jsonb_typeof(member) <> 'number' then
+            rule := 'must be a whole number';
+        elsif min_scale(member::numeric) > 0 then
             rule := 'must be a whole number';
         else -- clamped, so that check_job() reports the field's own range
             decoded := greatest(least(member::numeric, 1e9), -1)::bigint * case kind when 'seconds' then 1000000 else 1 end;

@@ -43,16 +43,20 @@ declare
         "recipientKey": ["recipient_key", "text"]
     }';
     digest_members constant jsonb := '{"key": ["key", "text"], "windowSeconds": ["window", "seconds"]}';
-    decoded record := {{.Schema}}.decode_request('request', request, members, '{idempotencyKey,recipient,channel,payload}');
+    decoded record := {{.Schema}}.decode_request('request', request, members, '{idempotencyKey,recipient,channel,payload}'::text[]);
     job jsonb := decoded.job || '{"compact": true}';
     field text;
+    payload jsonb;
+    digits bigint;
+    largest numeric;
+    max_payload integer;
 begin
     if decoded.detail is null and request -> 'fallback' <> 'null' then
-        decoded := {{.Schema}}.decode_request('fallback', request -> 'fallback', fallback_members, '{recipient,channel,payload}');
+        decoded := {{.Schema}}.decode_request('fallback', request -> 'fallback', fallback_members, '{recipient,channel,payload}'::text[]);
         job := job || jsonb_build_object('fallback', decoded.job);
     end if;
     if decoded.detail is null and request -> 'digest' <> 'null' then
-        decoded := {{.Schema}}.decode_request('digest', request -> 'digest', digest_members, '{windowSeconds}');
+        decoded := {{.Schema}}.decode_request('digest', request -> 'digest', digest_members, '{windowSeconds}'::text[]);
         job := job || jsonb_build_object('digest', decoded.job);
     end if;
     detail := coalesce(decoded.detail, case when job ?& array['send_at', 'delay'] then 'delaySeconds: must not be combined with sendAt' end);
@@ -66,6 +70,33 @@ begin
     if job ? 'fallback' then
         job := jsonb_set(job, '{fallback}', {{.Schema}}.resolve_recipient(job -> 'fallback', job ->> 'tenant', job ->> 'idempotency_key'));
     end if;
+
+    -- check_job() has the same rules, but needs the payload's text, which long numbers could make huge. publish() explains the sum.
+    foreach field in array array['payload', 'fallback.payload'] loop
+        payload := request #> string_to_array(field, '.');
+        if payload @? 'strict $.**{64} ? (@.type() == "object" || @.type() == "array")' then
+            detail := field || ': must be nested at most 64 deep';
+        elsif payload @? 'strict $.** ? (@.type() == "number")' then
+            select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer),
+                   max(abs(n::numeric))
+              into digits, largest
+              from jsonb_array_elements(jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")')) n;
+            max_payload := 65536;
+            if digits > max_payload then
+                max_payload := {{.Schema}}.payload_limit(case field when 'payload' then job ->> 'channel' else job #>> '{fallback,channel}' end);
+            end if;
+            detail := field || case
+                when digits > max_payload then format(': must be at most %s bytes', max_payload)
+                when largest >= 2::numeric ^ 1024 - 2::numeric ^ 970 then ': must not contain numbers outside a double''s range'
+            end;
+        end if;
+        if detail is not null then
+            error := 'invalid';
+            return next;
+            return;
+        end if;
+    end loop;
+
     select * into id, replayed, error, detail
       from {{.Schema}}.enqueue(job, (request -> 'payload')::text, (request #> '{fallback,payload}')::text);
     if detail is not null then
@@ -124,6 +155,11 @@ create or replace function {{.Schema}}.enqueue(
 as $$
 #variable_conflict use_column
 declare
+    -- The next declarations convert members to text, so they must not see long numbers. publish() explains the sum.
+    has_long_numbers constant boolean := (
+        select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer) > 65536
+          from jsonb_array_elements(jsonb_path_query_array(enqueue.job, 'strict $.** ? (@.type() == "number")')) n);
+    job constant jsonb := case when has_long_numbers then '{}' else enqueue.job end;
     job_tenant constant text := coalesce(job ->> 'tenant', '');
     job_key constant text := job ->> 'idempotency_key';
     job_channel constant text := job ->> 'channel';
@@ -164,7 +200,7 @@ declare
     existing record;
 begin
     error := 'invalid';
-    detail := checked.detail;
+    detail := case when has_long_numbers then 'job: must have at most 65536 digits in its numbers' else checked.detail end;
     if detail is null and fallback is not null then
         fallback_after := coalesce(fallback ->> 'after', '0');
         fallback_expiry := fallback ->> 'expires_at';
