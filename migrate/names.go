@@ -18,6 +18,13 @@ import (
 // end. The table counts as notifyq's if it starts with the migration's columns, and the table that is created before it exists.
 //
 // Names that PostgreSQL chooses, such as users_pkey, need no check. It chooses another if one is taken.
+//
+// A function can share its name with the application's, as publish does with publish(integer). There are two exceptions:
+//
+//   - A pending migration looks up the name without arguments, as 023 does with enqueue. It would fail with 42725, or change the
+//     privileges of the application's function.
+//   - A pending migration introduces or calls the function, and both accept the same argument types. publish(text, text) is an
+//     example, because publish has defaults. PostgreSQL could not tell their calls apart.
 
 // object is a table, view, index or function that a migration names.
 type object struct {
@@ -26,7 +33,16 @@ type object struct {
 	version       int // of the migration that introduces it
 	previousTable string
 	traits        []string // see takenNamesTemplate
+
+	// Only a function has these.
+	types      []string // of its input parameters, as the catalog spells them
+	required   int      // how many of those have no default
+	lastCall   int      // the last migration that calls it
+	lastLookup int      // the last migration that names it without arguments
 }
+
+// signature identifies a function among its overloads.
+func (o object) signature() string { return o.name + "(" + strings.Join(o.types, ", ") + ")" }
 
 var (
 	// These match the text after CREATE.
@@ -36,9 +52,13 @@ var (
 	functionPattern = regexp.MustCompile(`^(?:or replace )?function "\w+"\.(\w+)\(([^)]*)\)([^$;]*)`)
 
 	columnPattern          = regexp.MustCompile(`\n    (\w+) +(timestamp|\w+)`) // the catalog spells timestamptz in several words
-	parameterPattern       = regexp.MustCompile(`(?:^|,)\s*(?:out |inout )?(\w+)`)
+	parameterPattern       = regexp.MustCompile(`(?:^|,)\s*(out |inout )?(\w+) ([\w\[\]]+)( default)?`)
 	tableNamePattern       = regexp.MustCompile(`table (?:if not exists )?"\w+"\.(\w+)`)
 	indexConstraintPattern = regexp.MustCompile(`constraint (\w+) (?:primary key|unique|exclude)`)
+
+	referencePattern     = regexp.MustCompile(`(function )?"\w+"\.(\w+)(\()?`)
+	catalogLookupPattern = regexp.MustCompile(`proname (?:= '\w+'|in \([^)]*\))`)
+	quotedNamePattern    = regexp.MustCompile(`'(\w+)'`)
 )
 
 // allObjects lists the objects that the migrations name, including those that they drop later.
@@ -68,8 +88,44 @@ var allObjects = sync.OnceValues(func() ([]object, error) {
 		}
 	}
 
+	for _, migration := range migrations {
+		calls, lookups := parseReferences(migration.UpSQL)
+		for i, o := range objects {
+			if o.kind == "function" && slices.Contains(calls, o.name) {
+				objects[i].lastCall = int(migration.Sequence)
+			}
+			if o.kind == "function" && slices.Contains(lookups, o.name) {
+				objects[i].lastLookup = int(migration.Sequence)
+			}
+		}
+	}
+
 	return objects, nil
 })
+
+// parseReferences returns the names that a migration calls, and those that it uses without arguments. Both may include tables.
+func parseReferences(sql string) (calls, lookups []string) {
+	for _, match := range referencePattern.FindAllStringSubmatch(sql, -1) {
+		isDefinition := match[1] != "" // or a grant or a comment
+		name := match[2]
+		hasArguments := match[3] != ""
+
+		switch {
+		case !hasArguments:
+			lookups = append(lookups, name)
+		case !isDefinition:
+			calls = append(calls, name)
+		}
+	}
+
+	for _, condition := range catalogLookupPattern.FindAllString(sql, -1) {
+		for _, match := range quotedNamePattern.FindAllStringSubmatch(condition, -1) {
+			lookups = append(lookups, match[1])
+		}
+	}
+
+	return calls, lookups
+}
 
 // parseObjects returns the objects that a migration defines, in order.
 func parseObjects(sql string) []object {
@@ -114,28 +170,53 @@ func parseCreate(sql string) (object, bool) {
 		return object{kind: "index", name: match[1], traits: traits}, true
 	}
 
-	// A function's body is no evidence, because migration tools may change its comments and line endings.
 	if match := functionPattern.FindStringSubmatch(sql); match != nil {
-		var traits []string
-		for _, parameter := range parameterPattern.FindAllStringSubmatch(match[2], -1) {
-			traits = append(traits, parameter[1])
-		}
-		if strings.Contains(match[3], "set search_path = pg_catalog, pg_temp") {
-			traits = append(traits, `"search_path=pg_catalog, pg_temp"`)
-		}
-		return object{kind: "function", name: match[1], traits: traits}, true
+		return parseFunction(match[1], match[2], match[3]), true
 	}
 
 	return object{}, false
 }
 
+// parseFunction takes no traits from the body, because migration tools may change its comments and line endings.
+func parseFunction(name, parameters, attributes string) object {
+	o := object{kind: "function", name: name}
+	for _, match := range parameterPattern.FindAllStringSubmatch(parameters, -1) {
+		isOutput := match[1] == "out "
+		hasDefault := match[4] != ""
+
+		o.traits = append(o.traits, match[2])
+		if isOutput {
+			continue
+		}
+
+		o.types = append(o.types, strings.Replace(match[3], "timestamptz", "timestamp with time zone", 1))
+		if !hasDefault {
+			o.required++
+		}
+	}
+
+	o.traits = append(o.traits, `"`+o.signature()+`"`)
+	if strings.Contains(attributes, "set search_path = pg_catalog, pg_temp") {
+		o.traits = append(o.traits, `"search_path=pg_catalog, pg_temp"`)
+	}
+	return o
+}
+
+// These describe p, a row of pg_proc. The setting quote_all_identifiers would quote the types.
+const (
+	typesSQL     = `replace(pg_catalog.oidvectortypes(p.proargtypes), '"', '')`
+	signatureSQL = `concat(p.proname, '(', ` + typesSQL + `, ')')`
+)
+
 // takenNamesTemplate describes the application's objects that have a needed name, or returns an empty string. An object is
-// notifyq's if it has all the needed traits. A table or view also needs its name for a type. A function needs its name for
-// itself, because grants name it without arguments.
+// notifyq's if it has all the needed traits. A table or view also needs its name for a type.
+//
+// A function with null types needs its name for itself. Otherwise, an overload conflicts if it has the same types, or if the
+// shortest call that both could accept has the same types in both.
 const takenNamesTemplate = `select coalesce(string_agg(pg_catalog.pg_describe_object(o.catalog, o.oid, 0), ', ' order by needed.name, o.oid), '')
           from pg_catalog.pg_namespace n, (values
             %s
-          ) needed (kind, name, previous_table, traits), lateral (
+          ) needed (kind, name, previous_table, traits, types, required), lateral (
             select c.tableoid, c.oid, array(
                 select concat('relkind ', c.relkind)
                 union all select concat_ws(' ', a.attnum, a.attname, substring(a.atttypid::regtype::text from '[a-z0-9]+'))
@@ -146,8 +227,13 @@ const takenNamesTemplate = `select coalesce(string_agg(pg_catalog.pg_describe_ob
               from pg_catalog.pg_class c where c.relnamespace = n.oid and c.relname = needed.name::name and needed.kind <> 'function'
             union all select t.tableoid, t.oid, null from pg_catalog.pg_type t
              where t.typnamespace = n.oid and t.typname = needed.name::name and t.typrelid = 0 and needed.kind in ('table', 'view')
-            union all select p.tableoid, p.oid, p.proargnames || p.proconfig from pg_catalog.pg_proc p
+            union all select p.tableoid, p.oid, p.proargnames || p.proconfig || ` + signatureSQL + `
+              from pg_catalog.pg_proc p, greatest(needed.required, p.pronargs - p.pronargdefaults) shortest
              where p.pronamespace = n.oid and p.proname = needed.name::name and needed.kind = 'function'
+               and (needed.types is null or needed.types = ` + typesSQL + `
+                    or (string_to_array(needed.types, ', ')::regtype[])[1:shortest] = array(
+                        select (case when p.provariadic <> 0 and i >= p.pronargs then p.provariadic else p.proargtypes[i - 1] end)::regtype
+                          from generate_series(1, shortest) i order by i))
             offset 0) o (catalog, oid, traits)
          where n.nspname = '%s' and (o.traits @> needed.traits::text[] and exists (
             select from pg_catalog.pg_class c where c.relnamespace = n.oid and c.relname = needed.previous_table::name)) is not true`
@@ -164,13 +250,8 @@ func takenNamesSQL(schemaName string, from int) (string, error) {
 
 	var rows []string
 	for _, o := range objects {
-		switch {
-		case o.version <= from:
-			continue
-		case from <= 0: // the first migration is atomic, so no object can be notifyq's yet
-			rows = append(rows, fmt.Sprintf("('%s', '%s', null, null)", o.kind, o.name))
-		default:
-			rows = append(rows, fmt.Sprintf("('%s', '%s', '%s', '{%s}')", o.kind, o.name, o.previousTable, strings.Join(o.traits, ", ")))
+		if o.isNeededAfter(from) {
+			rows = append(rows, o.neededRow(from))
 		}
 	}
 	if len(rows) == 0 {
@@ -180,7 +261,33 @@ func takenNamesSQL(schemaName string, from int) (string, error) {
 	return fmt.Sprintf(takenNamesTemplate, strings.Join(rows, ",\n            "), schemaName), nil
 }
 
-// checkNames fails if the application uses a name that a migration after version from introduces.
+// isNeededAfter reports whether a migration after version from could conflict with an object of the same name.
+func (o object) isNeededAfter(from int) bool {
+	if o.kind != "function" {
+		return o.version > from
+	}
+	return max(o.version, o.lastCall, o.lastLookup) > from
+}
+
+// neededRow returns the object's row in takenNamesTemplate.
+func (o object) neededRow(from int) string {
+	traits := "'{" + strings.Join(o.traits, ", ") + "}'"
+	switch {
+	case from <= 0: // the first migration is atomic, so no object can be notifyq's yet
+		traits = "null"
+	case o.version <= from: // the function is installed, so its signature is enough
+		traits = `'{"` + o.signature() + `"}'`
+	}
+
+	types := "null"
+	if o.kind == "function" && o.lastLookup <= max(from, 0) {
+		types = "'" + strings.Join(o.types, ", ") + "'"
+	}
+
+	return fmt.Sprintf("('%s', '%s', '%s', %s, %s, %d)", o.kind, o.name, o.previousTable, traits, types, o.required)
+}
+
+// checkNames fails if the application's objects conflict with a migration after version from.
 func checkNames(ctx context.Context, db schema.Querier, schemaName string, from int) error {
 	sql, err := takenNamesSQL(schemaName, from)
 	if err != nil {

@@ -51,7 +51,12 @@ func TestInstallationRefusesTheApplicationsNames(t *testing.T) {
 		{"create type @contents as enum (); create domain @users as int", "type @contents, type @users"},
 		{"create table @t (id int constraint users_id unique)", "index @users_id"},
 		{"create function @wake() returns int return 1", "function @wake()"},
-		{"create procedure @publish(int) begin atomic end", "function @publish(integer)"},
+		{"create procedure @enqueue(int) begin atomic end", "function @enqueue(integer)"},
+		{"create function @wake(int default 0) returns int return 1", "function @wake(integer)"},
+		{"create function @publish(text, text) returns int return 1", "function @publish(text,text)"},
+		{"create function @publish(text, int default 0) returns int return 1", "function @publish(text,integer)"},
+		{"create function @publish(variadic text[]) returns int return 1", "function @publish(text[])"},
+		{"create function @replace_group(text, text, variadic uuid[]) returns int return 1", "function @replace_group(text,text,uuid[])"},
 		{tern + "insert into @schema_version values (3); create table @users ()", "table @schema_version, table @users"},
 		{tern, "table @schema_version"},
 		{"create table @schema_version (installed_rank int primary key, version varchar(50))", "table @schema_version"},
@@ -110,7 +115,7 @@ func TestSystemEveryNameOfTheMigrationsIsChecked(t *testing.T) {
 		select format('table notifyq.%s', relname) from pg_class
 		 where relnamespace = 'notifyq'::regnamespace and relname !~ '_(pkey|id_seq)$'
 		union select format('table notifyq.%s', typname) from pg_type where typnamespace = 'notifyq'::regnamespace and typname !~ '^_'
-		union select format('function notifyq.%s()', proname) from pg_proc where pronamespace = 'notifyq'::regnamespace;`
+		union select format('function %s', oid::regprocedure) from pg_proc where pronamespace = 'notifyq'::regnamespace;`
 	const setVersion = `update "notifyq".schema_version`
 	exec(t, pool, "create table public.names (name text); %s", strings.ReplaceAll(mustSQL(t), setVersion, record+setVersion))
 

@@ -55,9 +55,15 @@ func warnOfCopiedPrivileges(ctx context.Context, conn *pgx.Conn, opts Options) e
 	return err
 }
 
+// These functions run as their owner. Statements name their arguments, because the application may have overloads.
+const (
+	recordErasure   = "record_erasure(text[], text, text, text, integer)"
+	changeTenantKey = "change_tenant_key(text, text, text, bytea, text[], bigint, text, text)"
+)
+
 // revokePublicSQL protects the functions that run as their owner. After a restore without privileges, everybody may execute them.
 func revokePublicSQL(schemaName string) string {
-	return fmt.Sprintf("revoke execute on function %[1]s.record_erasure, %[1]s.change_tenant_key from public;\n", schema.Quote(schemaName))
+	return fmt.Sprintf("revoke execute on function %[1]s.%[2]s, %[1]s.%[3]s from public;\n", schema.Quote(schemaName), recordErasure, changeTenantKey)
 }
 
 // keepErasureSQL repeats the grants of the migration that created record_erasure, so that roles with handwritten grants can still erase.
@@ -67,7 +73,7 @@ begin
     for grantee in select a.grantee::regrole::text from pg_catalog.pg_class c, pg_catalog.aclexplode(c.relacl) a
                     where c.oid = '%[1]s.operations'::regclass and a.privilege_type = 'INSERT' and a.grantee <> 0
                     union select 'pg_write_all_data' loop
-        execute 'grant execute on function %[1]s.record_erasure to ' || grantee;
+        execute 'grant execute on function %[1]s.` + recordErasure + ` to ' || grantee;
     end loop;
 end $$`
 
@@ -76,7 +82,9 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	const sql = `
 		select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage')), false)
 		  from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace and n.nspname = $1
-		 where p.proname in ('record_erasure', 'change_tenant_key') and pg_catalog.has_function_privilege('public', p.oid, 'execute')`
+		 where p.proname in ('record_erasure', 'change_tenant_key')
+		   and ` + signatureSQL + ` in ('` + recordErasure + `', '` + changeTenantKey + `')
+		   and pg_catalog.has_function_privilege('public', p.oid, 'execute')`
 
 	var exposed, owner bool
 	if err := conn.QueryRow(ctx, sql, opts.Schema).Scan(&exposed, &owner); err != nil {

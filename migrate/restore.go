@@ -19,7 +19,7 @@ import (
 func objectsSQL(schemaName string) string {
 	return fmt.Sprintf(`select o.name from pg_catalog.pg_namespace n, lateral (
             select c.relname::text from pg_catalog.pg_class c where c.relnamespace = n.oid
-            union all select p.proname::text from pg_catalog.pg_proc p where p.pronamespace = n.oid
+            union all select `+signatureSQL+` from pg_catalog.pg_proc p where p.pronamespace = n.oid
             union all select d.description from pg_catalog.pg_proc p join pg_catalog.pg_description d
                 on d.objoid = p.oid and d.classoid = p.tableoid where p.pronamespace = n.oid
             union all select 'constraint ' || k.conname from pg_catalog.pg_constraint k where k.connamespace = n.oid
@@ -31,7 +31,7 @@ func objectsSQL(schemaName string) string {
 var definitionPattern = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|add column (?:if not exists )?(\w+)` +
 	`|add (constraint \w+)` +
-	`|^create (?:or replace |unique )?(?:table|view|index|function) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)` +
+	`|^create (?:or replace |unique )?(?:table|view|index) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)` +
 	`|^comment on function .* is '([\w ]+)'`)
 
 // createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds. A
@@ -55,6 +55,12 @@ func createdObjects(migration *migrate.Migration) []string {
 			continue // migration 059 drops it
 		default:
 			names = append(names, cmp.Or(constraint, created, comment))
+		}
+	}
+
+	for _, o := range parseObjects(migration.UpSQL) {
+		if o.kind == "function" {
+			names = append(names, o.signature())
 		}
 	}
 

@@ -27,7 +27,7 @@ type UpgradeOptions struct {
 
 // UpgradeSQL returns a script that upgrades a schema to this release's version, for use with another migration tool.
 // Unless opts.Online is set, run it in one transaction, which blocks the queue until it commits. The script fails before
-// changing anything if the schema's version is not opts.From, or if the application uses a name that the upgrade introduces.
+// changing anything if the schema's version is not opts.From, or if the application's objects conflict with the upgrade.
 func UpgradeSQL(opts UpgradeOptions) (string, error) {
 	switch {
 	case opts.From < 0 || opts.From > schema.Version:
@@ -176,7 +176,7 @@ func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
     if installed not in (0, %[2]d) then
         raise exception 'this script upgrades notifyq from version %[2]d, but the schema has version %%; use migrate sql -from %%', installed, installed;
     end if;
-    if installed = 0 and not array(%[3]s) @> '{%[4]s}' then
+    if installed = 0 and not array(%[3]s) @> '{"%[4]s"}' then
         raise exception 'notifyq''s schema has no version, as after a schema-only dump, and lacks objects of version %[2]d; run migrate up';
-    end if;`, versionTable(schemaName), len(applied), objectsSQL(schemaName), strings.Join(objects, ","), installedSQL(schemaName), schemaName)
+    end if;`, versionTable(schemaName), len(applied), objectsSQL(schemaName), strings.Join(objects, `","`), installedSQL(schemaName), schemaName)
 }

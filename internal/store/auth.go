@@ -37,7 +37,7 @@ func NewAPIKeys(name string) *APIKeys {
 		lockQuery:         expand(lockKeysTableSQL),
 		replaceQuery:      expand(replaceKeySQL),
 		revokeQuery:       expand(revokeKeySQL),
-		changeFunction:    expand("@change_tenant_key"),
+		changeFunction:    expand(keyFunction),
 		revokePublicQuery: expand(revokePublicKeysSQL),
 		grantQuery:        expand(grantKeysSQL),
 	}

@@ -82,7 +82,7 @@ var groupOperationSQL = register(`
 insert into @operations (id, what, tenant, group_name, actor, reason) overriding system value
 values ({operation_id}, $1, $2, $3, $4, $5)`)
 
-var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3)`)
+var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3::integer)`)
 
 // Swept is the result of one batch of a group's cancellation or resumption.
 type Swept struct {

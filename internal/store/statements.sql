@@ -68,7 +68,9 @@ select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), co
 -- name: migrate.revokePublic.sql
 select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage')), false)
 		  from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace and n.nspname = $1
-		 where p.proname in ('record_erasure', 'change_tenant_key') and pg_catalog.has_function_privilege('public', p.oid, 'execute');
+		 where p.proname in ('record_erasure', 'change_tenant_key')
+		   and concat(p.proname, '(', replace(pg_catalog.oidvectortypes(p.proargtypes), '"', ''), ')') in ('record_erasure(text[], text, text, text, integer)', 'change_tenant_key(text, text, text, bytea, text[], bigint, text, text)')
+		   and pg_catalog.has_function_privilege('public', p.oid, 'execute');
 
 -- name: migrate.roleExistsSQL
 select exists (select from pg_catalog.pg_roles where rolname = $1);
@@ -109,10 +111,9 @@ with wanted (name, privilege) as (
 			  join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = w.name
 			 where pg_catalog.row_security_active(c.oid) and not exists (select from pg_catalog.pg_policy p where p.polrelid = c.oid)
 			union all
-			select f.name, p.oid is null, 'EXECUTE'
-			  from pg_catalog.unnest($4::text[]) f (name)
-			  left join pg_catalog.pg_namespace n on n.nspname = $1
-			  left join pg_catalog.pg_proc p on p.pronamespace = n.oid and p.proname = f.name
+			select pg_catalog.split_part(f.signature, '(', 1), p.oid is null, 'EXECUTE'
+			  from pg_catalog.unnest($4::text[]) f (signature)
+			  left join pg_catalog.pg_proc p on p.oid = pg_catalog.to_regprocedure(pg_catalog.quote_ident($1) || '.' || f.signature)
 			 where p.oid is null or not pg_catalog.has_function_privilege(p.oid, 'EXECUTE')
 		)
 		select f.name, f.missing, f.privilege, current_user::text from found f order by f.missing desc, f.name limit 1;
@@ -4458,7 +4459,7 @@ select k.number::int - 1, u.*
 
 -- name: store.grantKeysSQL
 -- builder: a role cannot be a parameter
-grant execute on function "notifyq".change_tenant_key to {role};
+grant execute on function "notifyq".change_tenant_key(text, text, text, bytea, text[], bigint, text, text) to {role};
 
 -- name: store.groupCancellationsSQL
 select count(*), count(*) filter (where o.private_reason is null and o.reason = 'digested'),
@@ -5707,7 +5708,7 @@ select n.id, o.updated_at, n.tenant, n.channel, n.category
 on conflict do nothing;
 
 -- name: store.keyRightsSQL
-select has_function_privilege($1::text::regproc::oid, 'execute') and not has_function_privilege('public', $1::text::regproc::oid, 'execute'),
+select has_function_privilege($1::text::regprocedure::oid, 'execute') and not has_function_privilege('public', $1::text::regprocedure::oid, 'execute'),
        has_table_privilege($2::text, 'select');
 
 -- name: store.lagSQL
@@ -6084,7 +6085,7 @@ select has_table_privilege('"notifyq".suppression_secret', 'select') and has_tab
    and has_table_privilege('"notifyq".worker_options', 'select');
 
 -- name: store.mayGrantKeysSQL
-select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc;
+select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regprocedure;
 
 -- name: store.maySelectSQL
 select has_table_privilege($1::text, 'select');
@@ -9356,7 +9357,7 @@ with revoked as (
 select (select count(*) from revoked), exists(select from "notifyq".api_keys k where k.name = $1);
 
 -- name: store.revokePublicKeysSQL
-revoke execute on function "notifyq".change_tenant_key from public;
+revoke execute on function "notifyq".change_tenant_key(text, text, text, bytea, text[], bigint, text, text) from public;
 
 -- name: store.rollbackSQL
 rollback;
@@ -10202,7 +10203,7 @@ select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.
        s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from "notifyq".suppressions s where s.address_hash = any($1::bigint[]) and coalesce(s.expires_at, 'infinity') > statement_timestamp();
 
 -- name: store.sweepGroupSQL
-select * from "notifyq".sweep_group($1, $2, $3);
+select * from "notifyq".sweep_group($1, $2, $3::integer);
 
 -- name: store.sweepWorkersSQL
 with

@@ -65,11 +65,14 @@ func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, change KeyChang
 
 // A role that does not own the function gets only a warning from GRANT, so ownership is checked first.
 const mayGrantKeysSQL = `
-select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc`
+select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regprocedure`
 
 const (
-	revokePublicKeysSQL = `revoke execute on function @change_tenant_key from public`
-	grantKeysSQL        = `grant execute on function @change_tenant_key to {role}`
+	// keyFunction has the argument types, because the application may have an overload.
+	keyFunction = `@change_tenant_key(text, text, text, bytea, text[], bigint, text, text)`
+
+	revokePublicKeysSQL = `revoke execute on function ` + keyFunction + ` from public`
+	grantKeysSQL        = `grant execute on function ` + keyFunction + ` to {role}`
 )
 
 // Grant lets a role call change_tenant_key(), and takes that right from PUBLIC. It returns false if the role does not exist,
@@ -107,7 +110,7 @@ func (s *Store) TenantKeys(ctx context.Context, q Querier, tenant string) ([]API
 }
 
 const keyRightsSQL = `
-select has_function_privilege($1::text::regproc::oid, 'execute') and not has_function_privilege('public', $1::text::regproc::oid, 'execute'),
+select has_function_privilege($1::text::regprocedure::oid, 'execute') and not has_function_privilege('public', $1::text::regprocedure::oid, 'execute'),
        has_table_privilege($2::text, 'select')`
 
 // RevokeTenantKeys revokes all of a tenant's keys if the role may, and reports whether there were any. Otherwise it returns how
@@ -119,8 +122,7 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 	}
 
 	var mayChange, mayRead bool
-	quoted := schema.Quote(s.schema)
-	row := tx.QueryRow(ctx, keyRightsSQL, quoted+".change_tenant_key", quoted+".api_keys")
+	row := tx.QueryRow(ctx, keyRightsSQL, s.expand(keyFunction), s.expand("@api_keys"))
 	if err := row.Scan(&mayChange, &mayRead); err != nil {
 		return false, 0, err
 	}

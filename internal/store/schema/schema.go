@@ -88,21 +88,53 @@ func startupRights() (tables, privileges []string) {
 // Views lists the views for inspecting the database.
 func Views() []string { return []string{"notification_jobs"} }
 
-// Functions lists the functions that the code calls.
-func Functions() []string { return []string{"event_id"} }
+// Functions lists the functions that are required at startup. Each has its argument types, because the application may have
+// overloads.
+func Functions() []string { return []string{"event_id(uuid, smallint, integer)"} }
 
 // ServiceFunctions lists the functions that are granted but not required at startup: the SQL interface, its helpers,
 // and erasure.
 func ServiceFunctions() []string {
 	return []string{
-		"schedule", "wake", "canonical_payload", "request_fingerprint",
-		"schedule_json", "enqueue", "request_member", "clean_recipient", "parse_recipient", "quote_text", "record_erasure", "reason_terms",
-		"decode_request", "resolve_recipient", "is_time_zone", "check_job", "job_fingerprint",
-		"store_content", "payload_limit", "pack_payload", "payload_references", "split_payload",
-		"sensitive_placeholder", "add_fallback", "settle_fallbacks", "decide_fallbacks", "fallback_verdict",
-		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
-		"backlog_room", "backlog_room_for", "scheduling_limits", "check_limits", "check_request_limits", "cap_room",
-		"lock_notices", "publish",
+		"schedule(text, text, text, text, timestamptz, interval, timestamptz, integer, integer, text, text, text)",
+		"wake()",
+		"canonical_payload(json, integer)",
+		"request_fingerprint(text, bigint, timestamptz, timestamptz, integer, text, text, integer, text)",
+		"schedule_json(jsonb)",
+		"enqueue(jsonb, text, text)",
+		"request_member(text, jsonb)",
+		"clean_recipient(text, text)",
+		"parse_recipient(text, text)",
+		"quote_text(text)",
+		"record_erasure(text[], text, text, text, integer)",
+		"reason_terms(text)",
+		"decode_request(text, jsonb, jsonb, text[])",
+		"resolve_recipient(jsonb, text, text)",
+		"is_time_zone(text)",
+		"check_job(jsonb, text)",
+		"job_fingerprint(jsonb, text, text)",
+		"store_content(text, text)",
+		"payload_limit(text)",
+		"pack_payload(text, text, json, boolean)",
+		"payload_references(text)",
+		"split_payload(text, integer)",
+		"sensitive_placeholder(json, json)",
+		"add_fallback(uuid, bigint, text, text, text, json, json, timestamptz)",
+		"settle_fallbacks(uuid[], boolean)",
+		"decide_fallbacks(uuid[], text)",
+		"fallback_verdict(uuid)",
+		"group_subqueue(text, text)",
+		"cancel_jobs(uuid[], text)",
+		"replace_group(text, text, uuid[])",
+		"sweep_group(text, text, integer)",
+		"backlog_room(text, integer, timestamptz)",
+		"backlog_room_for(text, integer, timestamptz, integer)",
+		"scheduling_limits(text)",
+		"check_limits(text, integer)",
+		"check_request_limits(text, integer, boolean)",
+		"cap_room(text, text)",
+		"lock_notices(text[], boolean)",
+		"publish(text, text, text, jsonb, boolean, text, uuid, bytea)",
 	}
 }
 
@@ -230,10 +262,9 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 			  join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = w.name
 			 where pg_catalog.row_security_active(c.oid) and not exists (select from pg_catalog.pg_policy p where p.polrelid = c.oid)
 			union all
-			select f.name, p.oid is null, 'EXECUTE'
-			  from pg_catalog.unnest($4::text[]) f (name)
-			  left join pg_catalog.pg_namespace n on n.nspname = $1
-			  left join pg_catalog.pg_proc p on p.pronamespace = n.oid and p.proname = f.name
+			select pg_catalog.split_part(f.signature, '(', 1), p.oid is null, 'EXECUTE'
+			  from pg_catalog.unnest($4::text[]) f (signature)
+			  left join pg_catalog.pg_proc p on p.oid = pg_catalog.to_regprocedure(pg_catalog.quote_ident($1) || '.' || f.signature)
 			 where p.oid is null or not pg_catalog.has_function_privilege(p.oid, 'EXECUTE')
 		)
 		select f.name, f.missing, f.privilege, current_user::text from found f order by f.missing desc, f.name limit 1`
