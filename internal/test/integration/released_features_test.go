@@ -144,6 +144,12 @@ type releasedFeatures struct {
 		OrderedEvents    []notifyq.Event // in the order of writing
 		Retracted        []users.Notice
 		Declarations     map[string]users.Declaration
+		InTransit        []notifyq.Notification // forwarded, but not yet jobs
+		Confirmation     string                 // of a dry run of DiscardEvents
+		MovedRequest     uuid.UUID              // the moved tenant's request, which still waits
+		MovedToken       string                 // from the moved tenant's unsubscribe link
+		MovedUserLink    string
+		MovedProviderID  string
 		Requests         []notifyq.Notification
 	}
 	version int // of the release's schema
@@ -182,6 +188,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 		if version >= 61 {
 			maps.Copy(f.jobs, schema61Jobs)
 		}
+		if version >= 66 {
+			maps.Copy(f.jobs, schema66Jobs)
+		}
 		f.takeUsers()
 	}
 	for _, n := range f.kept.Requests {
@@ -210,6 +219,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 	}
 	if version >= 61 {
 		f.readSchema61()
+	}
+	if version >= 66 {
+		f.readSchema66()
 	}
 	return f
 }

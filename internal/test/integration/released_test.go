@@ -44,6 +44,9 @@ func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration
 	if version >= 61 {
 		r.requireRows(schema61Rows)
 	}
+	if version >= 66 {
+		r.requireRows(schema66Rows)
+	}
 	r.migrateFrom(version)
 	r.shadowClockInFunctions()
 	jobs := r.read()

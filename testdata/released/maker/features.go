@@ -36,6 +36,12 @@ type application struct {
 	OrderedEvents    []notifyq.Event // in the order of writing
 	Retracted        []users.Notice
 	Declarations     map[string]users.Declaration
+	InTransit        []notifyq.Notification // forwarded, but not yet jobs
+	Confirmation     string                 // of a dry run of DiscardEvents
+	MovedRequest     uuid.UUID              // the moved tenant's request, which still waits
+	MovedToken       string                 // from the moved tenant's unsubscribe link
+	MovedUserLink    string
+	MovedProviderID  string
 	Requests         []notifyq.Notification
 }
 
@@ -83,6 +89,7 @@ func (m *maker) useFeatures() {
 	for _, feature := range []func(){
 		f.categories, f.groups, f.digests, f.fallbacks, f.payloads, f.reports, f.suppressions, f.routes, f.holds, f.tenants, f.webhooks,
 		f.safeguards, f.users, f.declaredNotices, f.builtDigests, f.quietHours, f.chatHooks, f.sentDigest, f.accounts, f.waitlist, f.purge,
+		f.forwardRequests, f.sendBeforeMove,
 	} {
 		feature()
 	}
@@ -101,9 +108,13 @@ func (m *maker) useFeatures() {
 	f.optOut()
 	f.killDevice()
 	f.leaveWaitlist()
+	f.leaveRequests()
+	f.parkMisspelled()
 	f.startPurge("leaving")
 	m.until("exists (select from processes)")
 	m.api.kill() // a process that stops deletes its row
+	m.moveTenant()
+	m.leaveDiscard()
 }
 
 // configure stores the policies, limits and endpoints.
@@ -155,12 +166,17 @@ func (f *features) configure() {
 
 // complete fills in a request's defaults, and keeps it for the test to repeat.
 func (f *features) complete(key string, n request) request {
+	n = withDefaults(key, n)
+	f.kept.Requests = append(f.kept.Requests, n)
+	return n
+}
+
+func withDefaults(key string, n request) request {
 	n.IdempotencyKey, n.Tenant, n.Channel = key, cmp.Or(n.Tenant, "acme"), cmp.Or(n.Channel, notifyq.ChannelEmail)
 	n.Recipient = cmp.Or(n.Recipient, key) + "@features.test"
 	if n.Payload == nil {
 		n.Payload = fmt.Appendf(nil, `{"text":%q}`, key)
 	}
-	f.kept.Requests = append(f.kept.Requests, n)
 	return n
 }
 
@@ -367,6 +383,10 @@ func (f *features) accounts() {
 
 	const retrying = "status = 0 and last_error is not null"
 	f.finish("SENT", "account-sent", request{Channel: "own"})
+	for _, kind := range []notifyq.ReportKind{notifyq.ReportDelivered, notifyq.ReportBounced, notifyq.ReportComplained} {
+		job := f.finish("SENT", "account-"+string(kind), request{Channel: "own"})
+		f.record(notifyq.Report{Kind: kind, JobID: job.ID, Code: "5.1.1"})
+	}
 	f.finish("FAILED", "account-failed", request{Channel: "own", Recipient: "unknown"})
 	f.queue(retrying, "account-pinned", request{Channel: "own", Recipient: "unsure"})
 	f.queue(retrying, "account-held", request{Channel: "own", Tenant: "busy"})

@@ -218,16 +218,34 @@ func (m *maker) crash() {
 		jobs  []string
 	}{{6, append([]string{once}, stuck...)}, {25, stuck}} {
 		m.until(over)
+		restore := m.failFirstHeartbeat()
 		worker := m.worker("hanging", "REPORT_WAIT_MS=0", "CHANNELS=EMAIL,SMS", // a worker for PUSH could close its circuit
 			fmt.Sprint("JOB_VISIBILITY_TIMEOUT_SECONDS=", round.lease), fmt.Sprint("PROVIDER_TIMEOUT_MS=", round.lease*1000-200))
 		m.until(begun, round.jobs, len(round.jobs))
 		m.until("exists (select from outbox_events where job_id::text = $1 and claim_token is not null)", told)
+		restore()
 		worker.kill()
 	}
 	m.panics() // whose worker would take over, too, once the leases are over
 	m.until(over)
 	m.until("reconciliation_granted from notification_queue where id::text = $1", stuck[1])
 	m.ended("DEAD_LETTERED", once)
+}
+
+// failFirstHeartbeat refuses a new worker's first write of its row. restore waits for the second.
+func (m *maker) failFirstHeartbeat() (restore func()) {
+	ctx := context.Background()
+	var since time.Time
+	check(m.pool.QueryRow(ctx, "select statement_timestamp()").Scan(&since))
+
+	_, err := m.pool.Exec(ctx, "alter table workers add constraint outage check (resumed_at is not null or gone_at is not null) not valid")
+	check(err)
+
+	return func() {
+		m.until("exists (select from workers where resumed_at between $1 and statement_timestamp())", since)
+		_, err := m.pool.Exec(ctx, "alter table workers drop constraint outage")
+		check(err)
+	}
 }
 
 // leave is what nobody works at any more.

@@ -40,14 +40,19 @@ type maker struct {
 	api    *process
 	kept   application
 
-	started []*process
+	serverURL string // without the settings that psql refuses
+	started   []*process
 }
 
-// The arguments are the directory of the binaries and the output directory, or only "relay" for runRelay.
+// The arguments are the directory of the binaries and the output directory, or only "relay" or "receive" for a child process.
 func main() {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
-	if os.Args[1] == "relay" {
+	switch os.Args[1] {
+	case "relay":
 		runRelay()
+		return
+	case "receive":
+		runReceiver()
 		return
 	}
 
@@ -55,7 +60,7 @@ func main() {
 	server, err := devdb.Start(ctx, devdb.Config{Fast: true})
 	check(err)
 	defer func() { check(server.Stop()) }()
-	m := &maker{bin: os.Args[1], mocks: newMocks()}
+	m := &maker{bin: os.Args[1], mocks: newMocks(), serverURL: server.URL()}
 	defer m.killAll()
 	m.url = server.URL() + "&search_path=" + schema.Default + ",pg_catalog&timezone=UTC"
 	m.run("notifyq-api", "migrate", "up")

@@ -88,8 +88,11 @@ func (m *maker) publishOrdered(tenant, key string, topics ...string) (ids []uuid
 
 func (m *maker) publishOrderedFromSQL(tenant, key string) {
 	e := m.orderedEvent(tenant, key, accepted)
+	e.Headers["Parcels"] = "2"
+
+	headers := map[string]any{"Content-Type": e.Headers["Content-Type"], "Parcels": 2, "Carrier": nil}
 	_, err := m.pool.Exec(context.Background(), "select publish($1, $2, key => $3, headers => $4, ordered => true, tenant => $5, id => $6)",
-		e.Topic, string(e.Body), e.Key, e.Headers, e.Tenant, e.ID)
+		e.Topic, string(e.Body), e.Key, headers, e.Tenant, e.ID)
 	check(err)
 }
 
