@@ -44,8 +44,8 @@ func TestSystemRollingUpgradeWithApplicationEvents(t *testing.T) {
 	require.ElementsMatch(t, written, received)
 }
 
-// The latest release's relay would send a request to its webhook.
-func TestSystemEarlierRelayCannotTakeARequest(t *testing.T) {
+// The latest release's relay leaves a request to today's receiver, and its worker sends the job once.
+func TestSystemRollingUpgradeWithForwardedRequests(t *testing.T) {
 	begin(t)
 	ctx := t.Context()
 	r := newRolling(t)
@@ -58,9 +58,9 @@ func TestSystemEarlierRelayCannotTakeARequest(t *testing.T) {
 
 	request, err := forward.Event("north", notifyq.Notification{
 		IdempotencyKey: "order",
-		Channel:        "chat",
-		Recipient:      "ann",
-		Payload:        []byte(`{}`),
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      "ann@example.test",
+		Payload:        []byte(`{"text":"hello"}`),
 	})
 	require.NoError(t, err)
 	require.NoError(t, pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) error {
@@ -68,10 +68,10 @@ func TestSystemEarlierRelayCannotTakeARequest(t *testing.T) {
 		return err
 	}))
 
-	until(t, "the earlier relay has tried", func() bool {
-		return old.logged("relay.poll_failed", "") > 0 || len(r.receiver.of("")) > 0
-	})
-	require.Empty(t, r.receiver.of(""))
+	written := r.writeEvents()
+	r.awaitNoRows("outbox_events", "published_at is null and topic = 'order.paid'")
+	require.Len(t, r.receiver.of(""), len(written), "the webhook must not get the request")
+	require.Zero(t, old.logged("relay.poll_failed", ""))
 
 	receiver, err := forward.NewReceiver(client, forward.Config{MaxAge: time.Hour})
 	require.NoError(t, err)
@@ -86,12 +86,13 @@ func TestSystemEarlierRelayCannotTakeARequest(t *testing.T) {
 		require.NoError(t, running.Wait())
 	}()
 
-	written := r.writeEvents()
 	r.published()
-	require.Len(t, r.receiver.of(""), len(written), "the earlier relay continues")
-
-	_, err = client.GetByKey(ctx, "order")
+	job, err := client.GetByKey(ctx, "order")
 	require.NoError(t, err)
+
+	r.as(owner).ends(job.ID.String(), "SENT")
+	require.Len(t, r.gateway.seen(job.Recipient), 1)
+	r.db.CheckInvariants(t)
 }
 
 // eventsPerWrite exceeds a webhook's concurrency, so that one claim cannot take them all.
