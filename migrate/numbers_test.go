@@ -134,7 +134,7 @@ func TestSchedulingStoresNumbersUpToTheLimit(t *testing.T) {
 
 	for i, test := range []struct{ payload, want string }{
 		{"[1e308,0e131071]", "[1" + strings.Repeat("0", 308) + ",0]"},
-		{"[1e-16383,1e-16383,1e-16383,1e-16376]", "[" + strings.Repeat(small+",", 3) + "0." + strings.Repeat("0", 16375) + "1]"}, // 65,538 bytes
+		{"[" + strings.Repeat("1e-16383,", 5) + "0]", "[" + strings.Repeat(small+",", 5) + "0]"}, // only an email may be so large
 		{deep, deep},
 	} {
 		members := fmt.Sprintf(`"idempotencyKey":"%d","delaySeconds":0e-16383,"payload":%s`, i, test.payload)
