@@ -10,6 +10,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,9 +30,10 @@ pool_mode = transaction
 default_pool_size = %[6]d
 max_client_conn = 2000
 ignore_startup_parameters = extra_float_digits
+%[7]s
 `
 
-// Pooler is a PgBouncer in transaction mode.
+// Pooler is a PgBouncer, by default in transaction mode.
 type Pooler struct {
 	url  string
 	args []string
@@ -39,14 +41,14 @@ type Pooler struct {
 }
 
 // NewPooler is StartPooler for tests that need only the URL.
-func NewPooler(t testing.TB, address string, conns int) string {
+func NewPooler(t testing.TB, address string, conns int, settings ...string) string {
 	t.Helper()
-	return StartPooler(t, address, conns).URL()
+	return StartPooler(t, address, conns, settings...).URL()
 }
 
 // StartPooler runs a PgBouncer with conns server connections in front of the server at address until the test ends. It skips the
-// test if PgBouncer is not installed.
-func StartPooler(t testing.TB, address string, conns int) *Pooler {
+// test if PgBouncer is not installed. settings are further lines of its configuration, such as "pool_mode = session".
+func StartPooler(t testing.TB, address string, conns int, settings ...string) *Pooler {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
@@ -60,7 +62,7 @@ func StartPooler(t testing.TB, address string, conns int) *Pooler {
 
 	port := freePort(t)
 	password, _ := server.User.Password()
-	text := fmt.Sprintf(poolerConfig, server.Hostname(), server.Port(), server.User.Username(), password, port, conns)
+	text := fmt.Sprintf(poolerConfig, server.Hostname(), server.Port(), server.User.Username(), password, port, conns, strings.Join(settings, "\n"))
 	config := filepath.Join(t.TempDir(), "pgbouncer.ini")
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
