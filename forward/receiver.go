@@ -205,6 +205,10 @@ func isOverLimit(err error) bool {
 func isOutage(err error) bool {
 	const cannotConnectNow = "57P03"
 
+	if store.IsProxyOutage(err) {
+		return true
+	}
+
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
 	return connecting && (store.Code(err) == "" || store.Code(err) == cannotConnectNow)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
@@ -248,5 +249,24 @@ func TestMissingSchemaReturns503(t *testing.T) {
 		require.Contains(t, p.Detail, "schema")
 		require.NotContains(t, p.Detail, "is unavailable")
 		require.NotEmpty(t, a.header.Get("Retry-After"))
+	}
+}
+
+// Neon and Supavisor report an outage as XX000, at the login or in place of a statement's response.
+func TestProxyWithoutABackendReturns503(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	failure := dbtest.Fatal("XX000", "no backend")
+	for _, gateway := range []dbtest.Gateway{
+		{Login: func(map[string]string) *pgproto3.ErrorResponse { return failure }},
+		{Statement: func(string) *pgproto3.ErrorResponse { return failure }},
+	} {
+		cfg, err := pgxpool.ParseConfig(gateway.Start(t, db.URL))
+		require.NoError(t, err)
+
+		s := serveOn(t, withPool(db, poolOf(t, cfg)), nil)
+		for _, c := range everyCall("01890000-0000-7000-8000-000000000001") {
+			s.call(t, c).requireProblem(t, http.StatusServiceUnavailable, "database_unavailable")
+		}
 	}
 }

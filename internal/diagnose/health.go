@@ -134,7 +134,7 @@ func (s *snapshot) whyUnchecked() string {
 	switch {
 	case errors.Is(s.err, context.DeadlineExceeded), store.TookTooLong(s.err):
 		return "the database did not respond in time"
-	case store.Code(s.err) != "":
+	case store.Code(s.err) != "" && !store.IsProxyOutage(s.err):
 		return "the database returned SQLSTATE " + store.Code(s.err)
 	default:
 		return "the database is unavailable"

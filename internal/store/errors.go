@@ -28,9 +28,25 @@ func Code(err error) string {
 		return "08007" // transaction_resolution_unknown
 	case pgErr.Code == "CIINF": // Citus moved the schema between two parts of a statement
 		return serializationFailureCode
+	case IsProxyOutage(err):
+		return "08006" // connection_failure
 	default:
 		return pgErr.Code
 	}
+}
+
+// IsProxyOutage reports whether a proxy could not provide a backend. Neon and Supavisor report that as XX000, which otherwise means a
+// bug. Supavisor may accept the login and end the session at a later statement. PostgreSQL's own errors name a routine.
+func IsProxyOutage(err error) bool {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || pgErr.Code != internalErrorCode {
+		return false
+	}
+
+	if _, connecting := errors.AsType[*pgconn.ConnectError](err); connecting {
+		return true
+	}
+	return endsSession(pgErr) && pgErr.Routine == ""
 }
 
 // unsentError means that no connection was acquired. It satisfies pgconn.SafeToRetry.
@@ -114,6 +130,7 @@ const (
 	undefinedObjectCode      = "42704"
 	unknownStatementCode     = "26000"
 	duplicateStatementCode   = "42P05"
+	internalErrorCode        = "XX000"
 
 	// The schema's own functions raise these codes.
 	capReachedCode    = "NQ002"
@@ -235,6 +252,10 @@ func describeCallError(err error) string {
 		return errUnconfirmed.Error()
 	case errors.As(err, new(*pgconn.ConnectError)) && Code(err) == undefinedObjectCode:
 		return "database error 42704: the connection string has a parameter that the server does not know; psql-only parameters are not supported"
+	case errors.As(err, new(*pgconn.ConnectError)) && Code(err) == featureCode:
+		return "database error 0A000: the connection string may have a parameter that a proxy does not support"
+	case IsProxyOutage(err):
+		return "database error XX000: a proxy could not provide a connection to the database"
 	case errors.As(err, &pgErr):
 		return "database error " + pgErr.Code
 	case errors.Is(err, context.DeadlineExceeded):

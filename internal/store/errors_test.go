@@ -150,3 +150,15 @@ func TestEveryWriteToStandbyFailsAsReadOnly(t *testing.T) {
 		require.NoError(t, write(t.Context()), name)
 	}
 }
+
+func TestInternalErrorFromPostgreSQLIsNoOutage(t *testing.T) {
+	t.Parallel()
+	_, raised := dbtest.New(t).Pool.Exec(t.Context(), "do $$ begin raise using errcode = 'XX000'; end $$")
+	fatal := &pgconn.PgError{Severity: "FATAL", Code: "XX000", Routine: "RelationBuildDesc"}
+
+	for _, err := range []error{raised, fatal} {
+		require.Equal(t, "XX000", Code(err))
+		require.False(t, IsTransientState(Code(err)))
+		require.Equal(t, "database error XX000", Describe(err))
+	}
+}

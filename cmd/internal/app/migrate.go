@@ -147,6 +147,10 @@ func databaseUnavailable(err error) bool {
 		lookup *net.DNSError
 	)
 
+	if store.IsProxyOutage(err) {
+		return true
+	}
+
 	switch code := store.Code(err); code {
 	case "":
 		return errors.As(err, &errno) || errors.As(err, &lookup) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||

@@ -3,8 +3,10 @@ package app
 import (
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
@@ -52,4 +54,45 @@ func TestWorkerStopsWhileDatabaseIsDown(t *testing.T) {
 	require.Contains(t, body, "database")
 	require.Zero(t, p.end())
 	requireNoCanary(t, p)
+}
+
+// The proxy refuses all settings at the login, except the application's name. At first, it cannot wake the database.
+func TestWorkerWaitsForAProxyAndWorksThroughIt(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	var awake atomic.Bool
+	gateway := dbtest.Gateway{Login: func(params map[string]string) *pgproto3.ErrorResponse {
+		if !awake.Load() {
+			return dbtest.Fatal("XX000", "cannot wake the database")
+		}
+
+		for name := range params {
+			if name != "user" && name != "database" && name != "application_name" {
+				t.Errorf("a connection sent the startup parameter %s", name)
+				return dbtest.Fatal("0A000", "no support for "+name)
+			}
+		}
+		return nil
+	}}
+
+	environ := []string{"DATABASE_URL=" + gateway.Start(t, db.URL), "DATABASE_SCHEMA=" + db.Schema}
+	processes := []*running{launch(t, settings.RoleWorker, environ...), launch(t, settings.RoleAPI, environ...)}
+	for _, p := range processes {
+		code, body := p.get("/readyz")
+		require.Equal(t, http.StatusServiceUnavailable, code)
+		require.Contains(t, body, "database")
+	}
+
+	awake.Store(true)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	ends(t, client, schedule(t, client, canaryRecipient), notifyq.StatusSent)
+
+	for _, p := range processes {
+		until(t, "it is ready", func() bool {
+			code, _ := p.get("/readyz")
+			return code == http.StatusOK
+		})
+		require.Zero(t, p.end())
+	}
 }
