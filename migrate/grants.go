@@ -76,14 +76,17 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	return nil
 }
 
-// runGrants runs the grants. The caller must hold the lock, because concurrent grants on one table fail.
+// runGrants runs the grants in the current transaction.
 func runGrants(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	sql, err := grantsSQL(opts.Schema, opts.GrantTo)
 	if err != nil {
 		return err
 	}
 
-	// A single simple-protocol message makes the grants atomic.
+	if err := lockSchema(ctx, conn, opts); err != nil { // concurrent grants on one table fail
+		return err
+	}
+
 	if _, err := conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
 		return explainError(fmt.Errorf("grant: %w", err))
 	}

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -11,8 +12,8 @@ import (
 )
 
 const (
-	// ternLock is tern's database-wide advisory lock key. tern waits for it without a timeout, so Up acquires it first
-	// in the same session.
+	// ternLock is tern's database-wide advisory lock key. It keeps migrations from running beside those of another schema, or of
+	// an application that uses tern. Their index builds would wait for each other.
 	ternLock = 9628173550095224
 
 	firstPoll = 25 * time.Millisecond
@@ -28,45 +29,71 @@ func lockKey(schemaName string) int64 {
 	return int64(h.Sum64())
 }
 
-// acquireLocks acquires the schema's lock and then tern's, which the application's own migrations may also use. The fixed order
-// prevents deadlocks. Both locks are released when the session ends.
+// acquireLocks acquires the schema's lock and then tern's. The fixed order prevents deadlocks. Both locks are released when the
+// session ends.
 func acquireLocks(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	deadline := time.Now().Add(opts.LockTimeout)
-	if err := pollForLock(ctx, conn, opts, lockKey(opts.Schema), deadline); err != nil {
-		return fmt.Errorf("%w (migration lock of schema %s)", err, opts.Schema)
-	}
-	if err := pollForLock(ctx, conn, opts, ternLock, deadline); err != nil {
-		return fmt.Errorf("%w (database-wide lock used by tern; Up cannot run inside another tern migration)", err)
+	for _, key := range []int64{lockKey(opts.Schema), ternLock} {
+		err := retryWhileHeld(ctx, opts, deadline, func() error { return tryLock(ctx, conn, key, sessionScope) })
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-const tryLockSQL = "select pg_catalog.pg_try_advisory_lock($1)"
+// lockSchema acquires the schema's lock until the transaction ends, or returns a *heldError. It does not wait, because an open
+// transaction would occupy a pooler's backend, and could stall the holder's index builds.
+func lockSchema(ctx context.Context, conn *pgx.Conn, opts Options) error {
+	return tryLock(ctx, conn, lockKey(opts.Schema), transactionScope)
+}
 
-// pollForLock tries to acquire an advisory lock until the deadline.
-func pollForLock(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
+// heldError means that another session holds an advisory lock.
+type heldError struct {
+	key     int64
+	backend int
+}
+
+func (e *heldError) Error() string { return fmt.Sprintf("backend %d holds the lock", e.backend) }
+
+// tryLock acquires an advisory lock, or returns a *heldError. Locks of the two scopes exclude each other.
+func tryLock(ctx context.Context, conn *pgx.Conn, key int64, within scope) error {
+	sql := "select pg_catalog.pg_try_advisory_xact_lock($1)"
+	if within == sessionScope {
+		sql = "select pg_catalog.pg_try_advisory_lock($1)"
+	}
+
+	var acquired bool
+	if err := conn.QueryRow(ctx, sql, key).Scan(&acquired); err != nil {
+		return fmt.Errorf("acquire the lock: %w", err)
+	}
+	if !acquired {
+		return &heldError{key: key, backend: holder(ctx, conn, key)}
+	}
+	return nil
+}
+
+// retryWhileHeld repeats try until the deadline, as long as it returns a *heldError.
+func retryWhileHeld(ctx context.Context, opts Options, deadline time.Time, try func() error) error {
 	pause := firstPoll
 	nextNotice := time.Now()
 	for {
-		var acquired bool
-		if err := conn.QueryRow(ctx, tryLockSQL, key).Scan(&acquired); err != nil {
-			return fmt.Errorf("acquire the lock: %w", err)
-		}
-		if acquired {
-			return nil
+		err := try()
+		held, ok := errors.AsType[*heldError](err)
+		if !ok {
+			return err
 		}
 
 		now := time.Now()
 		if now.After(deadline) {
-			pid := holder(ctx, conn, key)
-			return fmt.Errorf("%w: backend %d held the lock for longer than LockTimeout (%s)", ErrLocked, pid, opts.LockTimeout)
+			return lockTimedOut(held, opts)
 		}
 
 		remaining := deadline.Sub(now)
-		if now.After(nextNotice) {
+		if !now.Before(nextNotice) {
 			opts.Logger.InfoContext(ctx, "waiting for another migration",
 				"schema", opts.Schema,
-				"backend", holder(ctx, conn, key),
+				"backend", held.backend,
 				"secondsLeft", int(remaining.Seconds()),
 			)
 			nextNotice = now.Add(noticeEvery)
@@ -79,6 +106,14 @@ func pollForLock(ctx context.Context, conn *pgx.Conn, opts Options, key int64, d
 		}
 		pause = min(2*pause, lastPoll)
 	}
+}
+
+func lockTimedOut(held *heldError, opts Options) error {
+	name := "migration lock of schema " + opts.Schema
+	if held.key == ternLock {
+		name = "database-wide lock used by tern; Up cannot run inside another tern migration"
+	}
+	return fmt.Errorf("%w: backend %d held the lock for longer than LockTimeout (%s) (%s)", ErrLocked, held.backend, opts.LockTimeout, name)
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

@@ -31,16 +31,16 @@ import (
 // DefaultLockTimeout is the default for Options.LockTimeout.
 const DefaultLockTimeout = time.Minute
 
-// Options configures [Up], [Status] and [Validate]. The zero value works unless the pool connects through a connection
-// pooler.
+// Options configures [Up], [Status] and [Validate]. The zero value works unless migrations are pending and the pool
+// connects through a transaction pooler.
 type Options struct {
 	// Schema is the PostgreSQL schema for the notifyq tables. It must match [a-z_][a-z0-9_]* and be at most 63 bytes.
 	// The default is "notifyq".
 	Schema string
 
-	// DirectURL is a connection string that bypasses a pooler such as PgBouncer. Only Up uses it, because Up needs a
-	// dedicated session. It has the same syntax as for psql; unsupported parameters cause an error. If it is empty, Up
-	// uses the pool's connection settings and its BeforeConnect hook.
+	// DirectURL is a connection string that bypasses a transaction pooler, such as PgBouncer in transaction mode. Only Up
+	// uses it, because migrations need a dedicated session. It has the same syntax as for psql; unsupported parameters cause
+	// an error. If it is empty, Up uses the pool's connection settings and its BeforeConnect hook.
 	DirectURL string
 
 	// LockTimeout is how long Up waits for another migration or for a table lock. The minimum is 1 ms. Zero means
@@ -67,7 +67,8 @@ var (
 	ErrSchema = schema.ErrIncompatible
 	// ErrLocked means that another migration or session held a lock for longer than LockTimeout.
 	ErrLocked = errors.New("another migration is running")
-	// ErrPooled means that the connection goes through a pooler, where Up cannot hold a session lock.
+	// ErrPooled means that the connection goes through a pooler, where Up cannot hold the session lock that pending migrations
+	// need. If Up could not tell, the error also wraps the failure of its second connection.
 	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to connect directly")
 )
 
@@ -98,6 +99,10 @@ func (o Options) withDefaults() (Options, error) {
 // does not run the pool's AfterConnect hook. To create the tables under a different owner, set the "role" connection
 // parameter. If the schema was loaded from a schema-only dump, Up first restores its version.
 //
+// If no migration is pending, Up also works through a transaction pooler. Pending migrations need a direct connection, or a
+// proxy that gives each connection its own backend. Behind any proxy, Up briefly opens a second connection to check that.
+// It waits at most 15 s for a pooler to provide a backend.
+//
 // If the application's objects have names that a pending migration introduces, Up lists them in an error and changes nothing.
 //
 // The role needs the CREATE privilege on the schema, or on the database if the schema does not exist. If the schema is
@@ -117,46 +122,98 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 		return Result{}, err
 	}
 
-	conn, err := connect(ctx, pool, opts)
+	// Each try has a new connection, because idle_session_timeout could end one that waits.
+	var s *session
+	var version int
+	err = retryWhileHeld(ctx, opts, time.Now().Add(opts.LockTimeout), func() (err error) {
+		s, err = connect(ctx, pool, opts)
+		if err != nil {
+			return err
+		}
+
+		version, err = s.finishIfUpToDate(ctx)
+		if err != nil {
+			s.close(ctx)
+		}
+		return err
+	})
 	if err != nil {
 		return Result{}, err
 	}
-	defer disconnect(ctx, conn)
+	defer s.close(ctx)
 
-	result, err := upgrade(ctx, conn, opts)
-	if err != nil {
-		return Result{}, err
+	if version < schema.Version {
+		return s.upgrade(ctx)
 	}
 
-	if err := revokePublic(ctx, conn, opts); err != nil {
-		return Result{}, err
-	}
-	if err := warnOfCopiedPrivileges(ctx, conn, opts); err != nil {
-		return Result{}, err
-	}
-
-	return result, nil
+	logAhead(ctx, opts, version)
+	return Result{From: version, To: version}, nil
 }
 
-func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) {
-	version, err := preflight(ctx, conn, opts)
-	if err != nil {
+// finishIfUpToDate returns the schema version. If no migration is pending, it also does the rest of Up's work. It uses one
+// transaction, so it is safe behind a transaction pooler.
+func (s *session) finishIfUpToDate(ctx context.Context) (version int, err error) {
+	err = s.inTransaction(ctx, func() error {
+		version, err = preflight(ctx, s.conn, s.opts)
+		if err != nil {
+			return err
+		}
+
+		if version == 0 {
+			version, err = restoreLatestVersion(ctx, s.conn, s.opts)
+			if err != nil {
+				return err
+			}
+		}
+		if version < schema.Version {
+			return nil
+		}
+
+		if err := checkComplete(ctx, s.conn, s.opts); err != nil {
+			return err
+		}
+		return settlePrivileges(ctx, s.conn, s.opts)
+	})
+	return version, err
+}
+
+// upgrade applies the pending migrations, which need a backend of their own.
+func (s *session) upgrade(ctx context.Context) (Result, error) {
+	if err := s.claim(ctx); err != nil {
 		return Result{}, err
 	}
-
-	// With nothing to migrate or grant, there is no need to wait for the lock.
-	if version >= schema.Version && opts.GrantTo == "" {
-		return checkUpToDate(ctx, conn, opts, version)
-	}
-
-	if err := acquireLocks(ctx, conn, opts); err != nil {
+	if err := acquireLocks(ctx, s.conn, s.opts); err != nil {
 		return Result{}, err
 	}
 
 	// The previous lock holder may have migrated the schema already.
-	version, err = preflight(ctx, conn, opts)
+	from, err := startingVersion(ctx, s.conn, s.opts)
 	if err != nil {
 		return Result{}, err
+	}
+
+	if from < schema.Version {
+		err = s.applyMigrations(ctx, from)
+	} else {
+		err = checkComplete(ctx, s.conn, s.opts)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+
+	if err := s.inTransaction(ctx, func() error { return settlePrivileges(ctx, s.conn, s.opts) }); err != nil {
+		return Result{}, err
+	}
+
+	logAhead(ctx, s.opts, from)
+	return Result{From: from, To: max(from, schema.Version)}, nil
+}
+
+// startingVersion returns the schema version, after checking that the later migrations can run. The caller must hold the lock.
+func startingVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+	version, err := preflight(ctx, conn, opts)
+	if err != nil {
+		return 0, err
 	}
 
 	// Version 0 is either a new schema, or one loaded from a schema-only dump.
@@ -164,96 +221,124 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 	if recorded == 0 {
 		version, err = inferVersion(ctx, conn, opts)
 		if err != nil {
-			return Result{}, err
+			return 0, err
 		}
 	}
 
 	if err := checkNames(ctx, conn, opts.Schema, version); err != nil {
-		return Result{}, err
+		return 0, err
 	}
 
 	if version != recorded {
 		if err := restoreVersion(ctx, conn, opts, version); err != nil {
-			return Result{}, err
+			return 0, err
 		}
 	}
+	return version, nil
+}
 
-	result := Result{From: version, To: schema.Version}
-	if version >= schema.Version {
-		result, err = checkUpToDate(ctx, conn, opts, version)
-	} else {
-		err = applyMigrations(ctx, conn, opts, version)
+// checkComplete checks that an up-to-date schema has all its tables. It ignores missing privileges, because the application may use
+// a different role.
+func checkComplete(ctx context.Context, conn *pgx.Conn, opts Options) error {
+	_, err := schema.Check(ctx, conn, opts.Schema)
+	if hasProblem(err, schema.RightMissing) {
+		return nil
 	}
-	if err != nil {
-		return Result{}, err
-	}
+	return err
+}
 
+// settlePrivileges grants and revokes what an up-to-date schema needs. It must run in a transaction.
+func settlePrivileges(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	if opts.GrantTo != "" {
 		if err := runGrants(ctx, conn, opts); err != nil {
-			return Result{}, err
+			return err
 		}
 	}
-	return result, nil
-}
 
-// checkUpToDate returns the result for an up-to-date schema, after checking that it has all its tables.
-// It ignores missing privileges, because the application may use a different role.
-func checkUpToDate(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Result, error) {
-	_, err := schema.Check(ctx, conn, opts.Schema)
-	if err != nil && !hasProblem(err, schema.RightMissing) {
-		return Result{}, err
-	}
-
-	logAhead(ctx, opts, version)
-	return Result{From: version, To: version}, nil
-}
-
-// applyMigrations creates the schema and applies pending migrations. The caller must hold the lock.
-func applyMigrations(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
-	if err := disableTransactionTimeout(ctx, conn); err != nil {
+	if err := revokePublic(ctx, conn, opts); err != nil {
 		return err
 	}
-	if err := createSchema(ctx, conn, opts.Schema); err != nil {
+	return warnOfCopiedPrivileges(ctx, conn, opts)
+}
+
+// applyMigrations creates the schema and applies pending migrations. The caller must hold the lock. tern only loads them, because
+// it would reset the session's settings after each one.
+func (s *session) applyMigrations(ctx context.Context, from int) error {
+	if err := createSchema(ctx, s.conn, s.opts.Schema); err != nil {
 		return err
 	}
-
-	migrator, err := migrate.NewMigrator(ctx, conn, versionTable(opts.Schema))
-	if err != nil {
+	if err := writeVersion(ctx, s.conn, s.opts.Schema, from); err != nil {
 		return fmt.Errorf("create the version table: %w", explainError(err))
 	}
 
-	if err := loadTemplates(migrator, opts.Schema); err != nil {
-		return err
-	}
-
-	citus, err := onCitus(ctx, conn)
+	all, err := loadMigrations(ctx, s.opts.Schema)
 	if err != nil {
 		return err
 	}
 
+	citus, err := onCitus(ctx, s.conn)
+	if err != nil {
+		return err
+	}
+
+	migrator := &migrate.Migrator{Migrations: all}
 	if citus {
-		configureForCitus(migrator, opts, from)
+		configureForCitus(migrator, s.opts, from)
 	} else {
-		configureSteps(migrator, opts, from)
+		configureSteps(migrator, s.opts, from)
 	}
 
 	started := time.Now()
-	migrator.OnStart = func(version int32, name, _, _ string) {
-		_ = disableTransactionTimeout(ctx, conn) // an error aborts the transaction, so the migration reports it
-		opts.Logger.InfoContext(ctx, "migration starts", "schema", opts.Schema, "version", version, "name", name)
+	for _, migration := range all[from:schema.Version] {
+		if err := s.checkBackend(ctx); err != nil {
+			return err
+		}
+
+		s.opts.Logger.InfoContext(ctx, "migration starts", "schema", s.opts.Schema, "version", migration.Sequence, "name", migration.Name)
+		if err := runMigration(ctx, s.conn, s.opts, migration); err != nil {
+			return explainError(err)
+		}
 	}
 
-	if err := migrator.MigrateTo(ctx, schema.Version); err != nil {
-		return explainError(err)
-	}
-
-	opts.Logger.InfoContext(ctx, "schema migrated",
-		"schema", opts.Schema,
+	s.opts.Logger.InfoContext(ctx, "schema migrated",
+		"schema", s.opts.Schema,
 		"from", from,
 		"to", schema.Version,
 		"seconds", time.Since(started).Seconds(),
 	)
 	return nil
+}
+
+// runMigration applies a migration and records its version. One without steps does both in a transaction, which ends with the
+// session if it fails.
+func runMigration(ctx context.Context, conn *pgx.Conn, opts Options, migration *migrate.Migration) error {
+	atomic := !migration.DisableFuncTx
+	if atomic {
+		if _, err := conn.Exec(ctx, "begin"); err != nil { // if ctx is done, Begin would close the session without resetting it
+			return err
+		}
+	}
+
+	if migration.UpFunc != nil {
+		if err := migration.UpFunc(ctx, conn); err != nil {
+			return err
+		}
+	} else if _, err := conn.Exec(ctx, migration.UpSQL); err != nil {
+		return fmt.Errorf("%s: %w", migration.Name, err)
+	}
+
+	if err := setLockTimeout(ctx, conn, opts.LockTimeout); err != nil { // steps shorten it
+		return err
+	}
+	if _, err := conn.Exec(ctx, "update "+versionTable(opts.Schema)+" set version = $1", migration.Sequence); err != nil {
+		return err
+	}
+	if !atomic {
+		return nil
+	}
+
+	_, err := conn.Exec(ctx, "commit")
+	return err
 }
 
 const schemaExistsSQL = "select exists (select from pg_catalog.pg_namespace where nspname = $1)"

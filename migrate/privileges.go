@@ -101,7 +101,7 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		return nil
 	}
 
-	if err := acquireLocks(ctx, conn, opts); err != nil { // concurrent grants on one function fail
+	if err := lockSchema(ctx, conn, opts); err != nil { // concurrent grants on one function fail
 		return err
 	}
 

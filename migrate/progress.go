@@ -20,10 +20,14 @@ const progressSQL = `
 
 // logProgress logs the progress of conn's index build until stop is called. It logs nothing if it cannot open a second
 // connection.
-func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func()) {
+func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func(), err error) {
+	pid, err := backendOf(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	pool, _ := conn.PgConn().CustomData()[poolKey].(*pgxpool.Pool)
-	pid := conn.PgConn().PID()
 
 	done := make(chan struct{})
 	go guard.Run(guard.Logger(opts.Logger), "migration progress", func() {
@@ -34,26 +38,20 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 	return func() {
 		cancel()
 		<-done
-	}
+	}, nil
 }
 
-// watchIndexBuild logs the progress of the backend pid until ctx ends. It does not connect for a quick build.
+// watchIndexBuild logs the progress of the backend pid until ctx ends. It connects for each message, because
+// idle_session_timeout could end a connection that waits.
 func watchIndexBuild(ctx context.Context, pool *pgxpool.Pool, pid uint32, opts Options, s step) {
-	if err := sleep(ctx, progressEvery); err != nil {
-		return
-	}
-
-	conn, err := connect(ctx, pool, opts)
-	if err != nil {
-		return
-	}
-	defer disconnect(ctx, conn)
-
-	for {
-		logIndexBuild(ctx, conn, pid, opts, s)
-		if err := sleep(ctx, progressEvery); err != nil {
+	for sleep(ctx, progressEvery) == nil {
+		other, err := connect(ctx, pool, opts)
+		if err != nil {
 			return
 		}
+
+		logIndexBuild(ctx, other.conn, pid, opts, s)
+		other.close(ctx)
 	}
 }
 

@@ -5,6 +5,7 @@ var quick = []string{
 	"TestUpMakesTheSameSchemaAsSQLAndASecondRunChangesNothing",
 	"TestMigratorsStartedTogetherAllSucceedAndOneMigrates",
 	"TestInstallationRefusesTheApplicationsNames",
+	"TestUpToDateSchemaPassesThroughATransactionPooler",
 	"TestStatusReportsAppliedMigrations",
 	"TestBadOptionsAreRefused",
 	"TestRoleWithGrantsWorksAndCreatesNothing",

@@ -67,8 +67,8 @@ func createdObjects(migration *migrate.Migration) []string {
 	return names
 }
 
-// inferVersion returns the version of a schema that has lost it. It returns 0 for a new schema. The caller
-// must hold the lock.
+// inferVersion returns the version of a schema that has lost it. It returns 0 for a new schema. The result is
+// final only if the caller holds the lock.
 func inferVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
 	var installed bool
 	if err := conn.QueryRow(ctx, "select "+installedSQL(opts.Schema)).Scan(&installed); err != nil {
@@ -107,10 +107,32 @@ func inferVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error
 	return version, nil
 }
 
-// restoreVersion also creates the version table, which a dump may have excluded.
+// restoreLatestVersion restores the lost version of a schema that needs no migration, in the current transaction. It returns the
+// schema's version, which stays 0 for a new or older schema.
+func restoreLatestVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+	version, err := inferVersion(ctx, conn, opts)
+	if err != nil {
+		return 0, err
+	}
+	if version < schema.Version {
+		return 0, nil
+	}
+
+	if err := lockSchema(ctx, conn, opts); err != nil {
+		return 0, err
+	}
+	return startingVersion(ctx, conn, opts)
+}
+
+// writeVersion also creates the version table, which a new schema lacks and a dump may have excluded.
+func writeVersion(ctx context.Context, conn *pgx.Conn, schemaName string, version int) error {
+	create := "create table if not exists " + versionTable(schemaName) + " (version int4 not null primary key);\n"
+	_, err := conn.Exec(ctx, create+setVersionSQL(schemaName, version))
+	return err
+}
+
 func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options, version int) error {
-	create := "create table if not exists " + versionTable(opts.Schema) + " (version int4 not null primary key);\n"
-	if _, err := conn.Exec(ctx, create+setVersionSQL(opts.Schema, version)); err != nil {
+	if err := writeVersion(ctx, conn, opts.Schema, version); err != nil {
 		return fmt.Errorf("restore the schema version: %w", err)
 	}
 

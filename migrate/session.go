@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,39 +33,62 @@ const (
 // the first one's password may have expired.
 const poolKey = "notifyq: pool"
 
-// connect opens a dedicated connection and overrides role and database defaults that could break a migration. The
-// overrides are startup parameters so that they survive tern's session reset after each migration.
-func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, error) {
+// backendWait limits the wait for a backend, which a pooler with an exhausted pool could withhold forever.
+const backendWait = 15 * time.Second
+
+// session is a dedicated connection. It may go through a transaction pooler, so its settings and locks must end with their
+// transaction until claim has succeeded.
+type session struct {
+	conn *pgx.Conn
+	pool *pgxpool.Pool
+	opts Options
+	role string // from the connection string
+
+	backend uint32 // set by ruleOutPooler
+	claimed bool
+}
+
+// connect opens a session.
+func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*session, error) {
 	cfg, err := connConfig(ctx, pool, opts)
 	if err != nil {
 		return nil, err
 	}
 
-	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
-	maps.Copy(cfg.RuntimeParams, map[string]string{
-		"search_path":                         "pg_catalog",
-		"statement_timeout":                   "0",
-		"lock_timeout":                        strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10),
-		"idle_in_transaction_session_timeout": "0",
-		"idle_session_timeout":                "0",
-		"default_transaction_isolation":       "read committed",
-		"client_encoding":                     "UTF8",
-		"client_min_messages":                 "warning",
-	})
-
-	if cfg.OnNotice == nil { // an unauthorized GRANT raises only a warning
+	role := takeSettings(cfg.RuntimeParams, opts)
+	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec // prepares no named statements
+	if cfg.OnNotice == nil {                         // an unauthorized GRANT raises only a warning
 		cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 			opts.Logger.WarnContext(ctx, "PostgreSQL warns", "code", n.Code, "message", n.Message)
 		}
 	}
 
-	conn, err := pgx.ConnectConfig(ctx, cfg)
+	conn, err := logIn(ctx, cfg)
 	if err != nil {
 		return nil, explainConnect(err)
 	}
 
 	conn.PgConn().CustomData()[poolKey] = pool
-	return conn, nil
+	return &session{conn: conn, pool: pool, opts: opts, role: role}, nil
+}
+
+// logIn first asks for a session without two timeouts, because a very short default would expire before any statement could
+// override it. A proxy may ignore or refuse that request.
+func logIn(ctx context.Context, cfg *pgx.ConnConfig) (*pgx.Conn, error) {
+	patient := cfg.Copy()
+	patient.RuntimeParams["statement_timeout"] = "0"
+	patient.RuntimeParams["idle_session_timeout"] = "0"
+
+	conn, err := pgx.ConnectConfig(ctx, patient)
+	if hasCode(err, codeProtocolViolation, codeFeatureRefused, codeUndefinedObject) {
+		return pgx.ConnectConfig(ctx, cfg)
+	}
+	return conn, err
+}
+
+func hasCode(err error, codes ...string) bool {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.Contains(codes, pgErr.Code)
 }
 
 func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.ConnConfig, error) {
@@ -87,32 +109,94 @@ func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Con
 	return cfg.ConnConfig, nil
 }
 
+// explainConnect recognizes that PgBouncer has rejected one of the connection string's own parameters.
 func explainConnect(err error) error {
-	var pgErr *pgconn.PgError
-	if !errors.As(err, &pgErr) {
-		return err
-	}
-
-	switch {
-	// PgBouncer rejects unknown startup parameters.
-	case pgErr.Code == codeProtocolViolation && strings.Contains(pgErr.Message, "startup parameter"):
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && pgErr.Code == codeProtocolViolation && strings.Contains(pgErr.Message, "startup parameter") {
 		return fmt.Errorf("%w: %w", ErrPooled, err)
-	case pgErr.Code == codeUndefinedObject:
-		return fmt.Errorf("%w: %w", &schema.Error{Problem: schema.ServerTooOld}, err)
 	}
 	return err
 }
 
-// disconnect closes the session and releases its locks, even if ctx is done.
-func disconnect(ctx context.Context, conn *pgx.Conn) {
+// inTransaction runs do in a transaction that has the overrides and the role.
+func (s *session) inTransaction(ctx context.Context, do func() error) error {
+	tx, err := s.begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(ctx) }() // a failure closes the connection
+
+	if err := s.setRole(ctx, transactionScope); err != nil {
+		return err
+	}
+	if err := do(); err != nil {
+		return err
+	}
+	return tx.Commit(ctx)
+}
+
+func (s *session) begin(ctx context.Context) (pgx.Tx, error) {
+	ctx, cancel := context.WithTimeout(ctx, backendWait)
+	defer cancel()
+
+	// PgBouncer has one code for an outage and for a transaction in statement mode. The ping rules out the first.
+	if err := s.conn.Ping(ctx); err != nil {
+		return nil, fmt.Errorf("wait for a backend: %w", err)
+	}
+
+	// One message leaves a default timeout no time to expire.
+	sql := "begin isolation level read committed; set local statement_timeout = 0;" + overridesSQL(s.opts, transactionScope)
+	tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: sql})
+	if hasCode(err, codeProtocolViolation) {
+		return nil, fmt.Errorf("%w: %w", ErrPooled, err)
+	}
+	return tx, err
+}
+
+// claim rules out a transaction pooler, and then applies the overrides and the role to the whole session.
+func (s *session) claim(ctx context.Context) error {
+	if err := s.ruleOutPooler(ctx); err != nil {
+		return err
+	}
+
+	return s.inTransaction(ctx, func() error {
+		pid, err := backendOf(ctx, s.conn)
+		if err != nil {
+			return err
+		}
+		if pid != s.backend {
+			return ErrPooled
+		}
+
+		s.claimed = true
+		if _, err := s.conn.Exec(ctx, overridesSQL(s.opts, sessionScope)); err != nil {
+			return err
+		}
+		return s.setRole(ctx, sessionScope)
+	})
+}
+
+// backendOf returns the backend's process ID. Behind a proxy, the handshake has another.
+func backendOf(ctx context.Context, conn *pgx.Conn) (pid uint32, err error) {
+	err = conn.QueryRow(ctx, "select pg_catalog.pg_backend_pid()").Scan(&pid)
+	return pid, err
+}
+
+// close ends the session, even if ctx is done. It ignores errors, because the result no longer depends on the connection.
+func (s *session) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_ = conn.Close(ctx) // the result no longer depends on the connection
+
+	// A pooler in session mode may pass the backend on without resetting it. It closes one that is in a transaction.
+	if s.claimed && s.conn.PgConn().TxStatus() == 'I' && s.checkBackend(ctx) == nil {
+		_, _ = s.conn.Exec(ctx, "discard all")
+	}
+	_ = s.conn.Close(ctx)
 }
 
 // preflight checks the prerequisites of a migration and returns the schema version, or 0 if there is no schema.
 func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, err error) {
-	if err := checkServer(ctx, conn, opts); err != nil {
+	if err := checkServer(ctx, conn); err != nil {
 		return 0, err
 	}
 	if err := checkGrantee(ctx, conn, opts); err != nil {
@@ -134,26 +218,13 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 	return version, nil
 }
 
-func checkServer(ctx context.Context, conn *pgx.Conn, opts Options) error {
-	var (
-		server      int
-		lockTimeout string
-	)
-
-	const sql = `
-		select pg_catalog.current_setting('server_version_num')::int, s.setting
-		  from pg_catalog.pg_settings s where s.name = 'lock_timeout'`
-
-	if err := conn.QueryRow(ctx, sql).Scan(&server, &lockTimeout); err != nil {
+func checkServer(ctx context.Context, conn *pgx.Conn) error {
+	var server int
+	if err := conn.QueryRow(ctx, "select pg_catalog.current_setting('server_version_num')::int").Scan(&server); err != nil {
 		return err
 	}
-
-	switch {
-	case server < oldestServer:
+	if server < oldestServer {
 		return &schema.Error{Problem: schema.ServerTooOld}
-	// A pooler configured to ignore startup parameters drops lock_timeout.
-	case lockTimeout != strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10):
-		return ErrPooled
 	}
 	return nil
 }
@@ -194,15 +265,6 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 	}
 
 	return nil
-}
-
-// disableTransactionTimeout turns off PostgreSQL 17's transaction_timeout. It cannot be a startup parameter, because
-// older servers would reject it.
-func disableTransactionTimeout(ctx context.Context, conn *pgx.Conn) error {
-	const sql = `
-		select pg_catalog.set_config(s.name, '0', false) from pg_catalog.pg_settings s where s.name = 'transaction_timeout'`
-	_, err := conn.Exec(ctx, sql)
-	return err
 }
 
 // explainError adds context to PostgreSQL errors.

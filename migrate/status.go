@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -48,7 +49,7 @@ func status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error
 		return State{}, err
 	}
 
-	current, err := installedVersion(ctx, pool, opts.Schema)
+	current, err := installedVersion(ctx, unprepared{pool}, opts.Schema)
 	if err != nil {
 		return State{}, err
 	}
@@ -69,13 +70,20 @@ func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 		return fmt.Errorf("migrate: %w", err)
 	}
 
-	version, err := schema.Check(ctx, pool, opts.Schema)
+	version, err := schema.Check(ctx, unprepared{pool}, opts.Schema)
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
 
 	logAhead(ctx, opts, version)
 	return nil
+}
+
+// unprepared queries a pool without named statements, which would stay behind on a transaction pooler's backends.
+type unprepared struct{ pool *pgxpool.Pool }
+
+func (u unprepared) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	return u.pool.QueryRow(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...)
 }
 
 // installedVersion returns the schema version, or 0 if the schema does not exist.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/tern/v2/migrate"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -78,7 +77,7 @@ func configureSteps(migrator *migrate.Migrator, opts Options, from int) {
 	}
 }
 
-// setSteps replaces a migration's SQL with a function that runs the steps outside tern's transaction.
+// setSteps replaces a migration's SQL with a function that runs the steps outside a transaction.
 func setSteps(migration *migrate.Migration, opts Options, steps []step) {
 	migration.UpSQL = ""
 	migration.DisableFuncTx = true
@@ -143,10 +142,13 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 	}
 }
 
-const lockTimeoutSQL = "select pg_catalog.set_config('lock_timeout', $1, false)"
+func setLockTimeout(ctx context.Context, conn *pgx.Conn, wait time.Duration) error {
+	_, err := conn.Exec(ctx, "select pg_catalog.set_config('lock_timeout', $1, false)", strconv.FormatInt(wait.Milliseconds(), 10))
+	return err
+}
 
 func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait time.Duration) error {
-	if _, err := conn.Exec(ctx, lockTimeoutSQL, strconv.FormatInt(wait.Milliseconds(), 10)); err != nil {
+	if err := setLockTimeout(ctx, conn, wait); err != nil {
 		return err
 	}
 
@@ -162,7 +164,10 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 	}
 
 	if concurrentPattern.MatchString(s.sql) {
-		stop := logProgress(ctx, conn, opts, s)
+		stop, err := logProgress(ctx, conn, opts, s)
+		if err != nil {
+			return err
+		}
 		defer stop()
 	}
 
@@ -198,10 +203,7 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 }
 
 // isLockConflict reports whether err is a lock timeout or deadlock, after which the step can be retried.
-func isLockConflict(err error) bool {
-	var pgErr *pgconn.PgError
-	return errors.As(err, &pgErr) && (pgErr.Code == codeLockNotAvailable || pgErr.Code == codeDeadlock)
-}
+func isLockConflict(err error) bool { return hasCode(err, codeLockNotAvailable, codeDeadlock) }
 
 // oldestUser returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
 // none, and the age is 0 if the role cannot see it.

@@ -5,8 +5,10 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
@@ -73,4 +75,46 @@ func TestSeparateRuntimeRoleIsReadyAfterMigrateUp(t *testing.T) {
 	require.Zero(t, code, out)
 	until(t, "it is ready", func() bool { code, _ := api.get("/readyz"); return code == http.StatusOK })
 	require.Zero(t, api.end())
+}
+
+// Neon and Supavisor report an outage as XX000, at the login or in place of a statement's response.
+func TestMigrateUpWaitsForAProxyWithoutABackend(t *testing.T) {
+	t.Parallel()
+	var logins, statements atomic.Int32
+	gateway := dbtest.Gateway{
+		Login: func(params map[string]string) *pgproto3.ErrorResponse {
+			if n := logins.Add(1); n == 1 || n == 4 { // the fourth looks for a transaction pooler
+				return dbtest.Fatal("XX000", "cannot wake the database")
+			}
+			return dbtest.DropParameters(params)
+		},
+		Statement: func(string) *pgproto3.ErrorResponse {
+			if statements.Add(1) == 1 {
+				return dbtest.Fatal("XX000", "the pool is full")
+			}
+			return nil
+		},
+	}
+
+	out, code := command(t, []string{"DATABASE_URL=" + gateway.Start(t, dbtest.NewDatabase(t))}, "migrate", "up")
+	require.Zero(t, code, out)
+	require.Equal(t, 2, strings.Count(out, `msg="waiting for the database" reason="database error XX000: a proxy`), out)
+	require.Contains(t, out, "migrations need a second connection")
+	require.Contains(t, out, "schema notifyq: version 0 -> ")
+}
+
+func TestMigrateThroughATransactionPooler(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	pooler := "DATABASE_URL=" + dbtest.NewPooler(t, db.URL, 1)
+	for _, action := range []string{"up", "status", "status"} { // the second status would meet the first one's prepared statements
+		out, code := command(t, []string{pooler, "DATABASE_SCHEMA=" + db.Schema}, "migrate", action)
+		require.Zero(t, code, out)
+	}
+
+	for _, pooler := range []string{pooler, "DATABASE_URL=" + dbtest.NewPooler(t, db.URL, 1, "pool_mode = statement")} {
+		out, code := command(t, []string{pooler, "DATABASE_SCHEMA=pending"}, "migrate", "up")
+		require.Equal(t, exitFailed, code, out)
+		require.Contains(t, out, "migrations require a direct connection or session mode")
+	}
 }
