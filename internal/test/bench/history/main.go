@@ -6,6 +6,7 @@
 //	go run ./history -quick                # a smoke test; ignore its figures
 //	go run ./history -only 'Mark|Stats' -v # also prints each call's costliest statements
 //	go run ./history -url postgres://…     # keeps the databases on this server for the next run
+//	go run ./history -idle                 # measures only the idle workers; see idle.go
 //
 // Pages are the shared buffers that a call's statements hit or read, according to pg_stat_statements. They do not depend on the
 // machine's load. Each call runs four times, and the cheapest run counts, because a new connection must first fill its caches.
@@ -46,6 +47,8 @@ var (
 	only    = flag.String("only", "", "measure only the calls whose names match this regular expression")
 	verbose = flag.Bool("v", false, "print the costliest statements of each call")
 	url     = flag.String("url", "", "use this server, and keep the databases on it")
+	idle    = flag.Bool("idle", false, "measure only the idle workers")
+	beside  = flag.String("beside", "", "also measure the idle workers of this build of the command, and print the ratio")
 )
 
 // runs is how often each call is measured.
@@ -94,6 +97,18 @@ func run() error {
 		return err
 	}
 
+	if !*idle {
+		if err := printCalls(ctx, admin, selected); err != nil {
+			return err
+		}
+	}
+	if *only != "" {
+		return nil
+	}
+	return printIdle(ctx, admin)
+}
+
+func printCalls(ctx context.Context, admin *pgxpool.Pool, selected *regexp.Regexp) (err error) {
 	sizes := []int{50_000, 500_000}
 	if *quick {
 		sizes = []int{2000, 4000}
@@ -153,13 +168,17 @@ func measure(ctx context.Context, admin *pgxpool.Pool, c call) (int64, error) {
 		}
 	}
 
-	total := totalPages(best)
-	for _, u := range best {
+	logCostliest(c.name, best)
+	return totalPages(best), nil
+}
+
+func logCostliest(name string, used []usage) {
+	total := totalPages(used)
+	for _, u := range used {
 		if *verbose && u.Pages > total/20 {
-			log.Printf("%s: %d pages in %d calls of %s", c.name, u.Pages, u.Calls, u.Statement)
+			log.Printf("%s: %d pages in %d calls of %s", name, u.Pages, u.Calls, u.Statement)
 		}
 	}
-	return total, nil
 }
 
 // usage is a row of pg_stat_statements.
