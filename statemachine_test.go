@@ -162,7 +162,8 @@ var recordingOperations = []jobOperation{
 var workerOperations = []jobOperation{
 	{"claim", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		lane := store.Lane{Channel: "EMAIL", Limit: 10, Ranges: []store.Range{{Priority: 2, Limit: 10}}}
-		return errorOf(c.store.Claim(ctx, c.pool, store.Claimant{Worker: "w", Token: id, Lease: time.Minute}, lane))
+		_, _, err := c.store.Claim(ctx, c.pool, store.Claimant{Worker: "w", Token: id, Lease: time.Minute}, lane)
+		return err
 	}},
 	{"rate limit deferral", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		decide := func(now, _ time.Time, _ []store.Reservation) ([]store.Reservation, []store.Deferral) {

@@ -63,7 +63,7 @@ func (w *world) scheduleItems(n int, change change) (keys []string) {
 // claimItem claims one due item as another worker would, and returns a function that takes it through the pre-send checks.
 func (w *world) claimItem() func() (presend.Action, error) {
 	s, by := store.New(w.Schema, store.Guards{}), store.Claimant{Worker: "other", Token: uuid.New(), Lease: time.Minute}
-	claimed, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: 1, Ranges: []store.Range{{Priority: 2, Limit: 1}}})
+	claimed, _, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: 1, Ranges: []store.Range{{Priority: 2, Limit: 1}}})
 	require.NoError(w.t, err)
 	require.Len(w.t, claimed, 1)
 	return func() (presend.Action, error) {
@@ -204,7 +204,7 @@ func TestInterruptedDigestLosesNoItem(t *testing.T) {
 // decideItems claims n due items, runs meanwhile, and takes the items through the pre-send checks together.
 func (w *world) decideItems(n int, limits *ratelimit.Limits, meanwhile func()) (jobs []*presend.Job, err error) {
 	s, by := store.New(w.Schema, store.Guards{}), store.Claimant{Worker: "other", Token: uuid.New(), Lease: time.Minute}
-	claimed, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: n, Ranges: []store.Range{{Priority: 2, Limit: n}}})
+	claimed, _, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: n, Ranges: []store.Range{{Priority: 2, Limit: n}}})
 	require.NoError(w.t, err)
 	require.Len(w.t, claimed, n)
 	slices.SortFunc(claimed, func(a, b store.Claimed) int { return slices.Compare(a.ID[:], b.ID[:]) })

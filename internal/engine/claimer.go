@@ -348,6 +348,10 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 		return nil, lock, err
 	}
 
+	if lock.MetDangling {
+		signal(c.engine.metDangling)
+	}
+
 	c.noteScan(fullScan, time.Since(sent)-lock.Waited, len(rows))
 	c.engine.counts.claimed.Add(int64(len(rows)))
 	jobs := newJobs(rows, claimant, sent)
@@ -391,6 +395,7 @@ func (c *claimer) claimWithLock(ctx context.Context, by store.Claimant, lanes []
 	}
 
 	lock := store.ClaimLock{Waited: time.Since(began)}
-	rows, err := c.engine.cfg.Store.Claim(ctx, c.engine.cfg.Pool, by, lanes...)
+	rows, metDangling, err := c.engine.cfg.Store.Claim(ctx, c.engine.cfg.Pool, by, lanes...)
+	lock.MetDangling = metDangling
 	return rows, lock, err
 }

@@ -146,6 +146,7 @@ type Engine struct {
 	newRedrive        chan struct{}
 	newSweep          chan struct{}
 	usageRead         chan struct{}
+	metDangling       chan struct{}
 	reserves          *reserveWarning
 	searchLowerBounds chan struct{}
 	orphans           *orphan.Queue
@@ -191,6 +192,7 @@ func New(cfg Config) *Engine {
 		newRedrive:        make(chan struct{}, 1),
 		newSweep:          make(chan struct{}, 1),
 		usageRead:         make(chan struct{}, 1),
+		metDangling:       make(chan struct{}, 1),
 		searchLowerBounds: make(chan struct{}, 1),
 		callTimeout:       timing.CallTimeout(cfg.Lease),
 		background:        semaphore.NewWeighted(1),

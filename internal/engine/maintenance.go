@@ -40,10 +40,8 @@ func (e *Engine) maintain(ctx context.Context) {
 		NewRedrive:  e.newRedrive,
 		NewSweep:    e.newSweep,
 		UsageRead:   e.usageRead,
+		MetDangling: e.metDangling,
 		RateLimits:  e.longestWindow() > 0,
-	}
-	for _, ch := range e.cfg.Channels {
-		queue.Channels = append(queue.Channels, ch.Channel)
 	}
 
 	keep := retention.Policy{

@@ -17,7 +17,8 @@
 //   - Retention deletes old jobs. It commits asynchronously, because rows that a crash restores are deleted again. With
 //     an archive, it locks, exports and deletes in one durable transaction on a separate connection.
 //   - Background redrives requeue up to 500 jobs and save their position in one transaction, so any worker can continue.
-//   - Repair deletes the rows that block other jobs after a manual DELETE (internal/store/repair.go).
+//   - Repair deletes the rows that block other jobs after a manual DELETE (internal/store/repair.go). It starts when a
+//     claim or a bounded search meets one, and never in a session that row-level security restricts.
 //   - Purges delete a tenant's data (internal/store/purges.go). Each transaction deletes one batch and saves its
 //     position, so a crash repeats or skips nothing.
 //

@@ -36,8 +36,7 @@ type Queue struct {
 	Every  time.Duration
 	Events bool // write an outbox event for each job that a task ends
 
-	Channels   []string // the worker's
-	RateLimits bool     // the worker has limits for recipients
+	RateLimits bool // the worker has limits for recipients
 
 	// OutageDelay returns how long the tasks must wait. After a database outage, workers first write the outcomes that
 	// they still hold; recovering those claims would deliver the jobs again.
@@ -54,6 +53,9 @@ type Queue struct {
 
 	// UsageRead signals that quota checks are reading the usage log.
 	UsageRead <-chan struct{}
+
+	// MetDangling signals that a claim has met a queue row without a notification.
+	MetDangling <-chan struct{}
 }
 
 // Changes counts the jobs that a step changed.
@@ -74,7 +76,7 @@ type Changes struct {
 func (q Queue) Tasks() []Task {
 	rarely := 10 * q.Every // the interval of tasks that are not urgent
 
-	return []Task{
+	tasks := []Task{
 		{Name: "recovery", Every: q.Every, Step: q.recoverClaims},
 		{Name: "expiry", Every: q.Every, Step: q.expiryStep()},
 		{Name: "redrives", Every: q.Every, Step: q.advanceRedrives, Wake: q.NewRedrive},
@@ -99,8 +101,8 @@ func (q Queue) Tasks() []Task {
 		{Name: "bounce counts", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneBounceCounts)},
 		{Name: "report rejections", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneRejections)},
 		{Name: "offline workers", Every: min(rarely, store.HeartbeatInterval/2), Step: q.sweepWorkers()},
-		q.repairTask(),
 	}
+	return append(tasks, q.repairTasks()...)
 }
 
 // recoverClaims ends expired claims.

@@ -152,6 +152,8 @@ type RowLocation = pgtype.TID
 // A claim that reaches its limit stores its end position. For one second, other claims continue from there unless their
 // own cursors are newer, which skips the entries that other processes have consumed.
 //
+// A row of nulls means that the claim met a dangling row; see repair.go. Only a claim that missed a locked row looks for one.
+//
 // The commit must be durable: if a server crash lost the claim, its jobs would be delivered again.
 //
 // COALESCE forces the join order like '= any(array[…])' (see forcePlansSQL), without building an array for each job.
@@ -187,21 +189,27 @@ with due as materialized (
       from unnest($1::text[], $2::int[]) as l(channel, cap)
      cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
      where d.whole
+), claimed as (
+    update @notification_queue q
+       set status = {processing}, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= {has_options} then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & {guarded} > 0 then $8::uuid end,
+           first_attempt_at = {first}, updated_at = statement_timestamp()
+      from @notifications n
+     where {found} and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              ` + claimedPayloadSQL + `, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              ` + optionsSQL + `, ` + rulesSQL + ` as rules,
+              case when ` + hasFactsSQL + ` then array[` + strings.Join(claimFacts[:], ", ") + `]::bigint[] end
 )
-update @notification_queue q
-   set status = {processing}, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= {has_options} then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & {guarded} > 0 then $8::uuid end,
-       first_attempt_at = {first}, updated_at = statement_timestamp()
-  from @notifications n
- where {found} and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          ` + claimedPayloadSQL + `, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          ` + optionsSQL + `, ` + rulesSQL + ` as rules,
-          case when ` + hasFactsSQL + ` then array[` + strings.Join(claimFacts[:], ", ") + `]::bigint[] end`
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from @notifications n where n.id = d.id offset 0)) end`
 
 const claimScanTemplate = `
               select q.next_attempt_at, q.id, {place} as location from @notification_queue q where {which}
@@ -329,16 +337,19 @@ func (j *Claimed) decodeFacts(facts []int64) {
 	j.RedriveLimited = facts[factPaced] > 0
 }
 
-// Claim takes due jobs for each lane.
-func (s *Store) Claim(ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes ...Lane) ([]Claimed, error) {
+// Claim takes due jobs for each lane. metDangling means that a queue row without a visible notification took a job's place.
+func (s *Store) Claim(
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes ...Lane,
+) (jobs []Claimed, metDangling bool, err error) {
 	return s.claim(ctx, pool, claimant, lanes, func(*pgx.Batch) {})
 }
 
 // ClaimLock records when a claim acquired its channel locks, by the database's clock, and how long it waited.
 type ClaimLock struct {
-	At      time.Time
-	Waited  time.Duration
-	Signals []Signals
+	At          time.Time
+	Waited      time.Duration
+	Signals     []Signals
+	MetDangling bool // see Claim
 }
 
 // ClaimWithLock is like Claim, but is serialized with other claims on the same channels. If the wait times out, the error
@@ -346,7 +357,7 @@ type ClaimLock struct {
 func (s *Store) ClaimWithLock(
 	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes ...Lane,
 ) (jobs []Claimed, locked ClaimLock, err error) {
-	jobs, err = s.claim(ctx, pool, claimant, lanes, func(b *pgx.Batch) {
+	jobs, locked.MetDangling, err = s.claim(ctx, pool, claimant, lanes, func(b *pgx.Batch) {
 		s.queueClaimLocks(ctx, b, lanes, &locked)
 		s.queueSignals(b, lanes, &locked)
 	})
@@ -355,21 +366,20 @@ func (s *Store) ClaimWithLock(
 
 func (s *Store) claim(
 	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes []Lane, queueFirst func(b *pgx.Batch),
-) ([]Claimed, error) {
+) (jobs []Claimed, metDangling bool, err error) {
 	sql, err := s.claimText(ctx, pool, namesPartitions(lanes))
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 
-	var jobs []Claimed
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		queueFirst(b)
 		b.Queue(sql, claimArgs(claimant, lanes)...).Query(func(rows pgx.Rows) (err error) {
-			jobs, err = collectClaimed(rows, lanes)
+			jobs, metDangling, err = collectClaimed(rows, lanes)
 			return err
 		})
 	})
-	return jobs, err
+	return jobs, metDangling, err
 }
 
 func namesPartitions(lanes []Lane) bool {
@@ -414,7 +424,7 @@ func claimArgs(claimant Claimant, lanes []Lane) []any {
 	return args
 }
 
-func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
+func collectClaimed(rows pgx.Rows, lanes []Lane) (jobs []Claimed, metDangling bool, err error) {
 	defer rows.Close()
 
 	limit := 0
@@ -423,7 +433,6 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	}
 
 	var (
-		jobs                                  []Claimed
 		row                                   Claimed
 		tenant, channel, key, trace, subqueue pgtype.Text
 		userKey                               pgtype.Text
@@ -451,6 +460,11 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	}
 
 	for rows.Next() {
+		if rows.RawValues()[0] == nil { // the row of nulls
+			metDangling = true
+			continue
+		}
+
 		// A claim of a few jobs must not allocate a whole batch.
 		const few = 4
 		if len(jobs) == few {
@@ -459,7 +473,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 
 		row = Claimed{}
 		if err := rows.Scan(targets...); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 
 		row.Tenant = tenant.String
@@ -480,7 +494,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		jobs = append(jobs, row)
 	}
 
-	return jobs, rows.Err()
+	return jobs, metDangling, rows.Err()
 }
 
 func coalesce(value pgtype.Text, otherwise string) string {

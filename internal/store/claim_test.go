@@ -237,7 +237,7 @@ func TestClaimReportsChannelLockTimeout(t *testing.T) {
 
 	_, _, err := s.ClaimWithLock(ctx, pool, claimant(), oneJobLane("EMAIL"))
 	require.True(t, IsBusy(err), err)
-	_, err = s.Claim(ctx, pool, claimant(), oneJobLane("EMAIL"))
+	_, _, err = s.Claim(ctx, pool, claimant(), oneJobLane("EMAIL"))
 	require.NoError(t, err)
 }
 
@@ -335,7 +335,7 @@ func claimOne(t *testing.T, s *Store, pool *pgxpool.Pool) Claimed {
 	_, err := s.InsertCommitted(t.Context(), pool, []NewJob{aJob()}, []int{0}, Handoff{}, 0)
 	require.NoError(t, err)
 	by := Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute}
-	jobs, err := s.Claim(t.Context(), pool, by, Lane{Channel: "EMAIL", Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}})
+	jobs, _, err := s.Claim(t.Context(), pool, by, Lane{Channel: "EMAIL", Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}})
 	require.NoError(t, err)
 	require.Len(t, jobs, 1)
 	done, err := s.Record(t.Context(), pool, &Batch{Sent: []Sent{{ID: jobs[0].ID, Token: by.Token, Location: jobs[0].Location}}})

@@ -123,7 +123,7 @@ func TestEveryWriteToStandbyFailsAsReadOnly(t *testing.T) {
 			return err
 		},
 		"Claim": func(ctx context.Context) error {
-			_, err := s.Claim(ctx, db.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{Channel: "EMAIL", Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}})
+			_, _, err := s.Claim(ctx, db.Pool, Claimant{"w", uuid.New(), time.Minute}, Lane{Channel: "EMAIL", Limit: 1, Ranges: []Range{{Priority: 2, Limit: 1}}})
 			return err
 		},
 		"InTx": func(ctx context.Context) error {

@@ -129,6 +129,7 @@ const (
 )
 
 // decide_fallbacks would call a fallback unused if its primary's notification was deleted, although nothing may have been sent.
+// If the primary may only be hidden, the fallback waits.
 var decideFallbacksSQL = register(`
 with fallbacks as materialized (
     select x.id, exists (
@@ -139,7 +140,7 @@ with fallbacks as materialized (
 )
 select * from @decide_fallbacks(array(select id from fallbacks where not lost), $2::text)
 union all
-select id, 'lost', null, false from fallbacks where lost`)
+select id, case when ` + rowsMayBeHiddenSQL + ` then 'wait' else 'lost' end, null, false from fallbacks where lost`)
 
 // FallbackVerdict is the decision on a claimed fallback. The zero value makes it wait briefly.
 type FallbackVerdict struct {
@@ -176,7 +177,8 @@ type Primary struct {
 var primariesSQL = register(`
 select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
        (select b.body from (select `+claimedPayloadSQL+`) b (body) where strpos(b.body::text, '"subscription"') > 0),
-       q.id is not null, q.id is null and not exists (select from @notification_outcomes o where o.id = n.id offset 0),
+       q.id is not null,
+       q.id is null and not exists (select from @notification_outcomes o where o.id = n.id offset 0) and not `+rowsMayBeHiddenSQL+`,
        coalesce(q.waits_for, ''),
        coalesce(q.last_error is null and q.attempt_count = q.status and coalesce(q.locked_at > f.deadline, true)
                 and coalesce(q.expires_at > statement_timestamp(), true) and not exists (

@@ -177,11 +177,12 @@ func (c Candidate) Range() Range {
 	return Range{Priority: c.Priority, Partition: &c.Partition, Low: c.Before(), Limit: 1}
 }
 
+// The newest end reads past dangling rows. No claim meets those of a held partition, so they could otherwise hide its jobs forever.
 var candidatesSQL = register(`
 select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error is not null, n.recipient
   from unnest($2::smallint[], $3::text[], $4::text[], $5::int[]) as f(priority, tenant, subqueue, cap)
  cross join lateral (
-     ({due} order by q.next_attempt_at desc, q.id desc limit f.cap)
+     ({due} and exists (select from @notifications n where n.id = q.id offset 0) order by q.next_attempt_at desc, q.id desc limit f.cap)
      union all
      ({due} order by q.next_attempt_at, q.id limit f.cap)) q
  cross join lateral (select n.recipient from @notifications n where n.id = q.id offset 0) n`, "{due}", `

@@ -19,7 +19,7 @@ func (b *testStore) enqueue(n int, tenant, due string) {
 
 func (b *testStore) claimRanges(limit int, ranges ...Range) ([]Claimed, uuid.UUID) {
 	by := Claimant{Worker: "w", Token: uuid.New(), Lease: time.Hour}
-	jobs, err := b.store.Claim(b.t.Context(), b.Pool, by, Lane{Channel: "EMAIL", Limit: limit, Ranges: ranges})
+	jobs, _, err := b.store.Claim(b.t.Context(), b.Pool, by, Lane{Channel: "EMAIL", Limit: limit, Ranges: ranges})
 	require.NoError(b.t, err)
 	return jobs, by.Token
 }

@@ -138,15 +138,23 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			sql: p.store.sql(primariesSQL), args: []any{uuids(p.ids())},
 			reads: []string{"notifications_pkey", "notification_queue_pkey", outcomeByID, "channel_states_pkey", "Seq Scan on workers"},
 		},
-		"find dangling": {
-			sql:   p.store.sql(findDanglingSQL),
-			args:  []any{"", planBatch},
-			reads: []string{"notification_queue_flow", "notification_queue_policy", "tenant_limits_pkey", jobByID},
+		"search backlogs": {
+			sql:   p.store.sql(searchBacklogsSQL),
+			args:  []any{"", pgUUID(uuid.Nil)},
+			reads: []string{"notification_queue_tenant", "tenant_limits_pkey", jobByID},
+			most:  searchedEntries,
 			walks: true,
 		},
-		"find dangling in backlogs": {
-			sql:   p.store.sql(findDanglingInBacklogsSQL),
-			reads: []string{"notification_queue_tenant", "tenant_limits_pkey", jobByID},
+		"search waitlists": {
+			sql:   p.store.sql(searchWaitlistsSQL),
+			args:  []any{"", pgUUID(uuid.Nil)},
+			reads: []string{"notification_queue_policy", "category_usage_pkey", jobByID},
+			walks: true,
+		},
+		"search bookings": {
+			sql:   p.store.sql(searchBookingsSQL),
+			args:  []any{"", pgUUID(uuid.Nil)},
+			reads: []string{"rate_limit_reservations_pkey", "notification_queue_pkey", jobByID},
 			walks: true,
 		},
 		"end lost waitlists": {
@@ -166,12 +174,6 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			args:  []any{uuids([]uuid.UUID{uuid.Max})},
 			reads: bookingRepairIndexes,
 			most:  p.filled / 100, // all bookings are this recipient's
-		},
-		"has due jobs": {
-			sql:   p.store.sql(hasDueJobsSQL),
-			args:  []any{[]string{"EMAIL"}},
-			reads: []string{"notification_queue_due"},
-			walks: true,
 		},
 		"delete dangling": {
 			sql:  p.store.sql(deleteDanglingSQL),

@@ -165,7 +165,7 @@ func (p *planTables) claim(t *testing.T) {
 	t.Helper()
 	lease := Claimant{"w", p.token, time.Hour}
 	var err error
-	p.jobs, err = p.store.Claim(t.Context(), p.pool, lease, p.lane())
+	p.jobs, _, err = p.store.Claim(t.Context(), p.pool, lease, p.lane())
 	require.NoError(t, err)
 	require.Len(t, p.jobs, planBatch)
 	events, err := p.store.ClaimEvents(t.Context(), p.pool, lease, p.lowEvent, planBatch, 1<<20)

@@ -517,6 +517,7 @@ with reservations as (
 ), dangling as (
     delete from @notification_queue x
      where x.tenant = $1 and x.tenant <> '' and not exists (select from @notifications n where n.id = x.id offset 0)
+       and not ` + rowsMayBeHiddenSQL + `
 ), backlogs as (
     delete from @tenant_backlogs x where x.tenant = $1
 ), holds as (

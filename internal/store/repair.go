@@ -5,9 +5,12 @@ package store
 //   - A queue row without a notification is dangling. It counts against a claim's limit but is never claimed, so a few such
 //     rows block all jobs behind them. The booking of a deleted job is dangling too, and delays its recipient's jobs.
 //   - A notification with neither a queue row nor an outcome has lost its state. It may have been sent, so it is never requeued.
+//
+// A repair reads a whole table, so it runs only once a claim, an admission or a search (repair_search.go) has met such a row.
 
 import (
 	"context"
+	"errors"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -15,107 +18,27 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// blocksOthersSQL matches a dangling queue row q that is due within {soon}, or that fills a limited backlog. Other dangling rows
-// stay, so that their jobs continue if the notifications are restored in time.
-const blocksOthersSQL = `case when q.next_attempt_at < statement_timestamp() + interval '{soon}' or ` + hasBacklogLimitSQL + `
+// rowsMayBeHiddenSQL is true if row-level security restricts the session, which then cannot tell a hidden row from a deleted one.
+// Enabling it locks the table, so the result holds for the whole statement.
+const rowsMayBeHiddenSQL = `(select row_security_active('@notifications') or row_security_active('@notification_queue')
+                 or row_security_active('@notification_outcomes') or row_security_active('@rate_limit_reservations')
+                 or row_security_active('@category_usage'))`
+
+// blocksOthersSQL matches a dangling queue row q that is due soon, or that fills a limited backlog. Other dangling rows stay, so
+// that their jobs continue if the notifications are restored in time. Looking ahead lets rows that become due one by one cause
+// few repairs.
+const blocksOthersSQL = `case when q.next_attempt_at < statement_timestamp() + interval '10 minutes' or ` + hasBacklogLimitSQL + `
             then not exists (select from @notifications n where n.id = q.id offset 0) else false end`
 
 const hasBacklogLimitSQL = `q.tenant <> ''
              and exists (select from @tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)`
 
-// A loose index scan. The first row of each partition is enough, because the jobs ahead of a dangling row are claimed as usual.
-var findDanglingSQL = register(`
-with recursive walk (key, id, tenant, next_attempt_at, step) as (
-    select $1::text collate "C", null::uuid, '' collate "C", null::timestamptz, 0
-    union all
-    select f.*, w.step + 1
-      from walk w
-     cross join lateral (
-         select {key}, q.id, q.tenant, q.next_attempt_at
-           from @notification_queue q
-          where q.locked_at is null and {key} > w.key and (q.expires_at is null or q.expires_at > statement_timestamp())
-          order by {key}, q.next_attempt_at
-          limit 1) f
-     where w.step < $2::int
-)
-select coalesce(bool_or({blocks}), false), exists (select from @tenant_limits l where l.tenant >= '' and l.backlog > 0),
-       (select true from @notification_queue q where `+waitsForCategorySQL+` order by q.waits_for limit 1) is not null,
-       case when count(*) = $2::int then max(q.key) else '' end
-  from walk q where q.step > 0`,
-	"{key}", partitionOf("q"),
-	"{blocks}", blocksOthersSQL,
-	"{soon}", "1 minute",
-)
-
-// DanglingSearch is the result of FindDangling.
-type DanglingSearch struct {
-	Blocked       bool   // a partition begins with a dangling row that blocks others
-	BacklogLimits bool   // FindDanglingInBacklogs may find more
-	PolicyWaits   bool   // EndLostWaitlists may find jobs
-	Next          string // empty after the last partition
-}
-
-// FindDangling examines up to limit partitions. after is empty, or an earlier Next.
-func (s *Store) FindDangling(ctx context.Context, pool *pgxpool.Pool, after string, limit int) (DanglingSearch, error) {
-	var found DanglingSearch
-	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(findDanglingSQL), after, limit).QueryRow(scanInto(&found.Blocked, &found.BacklogLimits, &found.PolicyWaits, &found.Next))
-	})
-	return found, err
-}
-
-// A backlog that is less than half full refuses little, so it is only counted. Of a fuller one, about 2,000 random rows are looked up.
-var findDanglingInBacklogsSQL = register(`
-with recursive walk (tenant) as (
-    select '' collate "C"
-    union all
-    select (select q.tenant from @notification_queue q where q.tenant <> '' and q.tenant > w.tenant order by q.tenant limit 1)
-      from walk w where w.tenant is not null
-)
-select exists (
-    select from walk w
-     cross join lateral (
-         select min(l.backlog) - coalesce(max(l.backlog_reserve), 0) as room from @tenant_limits l
-          where l.tenant = any(array[w.tenant, '']) and l.backlog > 0) l
-     cross join lateral (select count(*) as jobs {backlog} and l.room is not null) c
-     cross join lateral (select q.id {backlog} and 2 * c.jobs >= l.room and random() * c.jobs < 2000 offset 0) q
-     where not exists (select from @notifications n where n.id = q.id offset 0))`,
-	"{backlog}", `from @notification_queue q where q.tenant = w.tenant and q.tenant <> ''`,
-)
-
-// FindDanglingInBacklogs reports whether dangling rows take up room in a tenant's limited backlog.
-func (s *Store) FindDanglingInBacklogs(ctx context.Context, pool *pgxpool.Pool) (found bool, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(findDanglingInBacklogsSQL)).QueryRow(scanInto(&found))
-	})
-	return found, err
-}
-
-var hasDueJobsSQL = register(`
-select exists (
-    select from unnest($1::text[]) as c(channel)
-     cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)
-     cross join lateral (
-         select from @notification_queue q
-          where q.status = {pending} and q.channel = c.channel and q.priority = p.priority and q.next_attempt_at <= statement_timestamp()
-          order by q.next_attempt_at desc
-          limit 1) due)`)
-
-// HasDueJobs reports whether any of the channels has a due queue row.
-func (s *Store) HasDueJobs(ctx context.Context, pool *pgxpool.Pool, channels []string) (due bool, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(hasDueJobsSQL), channels).QueryRow(scanInto(&due))
-	})
-	return due, err
-}
-
-// It looks further ahead than findDanglingSQL, so that rows which become due one by one cause few passes. Attempts can quote a
-// recipient, and neither erasure nor retention would find them later.
+// Attempts can quote a recipient, and neither erasure nor retention would find them later.
 //
 // It waits for locks, in ID order, because every claim briefly locks the very rows that block it.
 var deleteDanglingSQL = register(`
 with walk as materialized (
-    select q.id, {blocks} as blocks from @notification_queue q where q.id > $1::uuid order by q.id limit $2
+    select q.id, {blocks} as blocks from @notification_queue q where q.id > $1::uuid and not {hidden} order by q.id limit $2
 ), mine as materialized (
     select q.id
       from walk
@@ -128,17 +51,21 @@ with walk as materialized (
 ), slot as (
     delete from @rate_limit_reservations r using mine where r.job_id = any(array[mine.id]) and r.booked
 ), `+deleteJobReportsSQL+`
-select count(*), (select count(*) from mine), max(id::text)::uuid from walk`,
+select count(*), (select count(*) from mine), max(id::text)::uuid, {hidden} from walk`,
 	"{blocks}", blocksOthersSQL,
-	"{soon}", "10 minutes",
+	"{hidden}", rowsMayBeHiddenSQL,
 )
+
+// ErrRowsMayBeHidden means that a repair changed nothing, because row-level security restricts the session.
+var ErrRowsMayBeHidden = errors.New("row-level security may hide rows")
 
 // DeleteDangling reads up to limit queue rows after an ID, and deletes the dangling ones that block others.
 func (s *Store) DeleteDangling(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (Pruned, error) {
 	return deleteAfter(ctx, pool, s.sql(deleteDanglingSQL), after, limit)
 }
 
-const isDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_timestamp()
+// A restricted session counts every booking as live.
+const isDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_timestamp() and not ` + rowsMayBeHiddenSQL + `
                 then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from @notifications n where n.id = r.job_id offset 0) end`
 
@@ -176,7 +103,7 @@ with walk as materialized (
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
 select count(*), count(*) filter (where dangling and not exists (select from @notification_outcomes o where o.id = walk.id offset 0)),
-       max(id::text)::uuid
+       max(id::text)::uuid, ` + rowsMayBeHiddenSQL + `
   from walk`
 
 var (
@@ -194,7 +121,7 @@ func (*DanglingBookingsError) Error() string { return "a recipient has bookings 
 // DeleteBookingsOf deletes the dangling bookings that stopped an admission.
 func (s *Store) DeleteBookingsOf(ctx context.Context, pool *pgxpool.Pool, found *DanglingBookingsError) (deleted int, err error) {
 	err = poolRecord(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(deleteBookingsOfKeysSQL), uuids(found.keys)).QueryRow(scanInto(nil, &deleted, nil))
+		b.Queue(s.sql(deleteBookingsOfKeysSQL), uuids(found.keys)).QueryRow(scanInto(nil, &deleted, nil, nil))
 	})
 	return deleted, err
 }
@@ -207,16 +134,28 @@ func (s *Store) DeleteDanglingBookings(ctx context.Context, pool *pgxpool.Pool, 
 func deleteAfter(ctx context.Context, pool *pgxpool.Pool, sql string, after uuid.UUID, limit int) (Pruned, error) {
 	var pruned Pruned
 	var last pgtype.UUID
+	var hidden bool
 	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, pgUUID(after), limit).QueryRow(scanInto(&pruned.Read, &pruned.Deleted, &last))
+		b.Queue(sql, pgUUID(after), limit).QueryRow(scanInto(&pruned.Read, &pruned.Deleted, &last, &hidden))
 	})
 	if err != nil {
 		return Pruned{}, err
+	}
+	if hidden {
+		return Pruned{}, ErrRowsMayBeHidden
 	}
 
 	pruned.Last = last.Bytes
 	return pruned, nil
 }
+
+// isWaitlistedSQL matches a queue row q that waits for a category limit, if only its waitlist would release it soon.
+const isWaitlistedSQL = isWaitlistEndSQL + ` and q.next_attempt_at > statement_timestamp() + interval '1 minute'
+            and coalesce(q.expires_at, 'infinity') > statement_timestamp()`
+
+const hasLostWaitlistSQL = `(select not exists (select from @category_usage u
+                                where u.job_id = ` + waitlistKeySQL + ` and u.keep_until = q.next_attempt_at offset 0)
+              from @notifications n where n.id = q.id and not ` + rowsMayBeHiddenSQL + `)`
 
 // Only a waitlist's row releases its jobs before its end. One job of each end shows whether that row exists. The loose index scan
 // skips the jobs that wait for quiet hours.
@@ -232,9 +171,8 @@ with recursive walk (waits_for) as (
       from walk w
      cross join lateral (
          select q.id, q.next_attempt_at from @notification_queue q
-          where `+waitsForCategorySQL+` and q.waits_for = w.waits_for and `+isWaitlistEndSQL+`
-            and coalesce(q.expires_at, 'infinity') > statement_timestamp() offset 0) q
-     where split_part(w.waits_for, ' ', 3) = 'limit' and q.next_attempt_at > statement_timestamp() + interval '1 minute'
+          where `+waitsForCategorySQL+` and q.waits_for = w.waits_for and `+isWaitlistedSQL+` offset 0) q
+     where split_part(w.waits_for, ' ', 3) = 'limit'
 ), lost as materialized (
     select unnest(q.ids) as id, q.next_attempt_at
       from (select next_attempt_at, array_agg(id) as ids, (array_agg(id))[1 + floor(random() * count(*))] as id from waitlisted group by 1) q
@@ -251,9 +189,7 @@ with recursive walk (waits_for) as (
       from mine where q.id = any(array[mine.id])
 )
 select count(*) from mine`,
-	"{lost}", `(select not exists (select from @category_usage u
-                                where u.job_id = `+waitlistKeySQL+` and u.keep_until = q.next_attempt_at offset 0)
-              from @notifications n where n.id = q.id)`,
+	"{lost}", hasLostWaitlistSQL,
 )
 
 // EndLostWaitlists makes up to limit jobs due whose waitlists were deleted, and returns their number. Their limits still apply.

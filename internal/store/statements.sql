@@ -1046,7 +1046,7 @@ select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error i
      (
       select q.next_attempt_at, q.id, q.last_error from "notifyq".notification_queue q
        where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = ($1::text || chr(f.priority) || f.tenant || chr(1) || f.subqueue) and q.next_attempt_at <= statement_timestamp()
-         and (q.expires_at is null or q.expires_at > statement_timestamp()) order by q.next_attempt_at desc, q.id desc limit f.cap)
+         and (q.expires_at is null or q.expires_at > statement_timestamp()) and exists (select from "notifyq".notifications n where n.id = q.id offset 0) order by q.next_attempt_at desc, q.id desc limit f.cap)
      union all
      (
       select q.next_attempt_at, q.id, q.last_error from "notifyq".notification_queue q
@@ -1244,20 +1244,20 @@ with due as materialized (
       from unnest($1::text[], $2::int[]) as l(channel, cap)
      cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
      where d.whole
-)
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1266,13 +1266,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimByIDSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
@@ -1314,20 +1320,20 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
 ), marked as (
     insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
     select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+    ), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1336,13 +1342,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimByStatusSQL
 with due as materialized (
@@ -1660,20 +1672,20 @@ with due as materialized (
       from unnest($1::text[], $2::int[]) as l(channel, cap)
      cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
      where d.whole
-)
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1682,13 +1694,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimPartitionsByIDSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
@@ -1737,20 +1755,20 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
 ), marked as (
     insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
     select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+    ), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1759,13 +1777,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimPartitionsSQL
 with due as materialized (
@@ -1811,20 +1835,20 @@ with due as materialized (
       from unnest($1::text[], $2::int[]) as l(channel, cap)
      cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
      where d.whole
-)
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1833,13 +1857,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimPartitionsSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
@@ -1888,20 +1918,20 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
 ), marked as (
     insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
     select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+    ), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1910,13 +1940,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimRechecksSQL
 with x as materialized (
@@ -1970,20 +2006,20 @@ with due as materialized (
       from unnest($1::text[], $2::int[]) as l(channel, cap)
      cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
      where d.whole
-)
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -1992,13 +2028,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.claimSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
@@ -2040,20 +2082,20 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
 ), marked as (
     insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
     select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
+    ), claimed as (
+    update "notifyq".notification_queue q
+       set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+           locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+      from "notifyq".notifications n
+     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+    returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+              case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+              q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
+              case when n.user_id is not null then n.idempotency_key end,
+              case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
@@ -2062,13 +2104,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
     + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+              case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
                       select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
                                                when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
                         from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
                       where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end
+)
+select * from claimed
+union all
+select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
+ where case when (select count(*) from due) > (select count(*) from claimed)
+            then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
 -- name: store.clearDeadlinesSQL
 with mine as materialized (
@@ -2292,7 +2340,9 @@ with fallbacks as materialized (
 )
 select * from "notifyq".decide_fallbacks(array(select id from fallbacks where not lost), $2::text)
 union all
-select id, 'lost', null, false from fallbacks where lost;
+select id, case when (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) then 'wait' else 'lost' end, null, false from fallbacks where lost;
 
 -- name: store.deferSQL
 with back as (
@@ -2343,7 +2393,9 @@ select id from back;
 
 -- name: store.deleteBookingsOfKeysSQL
 with walk as materialized (
-    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp()
+    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
       from "notifyq".rate_limit_reservations r where r.limit_key = any($1::uuid[]) and r.reserved_at > statement_timestamp()
@@ -2373,12 +2425,16 @@ with walk as materialized (
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
 select count(*), count(*) filter (where dangling and not exists (select from "notifyq".notification_outcomes o where o.id = walk.id offset 0)),
-       max(id::text)::uuid
+       max(id::text)::uuid, (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
   from walk;
 
 -- name: store.deleteDanglingBookingsSQL
 with walk as materialized (
-    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp()
+    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
       from "notifyq".rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
@@ -2408,14 +2464,18 @@ with walk as materialized (
      using (select id from behind union all select id from walk where dangling) x where r.job_id = any(array[x.id])
 )
 select count(*), count(*) filter (where dangling and not exists (select from "notifyq".notification_outcomes o where o.id = walk.id offset 0)),
-       max(id::text)::uuid
+       max(id::text)::uuid, (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
   from walk;
 
 -- name: store.deleteDanglingSQL
 with walk as materialized (
     select q.id, case when q.next_attempt_at < statement_timestamp() + interval '10 minutes' or q.tenant <> ''
              and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
-            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end as blocks from "notifyq".notification_queue q where q.id > $1::uuid order by q.id limit $2
+            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end as blocks from "notifyq".notification_queue q where q.id > $1::uuid and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) order by q.id limit $2
 ), mine as materialized (
     select q.id
       from walk
@@ -2430,7 +2490,9 @@ with walk as materialized (
 ), reports as (
     delete from "notifyq".delivery_reports r using mine where r.job_id = any(array[mine.id])
 )
-select count(*), (select count(*) from mine), max(id::text)::uuid from walk;
+select count(*), (select count(*) from mine), max(id::text)::uuid, (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) from walk;
 
 -- name: store.deleteDeliveriesSQL
 with mine as materialized (
@@ -3052,16 +3114,18 @@ with recursive walk (waits_for) as (
       from walk w
      cross join lateral (
          select q.id, q.next_attempt_at from "notifyq".notification_queue q
-          where q.waits_for like 'category %' and q.waits_for = w.waits_for and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983
+          where q.waits_for like 'category %' and q.waits_for = w.waits_for and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 and q.next_attempt_at > statement_timestamp() + interval '1 minute'
             and coalesce(q.expires_at, 'infinity') > statement_timestamp() offset 0) q
-     where split_part(w.waits_for, ' ', 3) = 'limit' and q.next_attempt_at > statement_timestamp() + interval '1 minute'
+     where split_part(w.waits_for, ' ', 3) = 'limit'
 ), lost as materialized (
     select unnest(q.ids) as id, q.next_attempt_at
       from (select next_attempt_at, array_agg(id) as ids, (array_agg(id))[1 + floor(random() * count(*))] as id from waitlisted group by 1) q
      where (select not exists (select from "notifyq".category_usage u
                                 where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
-              from "notifyq".notifications n where n.id = q.id)
+              from "notifyq".notifications n where n.id = q.id and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')))
 ), mine as materialized (
     select q.id
       from lost
@@ -3070,7 +3134,9 @@ with recursive walk (waits_for) as (
           where q.id = lost.id and (q.next_attempt_at = lost.next_attempt_at) is true and (select not exists (select from "notifyq".category_usage u
                                 where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
-              from "notifyq".notifications n where n.id = q.id) for update skip locked) q
+              from "notifyq".notifications n where n.id = q.id and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))) for update skip locked) q
      limit $1
 ), woken as (
     update "notifyq".notification_queue q set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp()
@@ -3975,43 +4041,6 @@ with page as materialized (
 )
 select (select count(*) from page), (select min(id::text)::uuid from page), array(select page.id from page where page.copied order by page.id desc);
 
--- name: store.findDanglingInBacklogsSQL
-with recursive walk (tenant) as (
-    select '' collate "C"
-    union all
-    select (select q.tenant from "notifyq".notification_queue q where q.tenant <> '' and q.tenant > w.tenant order by q.tenant limit 1)
-      from walk w where w.tenant is not null
-)
-select exists (
-    select from walk w
-     cross join lateral (
-         select min(l.backlog) - coalesce(max(l.backlog_reserve), 0) as room from "notifyq".tenant_limits l
-          where l.tenant = any(array[w.tenant, '']) and l.backlog > 0) l
-     cross join lateral (select count(*) as jobs from "notifyq".notification_queue q where q.tenant = w.tenant and q.tenant <> '' and l.room is not null) c
-     cross join lateral (select q.id from "notifyq".notification_queue q where q.tenant = w.tenant and q.tenant <> '' and 2 * c.jobs >= l.room and random() * c.jobs < 2000 offset 0) q
-     where not exists (select from "notifyq".notifications n where n.id = q.id offset 0));
-
--- name: store.findDanglingSQL
-with recursive walk (key, id, tenant, next_attempt_at, step) as (
-    select $1::text collate "C", null::uuid, '' collate "C", null::timestamptz, 0
-    union all
-    select f.*, w.step + 1
-      from walk w
-     cross join lateral (
-         select (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue), q.id, q.tenant, q.next_attempt_at
-           from "notifyq".notification_queue q
-          where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) > w.key and (q.expires_at is null or q.expires_at > statement_timestamp())
-          order by (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue), q.next_attempt_at
-          limit 1) f
-     where w.step < $2::int
-)
-select coalesce(bool_or(case when q.next_attempt_at < statement_timestamp() + interval '1 minute' or q.tenant <> ''
-             and exists (select from "notifyq".tenant_limits l where l.tenant = any(array[q.tenant, '']) and l.backlog > 0 offset 0)
-            then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end), false), exists (select from "notifyq".tenant_limits l where l.tenant >= '' and l.backlog > 0),
-       (select true from "notifyq".notification_queue q where q.waits_for like 'category %' order by q.waits_for limit 1) is not null,
-       case when count(*) = $2::int then max(q.key) else '' end
-  from walk q where q.step > 0;
-
 -- name: store.findDigestItemsSQL
 select b.position - 1, x.id, x.bytes
   from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::uuid[]) with ordinality as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item, position)
@@ -4187,6 +4216,9 @@ with reservations as (
 ), dangling as (
     delete from "notifyq".notification_queue x
      where x.tenant = $1 and x.tenant <> '' and not exists (select from "notifyq".notifications n where n.id = x.id offset 0)
+       and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
 ), backlogs as (
     delete from "notifyq".tenant_backlogs x where x.tenant = $1
 ), holds as (
@@ -4615,16 +4647,6 @@ select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.
 
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
-
--- name: store.hasDueJobsSQL
-select exists (
-    select from unnest($1::text[]) as c(channel)
-     cross join unnest(array[1, 2, 3]::smallint[]) as p(priority)
-     cross join lateral (
-         select from "notifyq".notification_queue q
-          where q.status = 0 and q.channel = c.channel and q.priority = p.priority and q.next_attempt_at <= statement_timestamp()
-          order by q.next_attempt_at desc
-          limit 1) due);
 
 -- name: store.hasOrderedEventsSQL
 select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
@@ -6647,7 +6669,10 @@ select waits_for from walk where n > 0 and waits_for is not null;
 -- name: store.primariesSQL
 select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
        (select b.body from (select case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end) b (body) where strpos(b.body::text, '"subscription"') > 0),
-       q.id is not null, q.id is null and not exists (select from "notifyq".notification_outcomes o where o.id = n.id offset 0),
+       q.id is not null,
+       q.id is null and not exists (select from "notifyq".notification_outcomes o where o.id = n.id offset 0) and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')),
        coalesce(q.waits_for, ''),
        coalesce(q.last_error is null and q.attempt_count = q.status and coalesce(q.locked_at > f.deadline, true)
                 and coalesce(q.expires_at > statement_timestamp(), true) and not exists (
@@ -8978,7 +9003,9 @@ select null, k.limit_key, '', statement_timestamp(), false, false
      (select r.job_id, r.reserved_at, r.booked from "notifyq".rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key desc, r.reserved_at desc limit 1)
      offset 0) r
- where case when r.booked and r.reserved_at > statement_timestamp()
+ where case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end;
 
@@ -9452,6 +9479,63 @@ select coalesce(sum(pg_catalog.pg_total_relation_size(c.oid)), 0)::bigint
   from pg_catalog.pg_class c
  where c.relname = any($1::text[]::name[]) and not (current_setting('citus.version', true) is not null)
    and c.relnamespace = (select n.relnamespace from pg_catalog.pg_class n where n.oid = '"notifyq".notifications'::regclass);
+
+-- name: store.searchBacklogsSQL
+with recursive walk (key, after, step) as (
+    select $1::text collate "C", $2::uuid, 0
+    union all
+    select case when (select l.backlog > 0 from "notifyq".tenant_limits l where l.tenant = '')
+                then (select q.tenant from "notifyq".notification_queue q where q.tenant <> '' and q.tenant > w.key order by q.tenant limit 1)
+                else (select l.tenant from "notifyq".tenant_limits l where l.tenant > w.key order by l.tenant limit 1) end, '00000000-0000-0000-0000-000000000000'::uuid, w.step + 1 from walk w where w.key is not null and w.step < 10
+), page as materialized (
+    select w.key, q.* from (select * from walk w where w.key <> '' and ((select l.backlog > 0 from "notifyq".tenant_limits l where l.tenant = '') or (select l.backlog > 0 from "notifyq".tenant_limits l where l.tenant = w.key)) offset 0) w cross join lateral (
+        select q.id from "notifyq".notification_queue q
+         where q.tenant = w.key and q.tenant <> '' and (q.status, q.id) > (0, w.after) and q.status <= 0
+         order by q.status, q.id limit 4000) q limit 4000
+)
+select exists (select from (select id from page order by random() * count(*) over (partition by key) limit 10) q where not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) and not exists (select from "notifyq".notifications n where n.id = q.id offset 0)),
+       coalesce(r.key, k.key, ''), coalesce(r.id, k.id, '00000000-0000-0000-0000-000000000000')
+  from (select) one
+  left join (select key, id from page offset 4000 - 1) r on true
+  left join (select key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid as id from walk where step = 10 and key is not null) k on true;
+
+-- name: store.searchBookingsSQL
+with page as materialized (
+    select r.job_id, r.booked, r.reserved_at from "notifyq".rate_limit_reservations r where r.job_id > $2::uuid order by r.job_id limit 100
+)
+select exists (select from (select * from page where booked and reserved_at > statement_timestamp() order by random() limit 10) r
+                where case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
+                then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end),
+       $1::text, coalesce((select job_id from page offset 100 - 1), '00000000-0000-0000-0000-000000000000');
+
+-- name: store.searchWaitlistsSQL
+with recursive walk (key, after, step) as (
+    select $1::text collate "C", $2::uuid, 0
+    union all
+    select (select q.waits_for from "notifyq".notification_queue q
+             where q.waits_for like 'category %' and q.waits_for > w.key order by q.waits_for limit 1), '00000000-0000-0000-0000-000000000000'::uuid, w.step + 1 from walk w where w.key is not null and w.step < 10
+), page as materialized (
+    select w.key, q.* from (select * from walk w where split_part(w.key, ' ', 3) = 'limit' offset 0) w cross join lateral (
+        select q.id, q.next_attempt_at, q.expires_at from "notifyq".notification_queue q
+         where q.waits_for like 'category %' and (q.waits_for, q.id) > (w.key, w.after) and q.waits_for <= w.key
+         order by q.waits_for, q.id limit 100) q limit 100
+)
+select exists (select from (select * from page q where extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 and q.next_attempt_at > statement_timestamp() + interval '1 minute'
+            and coalesce(q.expires_at, 'infinity') > statement_timestamp() order by random() limit 10) q where (select not exists (select from "notifyq".category_usage u
+                                where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
+                                                           coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
+              from "notifyq".notifications n where n.id = q.id and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')))),
+       coalesce(r.key, k.key, ''), coalesce(r.id, k.id, '00000000-0000-0000-0000-000000000000')
+  from (select) one
+  left join (select key, id from page offset 100 - 1) r on true
+  left join (select key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid as id from walk where step = 10 and key is not null) k on true;
 
 -- name: store.secretMarksSQL
 select w.name from "notifyq".worker_options w where starts_with(w.name, 'suppression_key ');

@@ -197,7 +197,7 @@ func (b *bundle) crash(n int) []crashedClaim {
 		probes = append(probes, store.Range{Priority: p, Limit: n})
 	}
 	lease := store.Claimant{Worker: "crashed", Token: token, Lease: time.Minute}
-	jobs, err := b.store.Claim(b.t.Context(), b.Pool, lease, store.Lane{Channel: "EMAIL", Limit: n, Ranges: probes})
+	jobs, _, err := b.store.Claim(b.t.Context(), b.Pool, lease, store.Lane{Channel: "EMAIL", Limit: n, Ranges: probes})
 	require.NoError(b.t, err)
 	claims := make([]crashedClaim, len(jobs))
 	for i := range jobs {

@@ -16,7 +16,7 @@ func (b *bundle) claimAll(n int) ([]store.Claimed, uuid.UUID) {
 	b.store.SetCTIDMode(store.CTIDOn) // otherwise rows have no ctid under NOTIFYQ_TEST_CTID=off
 	token := uuid.New()
 	probes := []store.Range{{Priority: 3, Limit: n}, {Priority: 2, Limit: n}, {Priority: 1, Limit: n}}
-	jobs, err := b.store.Claim(b.t.Context(), b.Pool, store.Claimant{Worker: "w", Token: token, Lease: time.Minute},
+	jobs, _, err := b.store.Claim(b.t.Context(), b.Pool, store.Claimant{Worker: "w", Token: token, Lease: time.Minute},
 		store.Lane{Channel: "EMAIL", Limit: n, Ranges: probes})
 	require.NoError(b.t, err)
 	require.Len(b.t, jobs, n)

@@ -227,7 +227,7 @@ func (m *model) claim(r *rapid.T) {
 			claimable++
 		}
 	}
-	got, err := m.b.store.Claim(m.ctx, m.b.Pool, store.Claimant{Worker: "w", Token: token, Lease: time.Minute},
+	got, _, err := m.b.store.Claim(m.ctx, m.b.Pool, store.Claimant{Worker: "w", Token: token, Lease: time.Minute},
 		store.Lane{Channel: "EMAIL", Limit: limit, Ranges: []store.Range{{Priority: 2, Limit: limit}}})
 	require.NoError(r, err)
 	require.Len(r, got, min(limit, claimable))

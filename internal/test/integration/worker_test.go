@@ -429,7 +429,7 @@ func TestClaimHandsEachJobToOneWorker(t *testing.T) {
 			ready.Done()
 			ready.Wait()
 			for {
-				got, err := b.store.Claim(t.Context(), b.Pool, store.Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute},
+				got, _, err := b.store.Claim(t.Context(), b.Pool, store.Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute},
 					store.Lane{Channel: "EMAIL", Limit: 5, Ranges: []store.Range{{Priority: 2, Limit: 5}}})
 				if err != nil {
 					t.Errorf("claim: %v", err)
@@ -466,7 +466,7 @@ func TestClaimSkipsLockedJobs(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	got, err := b.store.Claim(ctx, b.Pool, store.Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute},
+	got, _, err := b.store.Claim(ctx, b.Pool, store.Claimant{Worker: "w", Token: uuid.New(), Lease: time.Minute},
 		store.Lane{Channel: "EMAIL", Limit: 10, Ranges: []store.Range{{Priority: 2, Limit: 10}}})
 	require.NoError(t, err)
 	var claimed []uuid.UUID
@@ -482,7 +482,7 @@ func TestWorkerDoesNotRenewLeasesOfEarlierWorkerWithSameName(t *testing.T) {
 	b := newBundle(t)
 	id := b.schedule()
 	token := uuid.New()
-	_, err := b.store.Claim(t.Context(), b.Pool, store.Claimant{Worker: "W1", Token: token, Lease: time.Minute},
+	_, _, err := b.store.Claim(t.Context(), b.Pool, store.Claimant{Worker: "W1", Token: token, Lease: time.Minute},
 		store.Lane{Channel: "EMAIL", Limit: 1, Ranges: []store.Range{{Priority: 2, Limit: 1}}})
 	require.NoError(t, err)
 	c := accepting()
