@@ -22,10 +22,6 @@ select pg_catalog.current_database(), current_user::text, n.oid is not null,
 		  left join pg_catalog.pg_namespace n on n.nspname = $1
 		 where d.datname = pg_catalog.current_database();
 
--- name: migrate.checkServer.sql
-select pg_catalog.current_setting('server_version_num')::int, s.setting
-		  from pg_catalog.pg_settings s where s.name = 'lock_timeout';
-
 -- name: migrate.checkVersionTable.sql
 select %s,
 		       c.oid is not null or exists (select from pg_catalog.pg_type t where t.typnamespace = n.oid and t.typname = $2),
@@ -36,17 +32,11 @@ select %s,
 		  from pg_catalog.to_regnamespace($1) n (oid)
 		  left join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = $2;
 
--- name: migrate.disableTransactionTimeout.sql
-select pg_catalog.set_config(s.name, '0', false) from pg_catalog.pg_settings s where s.name = 'transaction_timeout';
-
 -- name: migrate.holder.sql
 select l.pid from pg_catalog.pg_locks l
 		  join pg_catalog.pg_database d on d.oid = l.database and d.datname = pg_catalog.current_database()
 		 where l.locktype = 'advisory' and l.objsubid = 1 and l.granted
 		   and (l.classid::bigint << 32) | l.objid::bigint = $1;
-
--- name: migrate.lockTimeoutSQL
-select pg_catalog.set_config('lock_timeout', $1, false);
 
 -- name: migrate.oldestUser.sql
 select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int
@@ -60,6 +50,10 @@ select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_
 
 -- name: migrate.onCitusSQL
 select pg_catalog.current_setting('citus.version', true) is not null;
+
+-- name: migrate.overridesSQL.sql
+select pg_catalog.set_config(s.name, s.value, %t) from (values %s) s (name, value)
+		 where pg_catalog.current_setting(s.name, true) is not null;
 
 -- name: migrate.progressSQL
 select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), coalesce(p.current_locker_pid, 0)
@@ -81,8 +75,8 @@ select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_
 -- name: migrate.schemaExistsSQL
 select exists (select from pg_catalog.pg_namespace where nspname = $1);
 
--- name: migrate.tryLockSQL
-select pg_catalog.pg_try_advisory_lock($1);
+-- name: migrate.setRole.sql
+select pg_catalog.set_config('role', $1, $2);
 
 -- name: notifyqtest.NewSchema
 -- builder: a schema cannot be a parameter
