@@ -49,8 +49,7 @@ func loadMigrations(ctx context.Context, schemaName string) ([]*migrate.Migratio
 	return migrator.Migrations, nil
 }
 
-// versionTable returns the quoted table name, because tern splices it into SQL. Quoting defeats tern's existence check,
-// which is harmless because tern uses IF NOT EXISTS.
+// versionTable returns the table's name for use in SQL.
 func versionTable(schemaName string) string {
 	return schema.Quote(schemaName) + "." + schema.VersionTable
 }

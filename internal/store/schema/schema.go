@@ -205,7 +205,7 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 		return 0, &Error{Problem: RightMissing, Schema: name, Role: state.role, Right: "SELECT", Object: VersionTable}
 	}
 
-	// The table is empty only after a manual change; tern then starts from 0.
+	// The table is empty only after a manual change, and the version is then 0.
 	sql := strings.Replace(versionSQL, "@", Quote(name)+".", 1)
 	if err := db.QueryRow(ctx, sql).Scan(&version); err != nil {
 		return 0, fmt.Errorf("read the schema's version: %w", err)
