@@ -172,8 +172,6 @@ func (e *Engine) outcomeOf(j *Job, result Result, consequence breaker.Consequenc
 		return outcome{job: j, kind: sent, result: result, endedAt: now}
 	}
 
-	e.peer.Yield()
-
 	result.CircuitOpen = consequence.CircuitOpen
 	result.SinceClaim = now.Sub(j.claimedAt)
 

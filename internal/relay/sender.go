@@ -182,9 +182,7 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		return
 	}
 
-	if result.Class == Permanent {
-		r.cfg.Peer.Yield()
-	} else if result.Class != Accepted {
+	if result.Class != Accepted && result.Class != Permanent {
 		r.inFlight.noteFailedSend(time.Now())
 	}
 

@@ -16,23 +16,35 @@ import (
 //  1. The first wake-up makes all three claim. Each then reports with a NOTIFY that it is ready: it has found all due work, and has
 //     room for more. Notifications reach everybody in the same order, so all agree that A's was the first. A is on call.
 //  2. Only A claims for the next wake-ups. B and C defer them, and drop those that A's next report has covered.
-//  3. A's slots are taken, and it reports that it is full. B is now on call, and claims for what A has not covered. If B cannot
+//  3. That report ends A's turn, and names B as the next on call. A broken loop therefore gets only its share of the work.
+//  4. B's slots are taken, and it reports that it is full. C is now on call, and claims for what B has not covered. If C cannot
 //     cover that either, there is a backlog, and everybody claims.
-//  4. B freezes. After maxDeferral without a report, everybody claims, as in step 1.
+//  5. C freezes. After maxDeferral without a report, everybody forgets who was ready and claims, as in step 1.
 //
-// A loop in the producer's own process is woken directly. If it has room, the producer's NOTIFY begins with a marker. That puts
-// the loop on call, and tells it that it has already answered this wake-up.
+// A loop in the producer's own process is woken directly. If it has room, the producer's NOTIFY begins with a marker. That tells
+// the loop that it has already answered this wake-up. It is on call out of turn, until a wake-up arrives without its marker.
 //
-// Earlier releases ignore reports and markers, and claim for every wake-up. All loops keep polling.
+// The protocol assumes that:
+//
+//   - Listeners receive the same notifications in the same order. One that reconnects forgets what it has heard. Without LISTEN,
+//     as behind a transaction pooler, a loop never offers, and nobody waits for it.
+//   - Lists of ready peers may differ, because loops start and time out at different moments. Each report that ends a turn
+//     corrects them; see follow.
+//   - Clocks measure only durations, and a claim and its report usually take less than maxDeferral.
+//   - Peers are trusted, and all loops keep polling. A lost report costs maxDeferral, and a false one costs a poll interval.
+//   - Release 0.8.0 ignores the name at the end of a report. Its loops keep the call until they are full, slow or have a failure,
+//     and expect the same after a marker. While one of them is ready, the others name nobody, and read markers as it does.
+//     Earlier releases ignore reports and markers, and claim for every wake-up.
 
 const (
 	// maxDeferral is how long a wake-up waits for another loop.
 	maxDeferral = 220 * time.Millisecond
-	// reportAfter lets one report cover several wake-ups, because it wakes every listener. The rest of maxDeferral is a margin.
+	// reportAfter lets one report cover several wake-ups, because it wakes every listener. It is thus the length of a turn.
+	// The rest of maxDeferral is a margin.
 	reportAfter = 130 * time.Millisecond
 	// reportEvery is the shortest gap before a loop says again that it has room.
 	reportEvery = 70 * time.Millisecond
-	// slowClaim is the duration from which a loop lets the next peer try. If all are slow, they take turns.
+	// slowClaim is the duration from which a loop sends no marker, and ends its turn after one claim.
 	slowClaim = 25 * time.Millisecond
 	// backlogPause keeps a loop that left work behind from reporting after every claim.
 	backlogPause = time.Second
@@ -52,7 +64,7 @@ type Loop interface {
 	HasRoom() bool
 }
 
-// Peer decides which wake-ups its loop answers. The loop may call Claiming, Claimed, Yield and AnswersFor on a nil Peer.
+// Peer decides which wake-ups its loop answers. The loop may call Claiming, Claimed and AnswersFor on a nil Peer.
 type Peer struct {
 	kind    string
 	prefix  string // of the group's reports and markers
@@ -69,22 +81,26 @@ type Peer struct {
 	// What the notifications have said.
 	wakeUps         wakeUps
 	wokenAt         time.Time
+	afterMarker     bool        // the next wake-up has a marker
 	marked          int         // if positive, the next wake-up repeats the local ones up to this number
 	deferred        []time.Time // when the last wake-ups arrived, as far as they still wait for a peer
-	ready           []string    // the first one is on call
+	ready           []string    // in the order of their turns
+	outOfTurn       string      // on call in place of the first, because of its marker
 	reports         []heardReport
 	reported        int       // the wake-ups that any report has covered
 	unreportedSince time.Time // about when the next one arrived
 	passedOn        int       // the wake-ups that had arrived when a full peer last left some uncovered
 	peerSeenAt      time.Time
+	allTakeTurns    bool // a peer has named its successor, so it knows of no loop of release 0.8.0
 
 	// What the loop has done.
 	claiming   wakeUps   // those that preceded its current claim
 	covered    wakeUps   // those for which it has found all work
 	localSince time.Time // since when local wake-ups have waited without progress
 	claimingAt time.Time // zero once that claim has ended
-	slow       bool      // its last claim was slow
-	yields     bool      // its next report moves it behind its peers
+	claimTook  time.Duration
+	owed       int // it was woken for this wake-up, and is stuck if it never covers it
+	turnFrom   int // if positive, the first wake-up that it has answered in its turn
 	hasRoom    bool
 	foundAll   bool
 
@@ -106,12 +122,18 @@ type report struct {
 	state   string
 	since   string // the name of the earlier report
 	covered int    // may be negative
+	next    string // who is on call now, if the report ends a turn
 }
 
 const (
-	reportFormat = "%s %d %s %s %d"
-	markerFormat = "mine %s %d" // the loop, and its local wake-ups
+	reportFormat = "%s %d %s %s %d %s" // the last field is optional
+	markerFormat = "mine %s %d"        // the loop, and its local wake-ups
 )
+
+// turnsPrefix begins the ID of a loop that takes turns. The IDs of release 0.8.0 have no lower-case letters.
+const turnsPrefix = "t"
+
+func keepsCall(id string) bool { return !strings.HasPrefix(id, turnsPrefix) }
 
 // The states in a report.
 const (
@@ -134,7 +156,7 @@ func NewPeer(kind, work string, loop Loop) *Peer {
 	return &Peer{
 		kind:    kind,
 		prefix:  fmt.Sprintf("%s %x ", kind, group[:8]),
-		id:      rand.Text()[:12],
+		id:      turnsPrefix + rand.Text()[:12],
 		loop:    loop,
 		wake:    NewThrottle(loop.Wake),
 		changed: make(chan struct{}, 1),
@@ -162,7 +184,7 @@ func (p *Peer) Marker() string {
 
 	// A loop that is stuck must not go on call again.
 	responsive := time.Since(p.localSince) < reportEvery || p.covered.local == p.wakeUps.local
-	if !p.listening || !p.foundAll || !hasRoom || !responsive || (p.slow && p.hasPeers()) {
+	if !p.listening || !p.foundAll || !hasRoom || !responsive || (p.claimTook > slowClaim && p.hasPeers()) {
 		return ""
 	}
 	return p.prefix + fmt.Sprintf(markerFormat, p.id, p.wakeUps.local)
@@ -192,12 +214,12 @@ func (p *Peer) Claimed(foundAll bool) {
 	defer p.mu.Unlock()
 
 	if !p.claimingAt.IsZero() {
-		p.slow = time.Since(p.claimingAt) > slowClaim
-		p.yields = p.yields || (p.slow && p.onCall() == p.id)
+		p.claimTook = time.Since(p.claimingAt)
 		p.claimingAt = time.Time{}
 	}
 
-	p.hasRoom = hasRoom
+	// A loop that is too slow for the deadline would make everybody claim in each of its turns.
+	p.hasRoom = hasRoom && p.claimTook < maxDeferral
 	p.foundAll = foundAll
 	if foundAll {
 		p.covered = p.claiming
@@ -205,21 +227,6 @@ func (p *Peer) Claimed(foundAll bool) {
 	}
 
 	if p.hasNews() {
-		p.signal()
-	}
-}
-
-// Yield puts the next peer on call, because a delivery has failed. A broken loop would otherwise fail all work instead of its share.
-func (p *Peer) Yield() {
-	if p == nil {
-		return
-	}
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	if p.onCall() == p.id && p.hasPeers() {
-		p.yields = true
 		p.signal()
 	}
 }
@@ -240,13 +247,17 @@ func (p *Peer) AnswersFor() int {
 }
 
 func (p *Peer) onCall() string {
-	if len(p.ready) == 0 {
-		return ""
+	if p.outOfTurn != "" || len(p.ready) == 0 {
+		return p.outOfTurn
 	}
 	return p.ready[0]
 }
 
-func (p *Peer) hasPeers() bool { return time.Since(p.peerSeenAt) < forgetPeersAfter }
+func (p *Peer) hasTurn() bool { return len(p.ready) > 0 && p.ready[0] == p.id }
+
+func (p *Peer) hasPeers() bool {
+	return len(p.ready) > 1 || time.Since(p.peerSeenAt) < forgetPeersAfter
+}
 
 // setListening forgets what was heard, because notifications may have been missed.
 func (p *Peer) setListening(on bool) {
@@ -254,8 +265,10 @@ func (p *Peer) setListening(on bool) {
 	defer p.mu.Unlock()
 
 	p.listening = on
+	p.afterMarker = false
 	p.marked = 0
 	p.reports = nil
+	p.allTakeTurns = false
 	p.wakeEverybody()
 	p.signal()
 }
@@ -279,12 +292,13 @@ func (p *Peer) hear(kind string) {
 	var local int
 	if _, err := fmt.Sscanf(text, markerFormat, &r.sender, &local); err == nil {
 		p.hearMarker(r.sender, local)
-	} else if _, err := fmt.Sscanf(text, reportFormat, &r.sender, &r.number, &r.state, &r.since, &r.covered); err == nil {
+	} else if n, _ := fmt.Sscanf(text, reportFormat, &r.sender, &r.number, &r.state, &r.since, &r.covered, &r.next); n >= 5 {
 		p.hearReport(r)
 	}
 }
 
 func (p *Peer) hearMarker(sender string, local int) {
+	p.afterMarker = true
 	p.setState(sender, stateOnCall)
 	if sender == p.id {
 		p.marked = local
@@ -294,6 +308,11 @@ func (p *Peer) hearMarker(sender string, local int) {
 }
 
 func (p *Peer) hearWakeUp() {
+	if !p.afterMarker {
+		p.outOfTurn = ""
+	}
+	p.afterMarker = false
+
 	local := p.marked
 	earlier := p.wakeUps.heard
 	p.marked = 0
@@ -308,9 +327,9 @@ func (p *Peer) hearWakeUp() {
 
 	switch {
 	case local > p.claiming.local: // the loop's next claim is already due
-		p.deferred = nil
+		p.takeDeferred()
 	case local > 0 && includes(p.claiming):
-		p.deferred = nil
+		p.takeDeferred()
 		p.claiming.heard = p.wakeUps.heard
 		if includes(p.covered) {
 			p.covered.heard = p.wakeUps.heard
@@ -326,6 +345,9 @@ func (p *Peer) hearWakeUp() {
 }
 
 func (p *Peer) hearReport(r report) {
+	// If two reports have crossed, the sender may name a loop that has just left.
+	crossed := len(p.reports) > 0 && p.reports[len(p.reports)-1].name != r.since
+
 	if i := slices.IndexFunc(p.reports, func(h heardReport) bool { return h.name == r.since }); i >= 0 {
 		p.noteReported(min(p.reports[i].wakeUps+r.covered, p.wakeUps.heard))
 	}
@@ -335,6 +357,15 @@ func (p *Peer) hearReport(r report) {
 
 	passesOn := r.state == stateFull && p.onCall() == r.sender && uncovered > 0
 	p.setState(r.sender, r.state)
+	if r.next != "" && r.sender != p.id {
+		p.allTakeTurns = true
+	}
+	if r.next != "" && !crossed {
+		p.follow(r.next)
+	}
+	if !p.hasTurn() {
+		p.turnFrom = 0
+	}
 
 	switch {
 	case r.state == stateBacklog && r.sender != p.id:
@@ -364,6 +395,18 @@ func (p *Peer) setState(loop, state string) {
 		p.peerSeenAt = time.Now()
 	}
 
+	if p.outOfTurn == loop || state == stateOnCall {
+		p.outOfTurn = ""
+	}
+
+	if state == stateOnCall && p.staysInPlace(loop) {
+		p.outOfTurn = loop
+		if slices.Contains(p.ready, loop) {
+			return
+		}
+		state = stateReady
+	}
+
 	p.ready = slices.DeleteFunc(p.ready, func(id string) bool { return id == loop })
 	switch state {
 	case stateOnCall:
@@ -374,20 +417,60 @@ func (p *Peer) setState(loop, state string) {
 	p.ready = p.ready[:min(len(p.ready), maxRemembered)]
 }
 
+// staysInPlace reports whether a loop's marker leaves the order of turns as it is. Peers of release 0.8.0 move the loop to the
+// front, and would wait for it. A loop that has just started may not have heard of them yet.
+func (p *Peer) staysInPlace(loop string) bool {
+	if keepsCall(loop) || slices.ContainsFunc(p.ready, keepsCall) {
+		return false
+	}
+	return loop != p.id || p.allTakeTurns
+}
+
+// follow gives the turn to the loop that a report names. With the list A, B, C and the name C, the sender has given up on A and B, or
+// never heard of them. They are dropped, and offer again if they are alive.
+func (p *Peer) follow(next string) {
+	if next == p.id {
+		p.offered = true
+		p.mustOffer = false
+	}
+
+	i := slices.Index(p.ready, next)
+	if i < 0 {
+		p.ready = slices.Insert(p.ready, 0, next)
+		return
+	}
+
+	p.mustOffer = p.mustOffer || slices.Contains(p.ready[:i], p.id)
+	p.ready = p.ready[i:]
+}
+
 func lastOf[T any](list []T, n int) []T { return list[max(len(list)-n, 0):] }
 
 // answerOrDefer wakes the loop for the deferred wake-ups, unless another is on call.
 func (p *Peer) answerOrDefer() {
 	if len(p.deferred) > 0 && (p.onCall() == "" || p.onCall() == p.id) {
-		p.deferred = nil
+		p.takeDeferred()
 		p.wake.Trigger()
+		if p.hasTurn() && p.turnFrom == 0 {
+			p.turnFrom = p.wakeUps.heard
+		}
 	}
 	p.setTimer()
+}
+
+// takeDeferred leaves all wake-ups so far to the loop.
+func (p *Peer) takeDeferred() {
+	p.deferred = nil
+	if p.covered.heard >= p.owed {
+		p.owed = p.wakeUps.heard
+	}
 }
 
 // wakeEverybody starts again without anybody on call. The peers do the same, because they have heard the same.
 func (p *Peer) wakeEverybody() {
 	p.ready = nil
+	p.outOfTurn = ""
+	p.turnFrom = 0
 	p.mustOffer = true
 	p.answerOrDefer()
 }
@@ -433,9 +516,20 @@ func (p *Peer) hasNews() bool {
 	case !p.hasPeers() && p.reportsSent > 0:
 		return false
 	case !p.offered || p.mustOffer:
-		return p.foundAll && p.covered.heard > 0 && time.Since(p.wokenAt) < offerWithin
+		return p.foundAll && p.covered.heard >= p.owed && time.Since(p.wokenAt) < offerWithin
 	}
-	return p.onCall() == p.id && (p.yields || p.covered.heard > p.reported)
+	return p.turnIsOver() || (p.onCall() == p.id && p.covered.heard > p.reported)
+}
+
+// turnIsOver reports whether the loop passes the call on without waiting for reportAfter.
+func (p *Peer) turnIsOver() bool {
+	if p.turnFrom == 0 || p.covered.heard < p.turnFrom {
+		return false
+	}
+
+	// A peer that reports out of turn may leave the loop nothing else to say. A slow loop would report in the middle of a later
+	// claim, which the next peer would then repeat.
+	return p.reported >= p.turnFrom || p.claimTook > slowClaim
 }
 
 // nextMessage returns a notification to send now, or else how long to wait for one. Both are zero if there is nothing to say.
@@ -450,7 +544,7 @@ func (p *Peer) nextMessage() (kind string, wait time.Duration) {
 	state := p.state()
 	offers := state == stateReady || state == stateOnCall
 	wait = max(time.Until(p.sentAt.Add(reportEvery)), time.Until(p.backlogAt.Add(backlogPause)))
-	if p.offered && !p.mustOffer && !p.yields {
+	if p.offered && !p.mustOffer && !p.turnIsOver() {
 		wait = time.Until(p.unreportedSince.Add(reportAfter))
 	}
 	if wait > 0 && offers {
@@ -458,7 +552,7 @@ func (p *Peer) nextMessage() (kind string, wait time.Duration) {
 	}
 
 	p.offered = offers
-	p.yields = false
+	p.turnFrom = 0
 	p.mustOffer = false
 	p.noteReported(p.covered.heard)
 	p.reportsSent++
@@ -472,14 +566,28 @@ func (p *Peer) nextMessage() (kind string, wait time.Duration) {
 	if len(p.reports) > 0 {
 		since = p.reports[len(p.reports)-1]
 	}
-	return p.prefix + fmt.Sprintf(reportFormat, p.id, p.reportsSent, state, since.name, p.reported-since.wakeUps), 0
+	return p.prefix + fmt.Sprintf(reportFormat, p.id, p.reportsSent, state, since.name, p.reported-since.wakeUps, p.successor(offers)), 0
+}
+
+// successor returns who is on call after the loop's report, or "" if that ends no turn, or if a peer would ignore the name.
+func (p *Peer) successor(staysReady bool) string {
+	switch {
+	case !p.hasTurn() || slices.ContainsFunc(p.ready, keepsCall):
+		return ""
+	case len(p.ready) > 1:
+		return p.ready[1]
+	case staysReady:
+		return p.id
+	default:
+		return ""
+	}
 }
 
 func (p *Peer) state() string {
 	switch {
 	case !p.listening:
 		return stateFull
-	case p.hasRoom && p.onCall() == p.id && !p.yields:
+	case p.hasRoom && p.outOfTurn == p.id && !p.hasTurn() && !p.mustOffer:
 		return stateOnCall
 	case p.hasRoom:
 		return stateReady

@@ -29,14 +29,27 @@ type fleet struct {
 	workers       []*worker
 	due           []time.Time
 	longestWait   time.Duration
+	delayed       time.Duration // the sum of all waits beyond notifyTime
 	claims        int
 	notifications int
 	last          *worker // took the latest job
 }
 
+// protocol is a Peer or a releasedPeer.
+type protocol interface {
+	Wake()
+	Marker() string
+	Claiming()
+	Claimed(foundAll bool)
+	setListening(on bool)
+	hear(kind string)
+	run(ctx context.Context, send func(ctx context.Context, kind string) error)
+}
+
 type worker struct {
 	*fleet
-	peer   *Peer
+	peer   protocol
+	jobs   int
 	woken  chan struct{}
 	slots  int
 	frozen bool
@@ -62,6 +75,17 @@ func inFleet(t *testing.T, workers, slots int, test func(t *testing.T, f *fleet)
 func (f *fleet) add(work string, slots int) *worker {
 	w := &worker{fleet: f, woken: make(chan struct{}, 1), slots: slots}
 	w.peer = NewPeer("jobs", work, w)
+	return f.start(w)
+}
+
+// addReleased adds a worker of release 0.8.0.
+func (f *fleet) addReleased(work string, slots int) *worker {
+	w := &worker{fleet: f, woken: make(chan struct{}, 1), slots: slots}
+	w.peer = newReleasedPeer("jobs", work, w)
+	return f.start(w)
+}
+
+func (f *fleet) start(w *worker) *worker {
 	w.peer.setListening(true)
 
 	f.bus.Lock()
@@ -128,6 +152,8 @@ func (w *worker) claim() (foundAll, frozen bool) {
 	w.claims++
 	for len(w.due) > 0 && w.slots > 0 {
 		w.longestWait = max(w.longestWait, time.Since(w.due[0]))
+		w.jobs++
+		w.delayed += max(time.Since(w.due[0])-notifyTime, 0)
 		w.due = w.due[1:]
 		w.slots--
 		w.last = w
@@ -181,6 +207,18 @@ func (f *fleet) lastWorker() *worker {
 	return f.last
 }
 
+func (f *fleet) jobsOf(w *worker) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return w.jobs
+}
+
+func (f *fleet) delay() time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.delayed
+}
+
 type figures struct {
 	claims        int
 	notifications int
@@ -200,6 +238,10 @@ func (f *fleet) figures() figures {
 	f.claims = 0
 	f.notifications = 0
 	f.longestWait = 0
+	f.delayed = 0
+	for _, w := range f.workers {
+		w.jobs = 0
+	}
 	return got
 }
 
@@ -255,6 +297,10 @@ func TestPeerTakesOverFromAFrozenOne(t *testing.T) {
 		f.send(2, 20*time.Millisecond)
 		f.lastWorker().freeze()
 		f.send(1, 0)
+		require.Equal(t, reportAfter-2*20*time.Millisecond, f.figures().longestWait)
+
+		// Its next turn passes without a report.
+		f.send(2, time.Second)
 		require.Equal(t, notifyTime+maxDeferral, f.figures().longestWait)
 
 		f.send(5, time.Second)
@@ -310,14 +356,29 @@ func TestBacklogThatAppearsAfterItsWakeUpReachesEveryPeer(t *testing.T) {
 	})
 }
 
-func TestSlowPeerStepsBack(t *testing.T) {
+func TestSlowPeerClaimsOnceInEachTurn(t *testing.T) {
 	inFleet(t, 3, 1000, func(t *testing.T, f *fleet) {
-		f.lastWorker().lag.Store(int64(100 * time.Millisecond))
-		f.send(1, 0)
+		slow := f.lastWorker()
+		slow.lag.Store(int64(40 * time.Millisecond))
+
+		f.send(50, 100*time.Millisecond)
+		require.Equal(t, 10, f.jobsOf(slow), "the others take two jobs in a turn")
+		require.Equal(t, 50, f.figures().claims)
+	})
+}
+
+func TestPeerThatIsTooSlowSitsOutUntilItRecovers(t *testing.T) {
+	inFleet(t, 3, 1000, func(t *testing.T, f *fleet) {
+		slow := f.lastWorker()
+		slow.lag.Store(int64(2 * maxDeferral))
+		f.send(12, time.Second)
+		require.Equal(t, maxDeferral, f.delay())
 		f.figures()
 
-		f.send(5, time.Second)
-		require.Equal(t, notifyTime, f.figures().longestWait)
+		slow.lag.Store(0)
+		slow.Wake() // a poll
+		f.figures()
+		f.requireTurns(f.workers)
 	})
 }
 
@@ -349,7 +410,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 							w.killed.Store(i%2 == 0)
 						}
 					case 7:
-						w.peer.Yield()
+						f.addReleased("EMAIL", 1+random.IntN(20))
 					case 3:
 						w.peer.setListening(false)
 						w.peer.setListening(true)
@@ -371,6 +432,7 @@ func FuzzPeerNotification(f *testing.F) {
 	f.Add("other 1 ready other/1 -3")
 	f.Add("other 1 full other/1 9223372036854775807")
 	f.Add("mine other 1")
+	f.Add("tother 1 ready tother/1 1 tnext")
 	f.Fuzz(func(t *testing.T, text string) {
 		p := NewPeer("jobs", "EMAIL", &worker{fleet: &fleet{}})
 		p.setListening(true)
