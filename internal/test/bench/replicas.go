@@ -47,6 +47,7 @@ func replicaCosts(o options) []measurement {
 			t.Idle *= 5 // polls far outnumber the jobs, so their rate must be precise
 			t.Lasting *= 3
 		}),
+		with("200 jobs a second", 4, func(t *task) { t.PerSecond = 200 }),
 		with("30 embedded", 30, embedded),
 		with("slow provider", 30, func(t *task) { t.CallTime = o.lasting(2*time.Second, 100*time.Millisecond) }),
 		with("quiet channel", 30, func(t *task) { t.Quiet = true }),
