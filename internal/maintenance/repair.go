@@ -78,6 +78,10 @@ func (q Queue) repairWaitlists(ctx context.Context) {
 	var total int
 	q.runBatches(ctx, "worker.repair_failed", func(ctx context.Context, limit int) (int, error) {
 		jobs, err := q.Store.EndLostWaitlists(ctx, q.Pool, limit)
+		if errors.Is(err, store.ErrRowsMayBeHidden) {
+			q.warnOfHiddenRows("category_usage")
+			return 0, nil
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -107,8 +111,7 @@ func (q Queue) deleteDangling(ctx context.Context, table string, remove deleteFu
 		batch, err := remove(ctx, q.Pool, after, batchRows)
 		switch {
 		case errors.Is(err, store.ErrRowsMayBeHidden):
-			q.Logger.Warn("worker.rows_hidden", "table", table,
-				"reason", "rows block other jobs, and row-level security may hide their notifications, so nothing was deleted")
+			q.warnOfHiddenRows(table)
 			return 0, nil
 		case store.IsBusy(err) && lockTimeouts < maxLockTimeouts:
 			lockTimeouts++
@@ -128,6 +131,11 @@ func (q Queue) deleteDangling(ctx context.Context, table string, remove deleteFu
 	})
 
 	LogDangling(q.Logger, table, deleted)
+}
+
+func (q Queue) warnOfHiddenRows(table string) {
+	const reason = "jobs wait for rows that were deleted, or that row-level security hides; this worker cannot tell, and repairs nothing"
+	q.Logger.Warn("worker.rows_hidden", "table", table, "reason", reason)
 }
 
 // LogDangling warns that dangling rows were deleted, if there were any.

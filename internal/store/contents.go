@@ -325,6 +325,12 @@ func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Clai
 const unusedSQL = `not exists (
     select from @notifications n where n.on_ambiguous >= {packed} and (n.payload -> 'contents')::jsonb ? c.hash offset 0)`
 
+// seesTenantSQL keeps the contents of a tenant whose jobs row-level security may hide. A policy is assumed to select whole tenants.
+// Either a visible job or a policy that shows the content then proves that the session sees them all.
+const seesTenantSQL = `case when (select not row_security_active('@notifications') or row_security_active('@contents')) then true
+            when c.tenant = '' then exists (select from @notifications n where n.tenant = '')
+            else exists (select from @notifications n where n.tenant = c.tenant and n.tenant <> '' offset 0) end`
+
 // bitmapsSQL overrides forcePlansSQL, because a GIN index supports only bitmap scans.
 const bitmapsSQL = `select set_config('enable_bitmapscan', $1, true)`
 
@@ -333,7 +339,7 @@ var (
 select c.id from @contents c
  where c.hash = any($1::text[]) and ($2::boolean or c.keep_until is null or c.keep_until < statement_timestamp()) and ` + unusedSQL + `
    for update of c skip locked`)
-	deleteUnusedSQL = register(`delete from @contents c where c.id = any($1::uuid[]) and ` + unusedSQL)
+	deleteUnusedSQL = register(`delete from @contents c where c.id = any($1::uuid[]) and ` + unusedSQL + ` and ` + seesTenantSQL)
 )
 
 // deleteUnused deletes the given contents if no job uses them. Only erasure deletes recent uploads.

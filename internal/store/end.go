@@ -156,7 +156,8 @@ func (e ending) ctes() string {
 
 // endStatelessSQL has no queue row to end. It causes no request event, because the real outcome is unknown.
 //
-// A job moves between the two tables in one statement, so no snapshot finds an intact job in neither.
+// A job moves between the two tables in one statement, so no snapshot finds an intact job in neither. A hidden outcome only causes
+// a conflict, but a job whose queue row is hidden must not end.
 var endStatelessSQL = register(`
 with lost as materialized (
     select n.id, n.tenant, n.max_attempts
@@ -164,6 +165,7 @@ with lost as materialized (
       join @notifications n on n.id = any(array[x.id])
      where not exists (select from @notification_outcomes o where o.id = x.id offset 0)
        and not exists (select from @notification_queue q where q.id = x.id offset 0)
+       and not (select row_security_active('@notification_queue'))
 )
 insert into @notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reason)
 select id, tenant, {cancelled}, statement_timestamp(), 0, max_attempts, 'erased' from lost

@@ -140,7 +140,8 @@ with fallbacks as materialized (
 )
 select * from @decide_fallbacks(array(select id from fallbacks where not lost), $2::text)
 union all
-select id, case when ` + rowsMayBeHiddenSQL + ` then 'wait' else 'lost' end, null, false from fallbacks where lost`)
+select id, case when ` + rowsMayBeHiddenSQL + ` then 'wait' else 'lost' end, statement_timestamp() + interval '10 seconds', false
+  from fallbacks where lost`)
 
 // FallbackVerdict is the decision on a claimed fallback. The zero value makes it wait briefly.
 type FallbackVerdict struct {

@@ -64,10 +64,12 @@ func (s *Store) DeleteDangling(ctx context.Context, pool *pgxpool.Pool, after uu
 	return deleteAfter(ctx, pool, s.sql(deleteDanglingSQL), after, limit)
 }
 
-// A restricted session counts every booking as live.
-const isDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_timestamp() and not ` + rowsMayBeHiddenSQL + `
+const seemsDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from @notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from @notifications n where n.id = r.job_id offset 0) end`
+
+// A restricted session counts every booking as live.
+const isDanglingBookingSQL = seemsDanglingBookingSQL + ` and not ` + rowsMayBeHiddenSQL
 
 // The jobs that were booked behind the dangling bookings become due, so that they are booked again. So do those that found
 // no slot before their expiry. They have no booking, and are found among the recipient's latest jobs.
@@ -155,7 +157,7 @@ const isWaitlistedSQL = isWaitlistEndSQL + ` and q.next_attempt_at > statement_t
 
 const hasLostWaitlistSQL = `(select not exists (select from @category_usage u
                                 where u.job_id = ` + waitlistKeySQL + ` and u.keep_until = q.next_attempt_at offset 0)
-              from @notifications n where n.id = q.id and not ` + rowsMayBeHiddenSQL + `)`
+              from @notifications n where n.id = q.id)`
 
 // Only a waitlist's row releases its jobs before its end. One job of each end shows whether that row exists. The loose index scan
 // skips the jobs that wait for quiet hours.
@@ -172,7 +174,7 @@ with recursive walk (waits_for) as (
      cross join lateral (
          select q.id, q.next_attempt_at from @notification_queue q
           where `+waitsForCategorySQL+` and q.waits_for = w.waits_for and `+isWaitlistedSQL+` offset 0) q
-     where split_part(w.waits_for, ' ', 3) = 'limit'
+     where split_part(w.waits_for, ' ', 3) = 'limit' and not {hidden}
 ), lost as materialized (
     select unnest(q.ids) as id, q.next_attempt_at
       from (select next_attempt_at, array_agg(id) as ids, (array_agg(id))[1 + floor(random() * count(*))] as id from waitlisted group by 1) q
@@ -188,16 +190,25 @@ with recursive walk (waits_for) as (
     update @notification_queue q set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp()
       from mine where q.id = any(array[mine.id])
 )
-select count(*) from mine`,
+select count(*), {hidden} from mine`,
 	"{lost}", hasLostWaitlistSQL,
+	"{hidden}", rowsMayBeHiddenSQL,
 )
 
 // EndLostWaitlists makes up to limit jobs due whose waitlists were deleted, and returns their number. Their limits still apply.
 func (s *Store) EndLostWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) (jobs int, err error) {
+	var hidden bool
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(endLostWaitlistsSQL), limit).QueryRow(scanInto(&jobs))
+		b.Queue(s.sql(endLostWaitlistsSQL), limit).QueryRow(scanInto(&jobs, &hidden))
 	})
-	return jobs, err
+	if err != nil {
+		return 0, err
+	}
+	if hidden {
+		return 0, ErrRowsMayBeHidden
+	}
+
+	return jobs, nil
 }
 
 // A pause's jobs stay held after its row was deleted, because only an operator may release them. They are found among the held jobs

@@ -2,7 +2,8 @@ package store
 
 // No claim meets the rows of deleted jobs that wait for later. Workers therefore search for them all the time, so a search must cost
 // the same for a queue of any size. It reads one page of rows after a cursor, and looks up a random sample of them. A deletion
-// usually leaves many rows, and one of them is enough to start the repair.
+// usually leaves many rows, and one of them is enough to start the repair. A search also reports hidden rows, so that the repair
+// warns of them.
 
 import (
 	"context"
@@ -15,7 +16,7 @@ import (
 
 // The budget of a search. All three together read under a third of the pages that an idle worker's polls read meanwhile.
 const (
-	searchedKeys    = 10   // tenants, or reasons for waiting
+	searchedKeys    = 20   // tenants, or reasons for waiting
 	searchedRows    = 100  // each can cost a page of its table
 	searchedEntries = 4000 // of an index that needs no table
 	sampledRows     = 10   // each costs one or two lookups
@@ -63,7 +64,7 @@ var searchBacklogsSQL = register(searchByKeyTemplate, append([]string{
          order by q.status, q.id`,
 	"{page}", strconv.Itoa(searchedEntries),
 	"{sample}", `select id from page order by random() * count(*) over (partition by key)`,
-	"{damaged}", `not ` + rowsMayBeHiddenSQL + ` and not exists (select from @notifications n where n.id = q.id offset 0)`,
+	"{damaged}", `not exists (select from @notifications n where n.id = q.id offset 0)`,
 }, searchBudget...)...)
 
 var searchWaitlistsSQL = register(searchByKeyTemplate, append([]string{
@@ -84,7 +85,7 @@ with page as materialized (
     select r.job_id, r.booked, r.reserved_at from @rate_limit_reservations r where r.job_id > $2::uuid order by r.job_id limit {page}
 )
 select exists (select from (select * from page where booked and reserved_at > statement_timestamp() order by random() limit {sampled}) r
-                where `+isDanglingBookingSQL+`),
+                where `+seemsDanglingBookingSQL+`),
        $1::text, coalesce((select job_id from page offset {page} - 1), '{min}')`,
 	"{page}", strconv.Itoa(searchedRows),
 	"{sampled}", strconv.Itoa(sampledRows),

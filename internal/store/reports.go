@@ -501,7 +501,8 @@ with walk as materialized (
      order by r.job_id
      limit $3
 ), missing as materialized (
-    select walk.id from walk where not exists (select from @notifications n where n.id = walk.id offset 0)
+    select walk.id from walk
+     where not exists (select from @notifications n where n.id = walk.id offset 0) and not ` + rowsMayBeHiddenSQL + `
 ), gone as (
     delete from @delivery_reports r using missing where r.job_id = any(array[missing.id]) returning r.job_id
 )

@@ -47,10 +47,10 @@ with walk as materialized (
 ), ended as materialized (
     select o.id, o.status, o.redrive_count, o.reason, n.fallback_for, n.digest_size
       from walk join @notification_outcomes o on o.id = any(array[walk.id])
-      left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
+      left join lateral (select n.id, coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
                                 case when n.fallback_id is not null then n.shared_fallbacks end as siblings
                            from @notifications n where n.id = walk.id and walk.old offset 0) n on true
-     where walk.old and {outlived}
+     where walk.old and {outlived} and (n.id is not null or not `+rowsMayBeHiddenSQL+`)
        and not exists (select from @notification_queue q where q.id = any(n.carrier || n.siblings) offset 0)
        and not exists (select from @notification_outcomes c
                         where c.id = any(n.carrier || n.siblings) and c.status + 0 in ({failed}, {dead_lettered})

@@ -2336,7 +2336,8 @@ select * from "notifyq".decide_fallbacks(array(select id from fallbacks where no
 union all
 select id, case when (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
                  or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage')) then 'wait' else 'lost' end, null, false from fallbacks where lost;
+                 or row_security_active('"notifyq".category_usage')) then 'wait' else 'lost' end, statement_timestamp() + interval '10 seconds', false
+  from fallbacks where lost;
 
 -- name: store.deferSQL
 with back as (
@@ -2387,11 +2388,11 @@ select id from back;
 
 -- name: store.deleteBookingsOfKeysSQL
 with walk as materialized (
-    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage'))
+    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
-                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) as dangling
       from "notifyq".rate_limit_reservations r where r.limit_key = any($1::uuid[]) and r.reserved_at > statement_timestamp()
 ), booked as materialized (
     select n.id, n.tenant, n.recipient_key
@@ -2426,11 +2427,11 @@ select count(*), count(*) filter (where dangling and not exists (select from "no
 
 -- name: store.deleteDanglingBookingsSQL
 with walk as materialized (
-    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage'))
+    select r.job_id as id, r.limit_key, case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
-                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end as dangling
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) as dangling
       from "notifyq".rate_limit_reservations r where r.job_id > $1::uuid order by r.job_id limit $2
 ), booked as materialized (
     select n.id, n.tenant, n.recipient_key
@@ -2573,7 +2574,9 @@ delete from "notifyq".tenant_endpoints where id = $1;
 
 -- name: store.deleteUnusedSQL
 delete from "notifyq".contents c where c.id = any($1::uuid[]) and not exists (
-    select from "notifyq".notifications n where n.on_ambiguous >= 4 and (n.payload -> 'contents')::jsonb ? c.hash offset 0);
+    select from "notifyq".notifications n where n.on_ambiguous >= 4 and (n.payload -> 'contents')::jsonb ? c.hash offset 0) and case when (select not row_security_active('"notifyq".notifications') or row_security_active('"notifyq".contents')) then true
+            when c.tenant = '' then exists (select from "notifyq".notifications n where n.tenant = '')
+            else exists (select from "notifyq".notifications n where n.tenant = c.tenant and n.tenant <> '' offset 0) end;
 
 -- name: store.deliveryFormsSQL
 with recursive spelled (part, rest, other) as (
@@ -3110,16 +3113,16 @@ with recursive walk (waits_for) as (
          select q.id, q.next_attempt_at from "notifyq".notification_queue q
           where q.waits_for like 'category %' and q.waits_for = w.waits_for and extract(microseconds from q.next_attempt_at)::bigint % 1000000 = 999983 and q.next_attempt_at > statement_timestamp() + interval '1 minute'
             and coalesce(q.expires_at, 'infinity') > statement_timestamp() offset 0) q
-     where split_part(w.waits_for, ' ', 3) = 'limit'
+     where split_part(w.waits_for, ' ', 3) = 'limit' and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
 ), lost as materialized (
     select unnest(q.ids) as id, q.next_attempt_at
       from (select next_attempt_at, array_agg(id) as ids, (array_agg(id))[1 + floor(random() * count(*))] as id from waitlisted group by 1) q
      where (select not exists (select from "notifyq".category_usage u
                                 where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
-              from "notifyq".notifications n where n.id = q.id and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage')))
+              from "notifyq".notifications n where n.id = q.id)
 ), mine as materialized (
     select q.id
       from lost
@@ -3128,15 +3131,15 @@ with recursive walk (waits_for) as (
           where q.id = lost.id and (q.next_attempt_at = lost.next_attempt_at) is true and (select not exists (select from "notifyq".category_usage u
                                 where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
-              from "notifyq".notifications n where n.id = q.id and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage'))) for update skip locked) q
+              from "notifyq".notifications n where n.id = q.id) for update skip locked) q
      limit $1
 ), woken as (
     update "notifyq".notification_queue q set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp()
       from mine where q.id = any(array[mine.id])
 )
-select count(*) from mine;
+select count(*), (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')) from mine;
 
 -- name: store.endPauseInAllTenantsSQL
 update "notifyq".groups set paused_at = null, changed_at = statement_timestamp(), held_from = paused_at, held_until = statement_timestamp()
@@ -3269,6 +3272,7 @@ with lost as materialized (
       join "notifyq".notifications n on n.id = any(array[x.id])
      where not exists (select from "notifyq".notification_outcomes o where o.id = x.id offset 0)
        and not exists (select from "notifyq".notification_queue q where q.id = x.id offset 0)
+       and not (select row_security_active('"notifyq".notification_queue'))
 )
 insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reason)
 select id, tenant, 5, statement_timestamp(), 0, max_attempts, 'erased' from lost
@@ -6997,7 +7001,10 @@ with walk as materialized (
      order by r.job_id
      limit $3
 ), missing as materialized (
-    select walk.id from walk where not exists (select from "notifyq".notifications n where n.id = walk.id offset 0)
+    select walk.id from walk
+     where not exists (select from "notifyq".notifications n where n.id = walk.id offset 0) and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'))
 ), gone as (
     delete from "notifyq".delivery_reports r using missing where r.job_id = any(array[missing.id]) returning r.job_id
 )
@@ -8997,11 +9004,11 @@ select null, k.limit_key, '', statement_timestamp(), false, false
      (select r.job_id, r.reserved_at, r.booked from "notifyq".rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel in ('', r.channel) or starts_with(r.channel || '.', k.channel || '.')) and r.booked order by r.limit_key desc, r.reserved_at desc limit 1)
      offset 0) r
- where case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage'))
+ where case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
-                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end;
+                  or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage'));
 
 -- name: store.reserveProviderStartsSQL
 with reserved as (
@@ -9480,29 +9487,25 @@ with recursive walk (key, after, step) as (
     union all
     select case when (select l.backlog > 0 from "notifyq".tenant_limits l where l.tenant = '')
                 then (select q.tenant from "notifyq".notification_queue q where q.tenant <> '' and q.tenant > w.key order by q.tenant limit 1)
-                else (select l.tenant from "notifyq".tenant_limits l where l.tenant > w.key order by l.tenant limit 1) end, '00000000-0000-0000-0000-000000000000'::uuid, w.step + 1 from walk w where w.key is not null and w.step < 10
+                else (select l.tenant from "notifyq".tenant_limits l where l.tenant > w.key order by l.tenant limit 1) end, '00000000-0000-0000-0000-000000000000'::uuid, w.step + 1 from walk w where w.key is not null and w.step < 20
 ), page as materialized (
     select w.key, q.* from (select * from walk w where w.key <> '' and ((select l.backlog > 0 from "notifyq".tenant_limits l where l.tenant = '') or (select l.backlog > 0 from "notifyq".tenant_limits l where l.tenant = w.key)) offset 0) w cross join lateral (
         select q.id from "notifyq".notification_queue q
          where q.tenant = w.key and q.tenant <> '' and (q.status, q.id) > (0, w.after) and q.status <= 0
          order by q.status, q.id limit 4000) q limit 4000
 )
-select exists (select from (select id from page order by random() * count(*) over (partition by key) limit 10) q where not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage')) and not exists (select from "notifyq".notifications n where n.id = q.id offset 0)),
+select exists (select from (select id from page order by random() * count(*) over (partition by key) limit 10) q where not exists (select from "notifyq".notifications n where n.id = q.id offset 0)),
        coalesce(r.key, k.key, ''), coalesce(r.id, k.id, '00000000-0000-0000-0000-000000000000')
   from (select) one
   left join (select key, id from page offset 4000 - 1) r on true
-  left join (select key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid as id from walk where step = 10 and key is not null) k on true;
+  left join (select key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid as id from walk where step = 20 and key is not null) k on true;
 
 -- name: store.searchBookingsSQL
 with page as materialized (
     select r.job_id, r.booked, r.reserved_at from "notifyq".rate_limit_reservations r where r.job_id > $2::uuid order by r.job_id limit 100
 )
 select exists (select from (select * from page where booked and reserved_at > statement_timestamp() order by random() limit 10) r
-                where case when r.booked and r.reserved_at > statement_timestamp() and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage'))
+                where case when r.booked and r.reserved_at > statement_timestamp()
                 then not exists (select from "notifyq".notification_queue q where q.id = r.job_id offset 0)
                   or not exists (select from "notifyq".notifications n where n.id = r.job_id offset 0) end),
        $1::text, coalesce((select job_id from page offset 100 - 1), '00000000-0000-0000-0000-000000000000');
@@ -9512,7 +9515,7 @@ with recursive walk (key, after, step) as (
     select $1::text collate "C", $2::uuid, 0
     union all
     select (select q.waits_for from "notifyq".notification_queue q
-             where q.waits_for like 'category %' and q.waits_for > w.key order by q.waits_for limit 1), '00000000-0000-0000-0000-000000000000'::uuid, w.step + 1 from walk w where w.key is not null and w.step < 10
+             where q.waits_for like 'category %' and q.waits_for > w.key order by q.waits_for limit 1), '00000000-0000-0000-0000-000000000000'::uuid, w.step + 1 from walk w where w.key is not null and w.step < 20
 ), page as materialized (
     select w.key, q.* from (select * from walk w where split_part(w.key, ' ', 3) = 'limit' offset 0) w cross join lateral (
         select q.id, q.next_attempt_at, q.expires_at from "notifyq".notification_queue q
@@ -9523,13 +9526,11 @@ select exists (select from (select * from page q where extract(microseconds from
             and coalesce(q.expires_at, 'infinity') > statement_timestamp() order by random() limit 10) q where (select not exists (select from "notifyq".category_usage u
                                 where u.job_id = encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid and u.keep_until = q.next_attempt_at offset 0)
-              from "notifyq".notifications n where n.id = q.id and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
-                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
-                 or row_security_active('"notifyq".category_usage')))),
+              from "notifyq".notifications n where n.id = q.id)),
        coalesce(r.key, k.key, ''), coalesce(r.id, k.id, '00000000-0000-0000-0000-000000000000')
   from (select) one
   left join (select key, id from page offset 100 - 1) r on true
-  left join (select key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid as id from walk where step = 10 and key is not null) k on true;
+  left join (select key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid as id from walk where step = 20 and key is not null) k on true;
 
 -- name: store.secretMarksSQL
 select w.name from "notifyq".worker_options w where starts_with(w.name, 'suppression_key ');
@@ -10341,10 +10342,12 @@ with walk as materialized (
 ), ended as materialized (
     select o.id, o.status, o.redrive_count, o.reason, n.fallback_for, n.digest_size
       from walk join "notifyq".notification_outcomes o on o.id = any(array[walk.id])
-      left join lateral (select coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
+      left join lateral (select n.id, coalesce(n.fallback_id, n.digest_id) as carrier, n.fallback_for, n.digest_size,
                                 case when n.fallback_id is not null then n.shared_fallbacks end as siblings
                            from "notifyq".notifications n where n.id = walk.id and walk.old offset 0) n on true
-     where walk.old and greatest(o.finished_at, o.repeated_at) < statement_timestamp() - $2::bigint * interval '1 microsecond'
+     where walk.old and greatest(o.finished_at, o.repeated_at) < statement_timestamp() - $2::bigint * interval '1 microsecond' and (n.id is not null or not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
+                 or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
+                 or row_security_active('"notifyq".category_usage')))
        and not exists (select from "notifyq".notification_queue q where q.id = any(n.carrier || n.siblings) offset 0)
        and not exists (select from "notifyq".notification_outcomes c
                         where c.id = any(n.carrier || n.siblings) and c.status + 0 in (3, 4)

@@ -85,13 +85,9 @@ func TestJobsThatRowLevelSecurityHidesWait(t *testing.T) {
 	reveal := b.hide("notifications", `tenant = 'acme'`)
 
 	mail := accepting()
-	app := b.restricted()
-	app.run(mail)
+	b.restricted().run(mail)
 	b.logs.await(t, "worker.rows_hidden")
 	require.Equal(t, 10, b.count("@notification_queue"))
-
-	_, found := app.searchAll(app.searchBacklogs)
-	require.Zero(t, found)
 
 	reveal()
 	for _, id := range due {
@@ -127,9 +123,8 @@ func TestBookingsOfHiddenJobsCountAsLive(t *testing.T) {
 			job := b.awaitJob(behind, func(j notifyq.Job) bool { return time.Until(j.NextAttemptAt) > time.Minute })
 			require.Greater(t, time.Until(job.NextAttemptAt), 3*time.Hour)
 
-			_, err := b.store.DeleteDanglingBookings(t.Context(), app.Pool, uuid.Nil, 10)
-			require.ErrorIs(t, err, store.ErrRowsMayBeHidden)
-			awaitBookings(4)
+			require.Equal(t, "rate_limit_reservations", b.logs.await(t, "worker.rows_hidden").attrs["table"])
+			require.Equal(t, 4, b.count("@rate_limit_reservations where booked"))
 		})
 	}
 }
@@ -145,8 +140,98 @@ func TestJobsOfAHiddenWaitlistStayOnIt(t *testing.T) {
 
 	b.hide("category_usage", "true")
 	jobs, err := b.store.EndLostWaitlists(t.Context(), b.restricted().Pool, 100)
-	require.NoError(t, err)
+	require.ErrorIs(t, err, store.ErrRowsMayBeHidden)
 	require.Zero(t, jobs)
+	require.LessOrEqual(t, b.count(dueAtOpening), 27)
+}
+
+func TestHiddenJobKeepsItsStoredPayload(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	schedule := func(tenant, key string, size int) uuid.UUID {
+		n := largeMail(key, size)
+		n.Tenant = tenant
+		return b.scheduled(n).ID
+	}
+
+	for _, tenant := range []string{"", "acme"} {
+		schedule(tenant, "kept", 70_000)
+	}
+	b.deleteJobs(schedule("", "deleted", 70_004), schedule("acme", "deleted", 70_004))
+
+	app := b.restricted()
+	prune := func(hidden string) []string {
+		reveal := b.hide("notifications", fmt.Sprintf(`tenant = '%s'`, hidden))
+		defer reveal()
+
+		require.NoError(t, errorOf(b.store.PruneContents(t.Context(), app.Pool, uuid.Nil, 0, 10)))
+		return one[[]string](b, `select array(select tenant from @contents order by 1)`)
+	}
+	require.Equal(t, []string{"", "", "acme"}, prune(""))
+	require.Equal(t, []string{"", "acme"}, prune("acme"))
+}
+
+func TestErasureDoesNotEndAJobWhoseQueueRowIsHidden(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.schedule(ownedBy("acme"))
+	b.hide("notification_queue", `tenant = 'acme'`)
+
+	erased, err := b.restricted().client.EraseRecipient(t.Context(), "u@example.test")
+	require.NoError(t, err)
+	require.Zero(t, erased.Erased)
+	require.Zero(t, b.count("@notification_outcomes"))
+}
+
+func TestRetentionLeavesAHiddenJobWhole(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	hidden := b.schedule(ownedBy("acme"))
+	visible := b.schedule()
+	b.end(notifyq.StatusSent, "", hidden, visible)
+	b.age(hidden, 41*day, 40*day)
+	b.age(visible, 42*day, 40*day)
+	b.hide("notifications", `tenant = 'acme'`)
+
+	pruned, err := b.store.PruneJobs(t.Context(), b.restricted().Pool, uuid.Nil, retention, 10)
+	require.NoError(t, err)
+	require.Equal(t, 1, pruned.Deleted)
+	require.Equal(t, "acme", one[string](b, `select n.tenant from @notifications n join @notification_outcomes using (id)`))
+}
+
+func TestRestrictedWorkerWarnsOfAFullBacklog(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.limitTenant("acme", notifyq.TenantLimits{Backlog: 5})
+	b.exec(`delete from @notifications where id = any($1)`, b.scheduleMany(5, ownedBy("acme"), dueTomorrow))
+	b.hide("notifications", "false")
+
+	b.restricted().run(accepting())
+	b.logs.await(t, "worker.rows_hidden")
+	require.Equal(t, 5, b.count("@notification_queue"))
+
+	b.exec(b.ownersRepair())
+	b.await(b.schedule(ownedBy("acme")), notifyq.StatusSent)
+}
+
+func TestOwnerReleasesTheJobsOfADeletedWaitlist(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.scheduleMany(60, asNews)
+	b.hide("notifications", "false")
+	worker := b.restricted().run(accepting())
+	b.awaitWaitlisted(27)
+
+	b.exec(`delete from @category_usage`)
+	require.Equal(t, "category_usage", b.logs.await(t, "worker.rows_hidden").attrs["table"])
+	require.NoError(t, worker.stop())
+
+	const stranded = `@notification_queue where next_attempt_at ` + afterOpening +
+		` and next_attempt_at not in (select keep_until from ` + waitlists + `)`
+	require.Positive(t, b.count(stranded))
+	b.exec(b.ownersRepair())
+	require.Zero(t, b.count(stranded))
 }
 
 func TestFallbackOfAHiddenJobWaits(t *testing.T) {
@@ -230,7 +315,7 @@ func TestDanglingRowsDoNotHideAProbesCandidates(t *testing.T) {
 func TestSearchOfBacklogsReachesEveryLimitedTenant(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	b.scheduleMany(25, dueTomorrow, func(n *notifyq.Notification) { n.Tenant = n.IdempotencyKey })
+	b.scheduleMany(45, dueTomorrow, func(n *notifyq.Notification) { n.Tenant = n.IdempotencyKey })
 	for range 4 {
 		b.scheduleMany(1000, ownedBy("large"), dueTomorrow)
 	}
