@@ -155,6 +155,12 @@ func (c *gatewayConn) attach(ctx context.Context) bool {
 		return false
 	}
 
+	// After a slow write, pgx keeps reading in the background, and would take the first response.
+	if err := conn.SyncConn(ctx); err != nil {
+		_ = conn.Close(ctx)
+		return false
+	}
+
 	server, err := conn.Hijack()
 	if err != nil {
 		_ = conn.Close(ctx)
