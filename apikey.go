@@ -11,9 +11,11 @@ import (
 )
 
 // TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants.
-// See docs/guides/run-service.md.
+// See [docs/guides/run-service.md].
 //
 // Changes return [ErrKeysNotGranted] unless the database role owns the schema or has been granted access.
+//
+// [docs/guides/run-service.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/run-service.md
 type TenantKeys struct{ client *Client }
 
 // TenantKeys returns a handle for tenants' API keys. It requires an unscoped client.

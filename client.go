@@ -66,7 +66,8 @@ type ClientConfig struct {
 	Channels []Channel
 
 	// Payloads holds an optional validator for each channel, such as ses.Check. Without one, an invalid payload fails
-	// at delivery. An entry may be nil. For subchannels, see docs/reference/jobs.md.
+	// at delivery. An entry may be nil. For subchannels, see
+	// https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md.
 	//
 	// If a validator fails, Schedule returns an *InvalidError, by default for the field Payload. A repeated request
 	// still returns its job. That also holds for Recipients and the Validate functions.
@@ -102,11 +103,12 @@ type ClientConfig struct {
 
 	// Reads is an optional pool for a single read replica, which the caller must close. Get, GetByKey, ListByKey,
 	// ListByKeyPrefix, Attempts, Reports, List, ListGroups, Deliverability, Outcomes and Stats query it first. All
-	// other methods read from the primary. See WithReadAge and docs/guides/database.md.
+	// other methods read from the primary. See WithReadAge and
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md.
 	Reads *pgxpool.Pool
 
-	// ReportEvents writes events about delivery reports and opt-outs to the outbox. docs/guides/events.md lists their
-	// topics.
+	// ReportEvents writes events about delivery reports and opt-outs to the outbox.
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/events.md lists their topics.
 	ReportEvents bool
 
 	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, removals, erasures and purges. Set
@@ -212,7 +214,7 @@ func TendPool(cfg *pgxpool.Config) {
 // # Pool hooks
 //
 // A pool's PrepareConn or BeforeAcquire hook gets the values of the caller's context, also for background work such as
-// waking workers. See docs/guides/database.md. Pass [Client.ScheduleTx] the context that began the transaction. Workers
+// waking workers. See [docs/guides/database.md]. Pass [Client.ScheduleTx] the context that began the transaction. Workers
 // and relays use the context of their Run.
 //
 // With such a hook, concurrent Schedule, Get and RecordReports calls do not share a statement, and the console caches
@@ -221,6 +223,8 @@ func TendPool(cfg *pgxpool.Config) {
 // If the hook refuses a connection for background work, that work pauses for a minute, and workers find the jobs by
 // polling. If it panics there, the client logs panic.recovered and stops that work until the process restarts. pgx
 // loses one connection of the pool with each panic, so return an error instead.
+//
+// [docs/guides/database.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md
 func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")

@@ -2,7 +2,7 @@
 //
 // An application enqueues a notification in the same transaction as its own data. Workers, in the same process or in
 // others, deliver it through a [Provider]. notifyq requires PostgreSQL 14 or later and no other infrastructure. The
-// manual starts at docs/README.md in this module.
+// manual starts at [docs/README.md].
 //
 // # Getting started
 //
@@ -34,11 +34,13 @@
 //		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
 //			notifyq.ChannelEmail: {Provider: provider},
 //		},
-//		Retention:      90 * 24 * time.Hour, // see docs/guides/personal-data.md#delete-old-data
+//		Retention:      90 * 24 * time.Hour,
 //		EventRetention: 7 * 24 * time.Hour,
 //	})
 //	...
 //	err = worker.Run(ctx) // shuts down gracefully when ctx is done
+//
+// To choose the retention periods, see [docs/guides/personal-data.md#delete-old-data].
 //
 // The packages under providers/ implement SMTP and vendor APIs. A worker that has a [Publisher] also runs a [Relay],
 // which publishes outcome events to a webhook or a message broker. To test code that uses the queue, see
@@ -139,15 +141,21 @@
 //	   └─────────────────────────────┘        ├──▶ DEAD_LETTERED   retries exhausted, or outcome unknown
 //	    retry, deferral, release, recovery    └──▶ CANCELLED       stopped before sending, or cancelled in flight
 //
-// docs/reference/jobs.md lists every transition. Due times, leases and rate limits use the database clock.
+// [docs/reference/jobs.md] lists every transition. Due times, leases and rate limits use the database clock.
 //
 // # Caveats
 //
 // A crash never loses a committed notification, but delivery is at least once. Unless the provider deduplicates by
 // Delivery.Key, a recipient can get a duplicate. For at-most-once delivery, use [AmbiguousPark]. Events are also
 // published at least once. Jobs of equal priority have no order, and events have one only with [Event.Ordered].
-// docs/concepts.md has the guarantees.
+// [docs/concepts.md] has the guarantees.
 //
 // A worker opens 3 to 12 connections in addition to the pool. Behind PgBouncer in transaction mode, set the pool's
-// DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe or pgx.QueryExecModeExec. See docs/guides/database.md.
+// DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe or pgx.QueryExecModeExec. See [docs/guides/database.md].
+//
+// [docs/README.md]: https://github.com/notifyq/notifyq/blob/main/docs/README.md
+// [docs/guides/personal-data.md#delete-old-data]: https://github.com/notifyq/notifyq/blob/main/docs/guides/personal-data.md#delete-old-data
+// [docs/reference/jobs.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md
+// [docs/concepts.md]: https://github.com/notifyq/notifyq/blob/main/docs/concepts.md
+// [docs/guides/database.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md
 package notifyq

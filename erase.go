@@ -78,7 +78,7 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // Erase permanently removes a recipient's personal data, for example for a GDPR request, and cancels their pending
 // jobs. Repeat the call after an error, and until Erased.InFlight is zero.
 //
-// Zero counts mean that no jobs matched. docs/guides/personal-data.md says what is removed and what remains.
+// Zero counts mean that no jobs matched. [docs/guides/personal-data.md] says what is removed and what remains.
 //
 // Erase also clears the jobs' warnings, and deletes any [Hold] on the recipient. Statuses and events are kept. Neither
 // the jobs nor their fallbacks can be redriven. Stored users lose the address once nothing is in flight. An erasure by
@@ -87,6 +87,8 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 //
 // The work runs in small transactions. Once a job has changed, Erase spends up to a minute on the audit log even if ctx
 // is cancelled.
+//
+// [docs/guides/personal-data.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/personal-data.md
 func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err error) {
 	if err := cmp.Or(c.scopeErr, checkOperation(p.Operation)); err != nil {
 		return total, err
@@ -599,7 +601,7 @@ type Purge struct {
 }
 
 // PurgeTenant permanently deletes a tenant's data, including its unsent jobs and unpublished events. Workers do the
-// deleting, which [Client.GetPurge] follows. See docs/guides/tenants.md.
+// deleting, which [Client.GetPurge] follows. See [docs/guides/tenants.md].
 //
 // While a purge runs, a repeated call returns it. An unknown tenant causes [ErrNotFound]. A database role that may not
 // revoke API keys gets [ErrInvalid] if the tenant has a usable key, or [ErrKeysNotGranted] if it cannot read the keys
@@ -613,6 +615,8 @@ type Purge struct {
 //
 // Each small transaction records its progress. Rows remain in the tables tenant_usage, tenant_usage_log, operations,
 // tenant_purges, suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
+//
+// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
 		name:          "purge tenant",

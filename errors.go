@@ -59,8 +59,10 @@ var ErrCapReached = store.ErrCapReached
 // and the caller's transaction is still usable.
 var ErrTenantPurging = store.ErrTenantPurging
 
-// ErrTenantMoved means that the tenant is now in another database, where the call must be repeated; see docs/guides/scale.md.
+// ErrTenantMoved means that the tenant is now in another database, where the call must be repeated; see [docs/guides/scale.md].
 // Nothing was stored, and the caller's transaction is still usable.
+//
+// [docs/guides/scale.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/scale.md
 var ErrTenantMoved = store.ErrTenantMoved
 
 // Errors of [TenantKeys].

@@ -134,12 +134,14 @@ const (
 )
 
 // Explain reports why a job is pending, which worker is processing it, or how it finished. It returns [ErrNotFound] for
-// an unknown job. See docs/guides/investigate.md.
+// an unknown job. See [docs/guides/investigate.md].
 //
 // A job under a [Hold] has [CauseProviderLeftAlone] if the circuit covers the provider, or if nothing else on the
 // channel succeeds. The holds of providers that the tenant's latest jobs did not use are omitted.
 //
 // For a tenant-scoped client, the result omits details of other tenants, operators and workers.
+//
+// [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
 	if c.scopeErr != nil {
 		return Explanation{}, c.scopeErr
@@ -263,7 +265,7 @@ func (c *Client) checkUnscoped(why string) error {
 // Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even
 // those of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
 //
-// These actions get a warning, in addition to those in docs/reference/jobs.md and docs/guides/investigate.md:
+// These actions get a warning, in addition to those in [docs/reference/jobs.md] and [docs/guides/investigate.md]:
 //
 //   - A cancellation by filter or a background redrive that leaves similar jobs on a subchannel.
 //   - A cancellation whose group, user or category matches nothing, but exists in another tenant or case. Job lists get
@@ -279,6 +281,9 @@ func (c *Client) checkUnscoped(why string) error {
 //   - Scheduling a batch of which some items were refused. This is logged at most once a minute.
 //
 // Dry runs of redrives, erasures and imports get these warnings too.
+//
+// [docs/reference/jobs.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md
+// [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
 	list := &core.Warnings{Tenant: c.tenant}
 	return core.WithWarnings(ctx, list), list.String

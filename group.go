@@ -16,13 +16,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Group controls the jobs that have the same Notification.Group, in one tenant or in all. See docs/guides/campaigns.md.
+// Group controls the jobs that have the same Notification.Group, in one tenant or in all. See [docs/guides/campaigns.md].
 //
 // Resuming or cancelling updates the first 1,000 jobs in the call, and workers update the rest. With PollOnly, they
 // start within RecoveryInterval.
 //
 // Two of a tenant's groups with over 100 jobs have a 1 in 256 chance of sharing a turn, and their jobs are then claimed
 // in order of due time.
+//
+// [docs/guides/campaigns.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/campaigns.md
 type Group struct {
 	client *Client
 	target group.Target

@@ -61,7 +61,8 @@ type Health struct {
 
 // Reminder is a task that is not urgent yet.
 type Reminder struct {
-	// Code is "key_expiring", "no_reserve" or "no_retention"; see docs/reference/alerts.md.
+	// Code is "key_expiring", "no_reserve" or "no_retention"; see
+	// https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md.
 	//
 	// Up to 20 keys are listed. A short-lived key is listed only in the last third of its lifetime, or on its last day.
 	// A tenant sees its own keys, without their names. "no_retention" uses PostgreSQL's estimate of a table's rows, and
@@ -103,7 +104,7 @@ type Problem struct {
 	JobID    uuid.UUID // a job that shows the problem
 }
 
-// ProblemCode identifies the kind of a [Problem]. The runbook, docs/reference/alerts.md, says what to do about each.
+// ProblemCode identifies the kind of a [Problem]. The runbook, [docs/reference/alerts.md], says what to do about each.
 //
 // # What the checks examine
 //
@@ -142,6 +143,8 @@ type Problem struct {
 //
 // If a job's fallback has started, only the fallback can count. If the fallback ends without starting, the hour counts
 // from then. A fallback whose primary was sent counts only if the primary was reported undelivered.
+//
+// [docs/reference/alerts.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md
 type ProblemCode string
 
 // The problems that [Client.Health] reports.
@@ -248,7 +251,7 @@ const (
 	defaultHealthTimeout = 3 * time.Second
 )
 
-// Health checks the queue and reports its problems. See docs/reference/alerts.md.
+// Health checks the queue and reports its problems. See [docs/reference/alerts.md].
 //
 // It uses two connections, and caches nothing. If no check completes, it returns a report with the level
 // [HealthUnknown] together with an error.
@@ -265,6 +268,8 @@ const (
 // that provider. If none of its latest 10,000 jobs was called on the channel, it sees every outage there, without the
 // provider's name. If Route.ForTenant names a provider of the Failover list, that tenant sees the outage as a hold of
 // its own, because its jobs cannot fail over.
+//
+// [docs/reference/alerts.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if err := cmp.Or(c.scopeErr, p.check()); err != nil {
 		return Health{Level: HealthUnknown}, err
@@ -393,7 +398,7 @@ func fingerprints(settings []Setting) []registration.Setting {
 // invalid settings or a tenant-scoped client. A client that does not call it compares only its encryption keys, in its
 // own report.
 //
-// [ProblemSettingsDiffer] names up to 20 settings; see docs/reference/settings.md. It clears when they agree, or when
+// [ProblemSettingsDiffer] names up to 20 settings; see [docs/reference/settings.md]. It clears when they agree, or when
 // the process that differs starts to shut down. A killed API or standalone relay is still compared for 30 s. The
 // workers of a channel must also agree on whether they have WorkerConfig.Prepare and WorkerConfig.Resolve.
 //
@@ -401,6 +406,8 @@ func fingerprints(settings []Setting) []registration.Setting {
 // encryption keys and webhook secrets, it holds only 16 bits of a PBKDF2 hash with 100,000 iterations. That makes
 // guessing slow, and one wrong guess in 65,536 also matches. With the same chance, Health misses two secrets that
 // differ. Generate both randomly, because a short list of guesses can still be tested.
+//
+// [docs/reference/settings.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/settings.md
 func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	if err := cmp.Or(c.checkUnscoped("processes serve all tenants"), checkSettings(settings)); err != nil {
 		return err

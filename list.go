@@ -70,8 +70,8 @@ type ListParams struct {
 	ProviderID string
 
 	// Search selects jobs by ID, idempotency key, user or any spelling of a recipient, and otherwise by key prefix or
-	// provider ID; see docs/guides/investigate.md. A user matches in up to 50 tenants. Search cannot be combined with
-	// Recipient or ProviderID.
+	// provider ID; see https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md. A user matches in up to 50
+	// tenants. Search cannot be combined with Recipient or ProviderID.
 	Search string
 }
 

@@ -124,7 +124,7 @@ type Notification struct {
 
 	// Replace cancels the group's unfinished jobs from earlier calls, in the transaction that stores this job. It needs
 	// a new IdempotencyKey: repeating the request of a cancelled or replaced job returns that job with a Warning. See
-	// docs/guides/campaigns.md.
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/campaigns.md.
 	//
 	// At REPEATABLE READ and above, the second of two concurrent replacements gets a serialization failure.
 	Replace bool
@@ -136,7 +136,7 @@ type Notification struct {
 	TimeZone string
 
 	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends. See
-	// docs/guides/login-codes.md.
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/login-codes.md.
 	Sensitive bool
 
 	// Fallback is sent instead if this notification fails or misses a deadline.
@@ -189,7 +189,7 @@ type Job struct {
 	Provider       string // name of the provider last called, if the channel has several
 
 	// Warning describes a probable mistake, or a part of the request that was not followed. A result of Schedule can
-	// have one too. docs/reference/jobs.md lists the cases.
+	// have one too. https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md lists the cases.
 	Warning string
 
 	LockedBy       string // ID of the worker that holds the lease; informational only

@@ -24,7 +24,9 @@ import (
 )
 
 // Policy controls when the notifications of a category may be sent. Workers apply it before every attempt. The zero
-// value restricts nothing. See docs/guides/limits.md.
+// value restricts nothing. See [docs/guides/limits.md].
+//
+// [docs/guides/limits.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/limits.md
 type Policy struct {
 	// Essential exempts the category from limits and quiet hours, including those in tenants' overrides.
 	// It also passes most suppressions; see [SuppressionReason].
@@ -49,7 +51,7 @@ type Policy struct {
 	FallbackOnUndelivered time.Duration
 
 	// ExpireAfter acts as the ExpiresAt of jobs that have none, including those that already wait. See
-	// docs/guides/campaigns.md and [Policies.CountExpired].
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/campaigns.md and [Policies.CountExpired].
 	//
 	// The value is a whole number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the
 	// default policy.

@@ -19,7 +19,7 @@ import (
 //
 // Deliver must be safe for concurrent use and must return when ctx is done; otherwise the call is abandoned and its
 // result ignored. A nil error means that the service accepted the notification. Any other error is retried with
-// backoff, unless it has a class such as [Permanent] or [Ambiguous]. See docs/providers/custom.md.
+// backoff, unless it has a class such as [Permanent] or [Ambiguous]. See [docs/providers/custom.md].
 //
 // An unclassified error after ctx is done is ambiguous, but [Rejected] and [NotSent] are retried even then.
 //
@@ -35,6 +35,8 @@ import (
 // A wrapper that embeds this interface hides these methods. Embed the concrete type instead, such as *smtp.Provider, or
 // forward each method with a type assertion. The wrappers in the packages tracing and metrics forward all three, and
 // CloseIdleConnections; see Route.LookUp.
+//
+// [docs/providers/custom.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/custom.md
 type Provider interface {
 	Deliver(ctx context.Context, d Delivery) (Receipt, error)
 }
@@ -227,7 +229,9 @@ func AmbiguousResponse(err error) error {
 
 // Misconfigured marks an account or configuration error, such as wrong credentials, an unverified sender or exhausted
 // credit. The job returns to the queue without using an attempt, with err as its LastError. For errors that are the
-// job's own fault, see docs/reference/delivery.md.
+// job's own fault, see [docs/reference/delivery.md].
+//
+// [docs/reference/delivery.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/delivery.md
 func Misconfigured(err error) error { return classify(classMisconfigured, err) }
 
 func classify(class deliveryClass, err error) error {
@@ -312,11 +316,13 @@ const (
 //
 // It can be combined in any order with the error classes. A failure never counts against a wider scope than the stated
 // one. A delay of more than a second pauses the whole scope, for up to an hour; for ScopeRecipient, only a delay from
-// [SlowDown] does. See docs/reference/delivery.md.
+// [SlowDown] does. See [docs/reference/delivery.md].
 //
 // Use ScopeProvider for a refused login or exhausted credit, but not for an unverified sender. An outage that is
 // reported with ScopeRecipient costs a call for every recipient. If the recipient has no mail domain or URL host,
 // ScopeDestination means the recipient.
+//
+// [docs/reference/delivery.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/delivery.md
 func WithScope(err error, scope Scope) error {
 	if err == nil {
 		return nil
@@ -406,13 +412,15 @@ type skipError struct{ reason string }
 func (e *skipError) Error() string { return "skipped: " + e.reason }
 
 // Target is a job with a [Notification.User], as [WorkerConfig.Resolve] sees it. The hook may change Recipient,
-// TimeZone, UnsubscribeURL and Unreachable. See docs/guides/hooks.md.
+// TimeZone, UnsubscribeURL and Unreachable. See [docs/guides/hooks.md].
 //
 // A target that the hook leaves unchanged is sent as it was scheduled. An unknown TimeZone is logged and ignored.
 //
 // A digest is a target in place of its items. An item is one if its category has or offers quiet hours. If a user's
 // items have several addresses, one item of each address is a target, and all items there move to its Recipient. Before
 // a fallback starts, its primary is a target once more, and only its Unreachable is used.
+//
+// [docs/guides/hooks.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/hooks.md
 type Target struct {
 	ID             uuid.UUID
 	Tenant         string

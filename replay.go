@@ -17,7 +17,9 @@ import (
 )
 
 // Topics of the events that ClientConfig.RestoreEvents turns on. They name people only by keyed hashes, and no erasure or
-// purge deletes them. See docs/guides/restore.md.
+// purge deletes them. See [docs/guides/restore.md].
+//
+// [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 const (
 	// TopicSuppressionChanged is written when a client adds or removes an opt-out or a manual suppression. An import
 	// writes one for each new entry.
@@ -40,7 +42,7 @@ const (
 )
 
 // ReplayParams holds the inputs of [Client.Replay]. At least one is required. Each is up to 256 MiB of UTF-8 text. See
-// docs/guides/restore.md.
+// [docs/guides/restore.md].
 //
 // # Vendors' logs
 //
@@ -54,6 +56,8 @@ const (
 // server retries it itself.
 //
 // If a record has no time, its job counts as sent when it was due.
+//
+// [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 type ReplayParams struct {
 	// Events has the bodies of notifyq's events: as JSON values, inside other JSON, or one on each line of a CSV file.
 	Events io.Reader
@@ -97,7 +101,7 @@ type Replayed struct {
 }
 
 // Replay applies what happened after a backup to the restored database. Pass all events in one call, before workers
-// start. It is safe to repeat. See docs/guides/restore.md.
+// start. It is safe to repeat. See [docs/guides/restore.md].
 //
 // Stored users are changed only if the client was passed to package users. Invalid input changes nothing. The work
 // takes many transactions. A tenant-scoped client gets [ErrInvalid].
@@ -126,6 +130,8 @@ type Replayed struct {
 // An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been
 // paused. That also happens if the backup has as many candidates as the digest had items, or more, because one was then
 // cancelled or left out. Items that moved to a user's new address, or that SendNow sent early, need request events.
+//
+// [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	if err := cmp.Or(c.checkUnscoped("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
 		return Replayed{}, err

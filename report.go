@@ -41,7 +41,9 @@ const (
 const MaxReports = 10_000
 
 // Report is a delivery report about one address of a message. It needs a JobID, a ProviderID or an Address. See
-// docs/reference/report-formats.md.
+// [docs/reference/report-formats.md].
+//
+// [docs/reference/report-formats.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/report-formats.md
 type Report struct {
 	// Provider names the source, such as "ses". It is required, and must match [A-Za-z][A-Za-z0-9_.-]{0,63}.
 	Provider string
@@ -175,11 +177,13 @@ const (
 )
 
 // RecordReports stores up to [MaxReports] delivery reports, and returns after the commit. Reports may repeat and arrive
-// in any order, so the call is safe to retry. See docs/guides/bounces.md.
+// in any order, so the call is safe to retry. See [docs/guides/bounces.md].
 //
 // The same transaction updates the jobs' delivery states, the suppression list and the outbox. If a report is invalid,
 // it stores nothing and returns an [*InvalidError]. A report without a job affects all tenants, or the tenant of a
 // scoped client.
+//
+// [docs/guides/bounces.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/bounces.md
 func (c *Client) RecordReports(ctx context.Context, reports []Report) (total RecordedReports, err error) {
 	if c.scopeErr != nil {
 		return total, c.scopeErr

@@ -82,9 +82,11 @@ func singleResult(many []Scheduled, err error) (Scheduled, error) {
 // abort tx with a serialization failure (SQLSTATE 40001), which is returned to the caller. A new key stays locked until
 // tx ends.
 //
-// The commit wakes the workers; see docs/guides/schedule.md. A single job starts within a few milliseconds. A stream of
+// The commit wakes the workers; see [docs/guides/schedule.md]. A single job starts within a few milliseconds. A stream of
 // jobs is claimed every 35 ms, or every 70 ms above 1,000 jobs a second. In other processes, only workers that listen
 // are woken.
+//
+// [docs/guides/schedule.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/schedule.md
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
 	return singleResult(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
 }
@@ -358,11 +360,13 @@ const defaultEmailPayloadBytes = 10 << 20
 // payload can then use {"$contentRef": ID} in place of the string.
 //
 // Storing the same string again returns the same ID. The content belongs to the client's tenant, or to jobs without a
-// tenant. See docs/guides/email.md for how long it is kept.
+// tenant. See [docs/guides/email.md] for how long it is kept.
 //
 // Payloads over [MaxPayloadBytes] share content without this call. That includes the common parts of bodies that have
 // up to 512 KiB and differ in up to 15 places. The client uploads only what the database lacks. Workers delete unused
 // content every hour.
+//
+// [docs/guides/email.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/email.md
 func (c *Client) StoreContent(ctx context.Context, text string) (id string, err error) {
 	switch {
 	case text == "" || len(text) > content.MaxBytes:
@@ -412,10 +416,12 @@ func checkPayloadLimits(limits map[Channel]int) error {
 }
 
 // Fallback is a second message, which is sent if a notification (the primary) fails or misses a deadline. It is stored
-// as a separate job; see docs/guides/digests.md.
+// as a separate job; see [docs/guides/digests.md].
 //
 // The recipient can get both only after an attempt with an unknown outcome, which [AmbiguousPark] rules out, or with
 // [Policy.FallbackOnUndelivered].
+//
+// [docs/guides/digests.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/digests.md
 type Fallback struct {
 	// After is the deadline, counted from the primary's due time. The default and maximum is [Horizon], so by default
 	// only a failure starts the fallback.
@@ -432,7 +438,7 @@ type Fallback struct {
 }
 
 // Digest makes a notification an item of a summary. A worker combines a recipient's items into a new job, the digest.
-// See docs/guides/digests.md.
+// See [docs/guides/digests.md].
 //
 // A digest for a browser or chat webhook has the newest item's subscription. The default summary puts a Telegram link's
 // address after its label.
@@ -442,6 +448,8 @@ type Fallback struct {
 // transaction, and sends them without waiting for the remaining windows to be closed.
 //
 // As for any job, repeated worker crashes can exhaust an item's low MaxAttempts. Redrive the item then.
+//
+// [docs/guides/digests.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/digests.md
 type Digest struct {
 	// Key optionally separates a recipient's digests, such as one for each discussion. It has at most 255 bytes.
 	Key string

@@ -23,7 +23,9 @@ import (
 )
 
 // Suppression stops notifications to one address on one channel. Workers check it before every attempt, and end a
-// matching job as CANCELLED with the reason "suppressed". See docs/guides/suppressions.md.
+// matching job as CANCELLED with the reason "suppressed". See [docs/guides/suppressions.md].
+//
+// [docs/guides/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/suppressions.md
 type Suppression struct {
 	// ID identifies the combination of tenant, channel, address, category and reason. It is ignored when adding.
 	ID uuid.UUID
@@ -718,8 +720,10 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 	return subscriptionOf(&entry, len(found) > 0), databaseError("read subscription", err)
 }
 
-// Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. See docs/guides/preferences.md.
+// Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. See [docs/guides/preferences.md].
 // It returns [ErrNotFound] if the token is invalid, and [ErrTenantMoved] if another database must handle it.
+//
+// [docs/guides/preferences.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/preferences.md
 func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscription, error) {
 	entry, err := ss.entryFromToken(ctx, token)
 	if err != nil {

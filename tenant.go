@@ -16,7 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// TenantLimits restricts what one tenant can schedule, store and send. See docs/guides/tenants.md.
+// TenantLimits restricts what one tenant can schedule, store and send. See [docs/guides/tenants.md].
 //
 // A field that is zero takes its value from the default limits; see [Limits.UpdateDefaults]. If it is zero there too,
 // there is no limit, or the standard horizon or weight.
@@ -44,6 +44,8 @@ import (
 //   - A backlog or horizon counts the backlog in each call. That takes one more round trip, except for a single job in
 //     the caller's transaction, and up to three near the limit.
 //   - A rate or quota takes one transaction for each group of jobs that a worker starts.
+//
+// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 type TenantLimits struct {
 	// RatePerSecond limits sending across all channels and workers. It must be between 0.001 and 1,000,000.
 	RatePerSecond float64
@@ -91,9 +93,11 @@ type TenantLimits struct {
 // counts the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
 //
 // InboxItems is approximate, so that notices do not wait for each other. A process counts again after storing the
-// margin that docs/guides/tenants.md gives. If the tenant has over 200 notices, it repeats a refusal for up to five seconds
+// margin that [docs/guides/tenants.md] gives. If the tenant has over 200 notices, it repeats a refusal for up to five seconds
 // without counting, unless the cap changes or the notice is essential. Transactions that are open at the same time do not
 // count each other's items.
+//
+// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 type Caps struct {
 	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
 	Policies         int64 // overrides of category policies
@@ -534,7 +538,7 @@ func checkLimitedTenant(tenant string) error {
 }
 
 // Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one.
-// Further jobs wait. See docs/guides/limits.md and [Client.ChannelStates].
+// Further jobs wait. See [docs/guides/limits.md] and [Client.ChannelStates].
 //
 // Workers take turns to admit jobs under a budget. A worker that freezes during its turn delays every channel with a
 // budget for about 5 s. The first budget takes the day's earlier jobs from the workers' statistics, which can lack each
@@ -545,6 +549,8 @@ func checkLimitedTenant(tenant string) error {
 // suggests a cancellation from the newest 10,000 due jobs of each channel and priority, if the largest waiting share
 // exceeds a quarter of the budget or 1,000 jobs. A smaller share must be below PriorityHigh, and from that tenant and
 // category.
+//
+// [docs/guides/limits.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/limits.md
 type Budget struct {
 	Daily int64 // between 1 and 1,000,000,000
 
@@ -652,7 +658,9 @@ const (
 )
 
 // Usage returns the number of sent jobs by day, tenant and channel, for billing. Days without usage are omitted.
-// Retention and erasure do not change the counts; see docs/guides/tenants.md.
+// Retention and erasure do not change the counts; see [docs/guides/tenants.md].
+//
+// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err error) {
 	if c.scopeErr != nil {
 		return page, c.scopeErr

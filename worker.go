@@ -45,7 +45,7 @@ var ErrDrainTimeout = errors.New("not drained in time")
 //
 // # Long transactions
 //
-// An open transaction keeps dead rows; see docs/reference/performance.md. Claims, quotas and backlog counts skip those
+// An open transaction keeps dead rows; see [docs/reference/performance.md]. Claims, quotas and backlog counts skip those
 // rows, except that quotas and backlog counts read them all on Citus. These costs grow until it ends:
 //
 //   - Each worker spends up to an eighth of one connection's time searching for jobs that commit more than a second
@@ -56,6 +56,8 @@ var ErrDrainTimeout = errors.New("not drained in time")
 //   - Claims cannot skip anything after the oldest due job of their channel and priority, such as a job of a paused
 //     tenant.
 //   - Recovery, expiry, [Client.Stats] and [Client.Health] read all dead rows.
+//
+// [docs/reference/performance.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/performance.md
 type Worker struct {
 	cfg         WorkerConfig
 	pool        *pgxpool.Pool
@@ -77,7 +79,9 @@ type Worker struct {
 // NewWorker validates cfg and returns a worker. It does not connect to the database.
 //
 // The worker copies the connection settings of pool and opens its own connections, so that a busy pool cannot delay a
-// lease renewal. docs/guides/database.md counts them.
+// lease renewal. [docs/guides/database.md] counts them.
+//
+// [docs/guides/database.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md
 func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")

@@ -78,7 +78,8 @@ type WorkerConfig struct {
 	// the process id and a random suffix.
 	ID string
 
-	// Logger defaults to slog.Default(). docs/reference/monitoring.md lists the log events.
+	// Logger defaults to slog.Default(). https://github.com/notifyq/notifyq/blob/main/docs/reference/monitoring.md lists the
+	// log events.
 	Logger *slog.Logger
 
 	// Client, if set, wakes the worker in-process when it schedules a due job. If both use the same pool and the worker
@@ -99,7 +100,7 @@ type WorkerConfig struct {
 	Concurrency int
 
 	// DisableHighPrioritySlot lets any job use every slot. By default, one is kept for HIGH jobs if Concurrency is at
-	// least 5 and exceeds the number of channels; see docs/reference/delivery.md.
+	// least 5 and exceeds the number of channels; see https://github.com/notifyq/notifyq/blob/main/docs/reference/delivery.md.
 	DisableHighPrioritySlot bool
 
 	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Leave it unset
@@ -148,25 +149,26 @@ type WorkerConfig struct {
 
 	// MaxUnansweredCalls bounds duplicates. After this many calls that timed out or returned [Ambiguous], a job without
 	// its own MaxAttempts is dead-lettered with [ReasonAmbiguous]. The default is 5; the range is 1 to 1,000. See
-	// docs/guides/outages.md.
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/outages.md.
 	MaxUnansweredCalls int
 
 	// ReportWait is how long after an unknown outcome a retry waits for a delivery report, at most 1 h. A negative
 	// value turns the wait off.
 	//
 	// The default is 15 s on channels that receive reports, and no wait on others. See [Client.ExpectReports] and
-	// docs/guides/bounces.md.
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/bounces.md.
 	ReportWait time.Duration
 
 	// Prepare, if set, runs before every attempt. It may replace d.Payload for this attempt, or return [Snooze] or
 	// [Skip]. It occupies a delivery slot, has a timeout as long as the provider's, and must be safe for concurrent
-	// use. See docs/guides/hooks.md.
+	// use. See https://github.com/notifyq/notifyq/blob/main/docs/guides/hooks.md.
 	//
 	// If the payload is still a template afterwards, or a digest of templates, the job waits with [CauseUnrendered].
 	Prepare func(ctx context.Context, d *Delivery) error
 
 	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and
-	// preferences. It needs a Client, and must be safe for concurrent use. See docs/guides/hooks.md.
+	// preferences. It needs a Client, and must be safe for concurrent use. See
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/hooks.md.
 	//
 	// The hook runs ahead of suppression and quiet hours, with a timeout of 5 s or half the Lease. When a provider call
 	// starts, the hook's result is at most 1.4 s old. Each priority has its own calls. While the hook is slow, the
@@ -178,7 +180,8 @@ type WorkerConfig struct {
 	UnsubscribeURL string
 
 	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. Entries look
-	// like "@shop.example" or "+44". It also holds back tenants' webhooks. See docs/guides/limits.md.
+	// like "@shop.example" or "+44". It also holds back tenants' webhooks. See
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/limits.md.
 	//
 	// A display name is ignored, but one that contains an @ must be in quotes. A provider that takes recipients from
 	// other places than Recipient, to, cc, bcc and the headers must check them itself.
@@ -206,7 +209,8 @@ type WorkerConfig struct {
 
 	// RequestEvents writes a [TopicRequestFinished] event with the outcome of each idempotency key. It goes to tenants'
 	// endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with RecordEvents, or a
-	// Publisher that takes the topic. Set it on all workers; see docs/guides/events.md.
+	// Publisher that takes the topic. Set it on all workers; see
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/events.md.
 	RequestEvents bool
 
 	// Publisher, if set, runs a [Relay] inside the worker. It turns on RecordEvents, unless Relay.Topics excludes those events.
@@ -648,7 +652,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 	return all
 }
 
-// Route gives a channel several providers. Each needs a Name. See docs/guides/outages.md.
+// Route gives a channel several providers. Each needs a Name. See [docs/guides/outages.md].
 //
 // A job moves to another provider only if every earlier call returned an error that rules out delivery:
 // [Misconfigured], [Unavailable], [NotSent], [Rejected], [SlowDown], [RetryAfter] or a failure to connect. A
@@ -656,6 +660,8 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 //
 // If a retry is safe only because the service deduplicates it, return RetryAfter(AmbiguousResponse(err), 0). The job is
 // then retried as usual, but only with the same provider.
+//
+// [docs/guides/outages.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/outages.md
 type Route struct {
 	// Failover lists the providers that all tenants share, in order of preference. It may be empty only with LookUp.
 	Failover []ProviderConfig
@@ -669,7 +675,7 @@ type Route struct {
 	ForTenant func(tenant string) string
 
 	// LookUp, if set, returns a tenant's own provider, or nil for the Failover list. It may read your database, and has 5 s. See
-	// docs/guides/tenants.md.
+	// https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md.
 	//
 	// It is not called for jobs without a tenant, or if ForTenant names a provider. Each worker calls it again after 25 s, and then
 	// calls any method CloseIdleConnections of the previous provider. After an error or a panic, a result is used until it is 50 s

@@ -5,10 +5,12 @@
 //	_, err = client.PublishTx(ctx, tx, request)
 //
 // A relay publishes the request to a broker, whose consumer calls [Receiver.Store]. Without a broker, use [Receiver.NewRelay].
-// See docs/guides/scale.md.
+// See [docs/guides/scale.md].
 //
 // A request's body is the JSON object {"writtenAt", "tenant", "notification"}, with a notification as in the HTTP API. A receiver
 // refuses members that it does not know, so upgrade receivers before their sources.
+//
+// [docs/guides/scale.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/scale.md
 package forward
 
 import (

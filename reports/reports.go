@@ -5,8 +5,10 @@
 // smtp for bounce and complaint mail, or generic for a custom provider. Mount the handler outside your own
 // authentication and CSRF middleware, and pass it the request body unchanged.
 //
-// See docs/guides/bounces.md for each vendor's setup. The package is tested against the vendors' documentation
+// See [docs/guides/bounces.md] for each vendor's setup. The package is tested against the vendors' documentation
 // and libraries, not against the live services.
+//
+// [docs/guides/bounces.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/bounces.md
 package reports
 
 import (

@@ -4,7 +4,7 @@
 // files that a spreadsheet has saved. It detects the encoding, the delimiter and the header row. Of a file with a consent or
 // status column, it imports only the contacts who opted out, bounced or complained.
 //
-// docs/guides/suppressions.md describes the file format, its columns and the rules that decide a row's reason. Its flags
+// [docs/guides/suppressions.md] describes the file format, its columns and the rules that decide a row's reason. Its flags
 // -type and -country are Options.Reason and Options.Country. Skipped rows are counted in the [Result].
 //
 // # Contact exports
@@ -34,6 +34,8 @@
 // 442079460123, 442079460123.0 or ="+442079460123". A national number such as 020 7946 0123 is an error without
 // Options.Country. However, 11 or more digits that form an international number are then read as one, so always set it for
 // national numbers.
+//
+// [docs/guides/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/suppressions.md
 package suppressioncsv
 
 import (

@@ -6,7 +6,7 @@
 //
 // Templates are code: they cannot be interrupted, so never load them from users.
 //
-// docs/guides/templates.md and docs/reference/templates.md describe the files, variables and functions. The sections below have
+// [docs/guides/templates.md] and [docs/reference/templates.md] describe the files, variables and functions. The sections below have
 // the rules for rare cases.
 //
 // # Files and languages
@@ -135,4 +135,7 @@
 //
 // One of Config.Funcs may take or return something other than a string, a number, a boolean or a time. Each job then runs every
 // loop and gets its own copy of the variables, so a function may modify its arguments.
+//
+// [docs/guides/templates.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/templates.md
+// [docs/reference/templates.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/templates.md
 package templates

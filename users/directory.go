@@ -17,7 +17,7 @@ import (
 )
 
 // The console shares the following types, and those of Explain, without importing this package. go doc shows no fields for an
-// alias, so their comments list them.
+// alias, so their comments list them. TestAliasesListTheirFields checks the lists.
 
 // ListParams selects the users for [Client.List]. The zero value selects the first 50 of the client's tenant.
 //
@@ -27,13 +27,13 @@ import (
 //	Cursor     string // the NextCursor of the previous page
 type ListParams = person.ListParams
 
-// UserPage is a page of users, ordered by tenant and ID.
+// UserPage is a page from [Client.List]. It has a [UserSummary] for each user, ordered by tenant and ID.
 //
 //	Items      []UserSummary
 //	NextCursor string        // empty on the last page
 type UserPage = person.UserPage
 
-// UserSummary is a user with their tenant, addresses and devices.
+// UserSummary is a user with their tenant, and a [Contact] for each address and device.
 //
 //	Tenant   string    // empty for the default tenant
 //	ID       string

@@ -27,8 +27,8 @@ import (
 //	Cursor string // the NextCursor of the previous page
 type ExplainParams = person.ExplainParams
 
-// Profile says what a user can receive, and what became of their notices. Scheduled inbox items that exceed a third of the
-// first page come last.
+// Profile says what a user can receive, and what became of their notices. [Client.Explain] returns it. Scheduled inbox
+// items that exceed a third of the first page come last.
 //
 //	User        UserSummary
 //	Preferences []Choice       // one for each channel of each category
@@ -36,6 +36,8 @@ type ExplainParams = person.ExplainParams
 //	Blocks      []Block
 //	Notices     []NoticeRecord // newest first
 //	NextCursor  string         // selects older notices; empty on the last page
+//
+// See [UserSummary], [Choice], [Block] and [NoticeRecord] for their fields.
 type Profile = person.Profile
 
 // Choice is a preference, with when and how it was last changed.
@@ -68,6 +70,8 @@ type Block = person.Block
 //	At          time.Time // when it was stored, or when its scheduled inbox item is due
 //	RetractedAt time.Time
 //	Outcomes    []Outcome // one for each job, inbox item and skipped channel
+//
+// See [Outcome] for its fields.
 type NoticeRecord = person.NoticeRecord
 
 // Outcome is what became of a notice on one channel or device. Future versions may add codes.

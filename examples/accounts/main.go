@@ -1,8 +1,10 @@
 // Command accounts is a service whose customers connect their own SMTP servers. It needs DATABASE_URL, and the shared server's
-// SMTP_URL. docs/guides/tenants.md explains it.
+// SMTP_URL. [docs/guides/tenants.md] explains it.
 //
 //	curl -X PUT http://127.0.0.1:8080/settings/acme/smtp -d host=smtp.acme.example -d port=587 \
 //	  -d username=mailer -d password=PASSWORD -d from=no-reply@acme.example -d to=admin@acme.example
+//
+// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 package main
 
 import (

@@ -1,5 +1,7 @@
 // Command embed is a service that embeds notifyq with everything that production needs. It imports only public packages,
-// so you can copy it into your own module. docs/guides/embed.md runs it and explains the main parts.
+// so you can copy it into your own module. [docs/guides/embed.md] runs it and explains the main parts.
+//
+// [docs/guides/embed.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/embed.md
 package main
 
 import (

@@ -2,7 +2,7 @@
 //
 //	push, err := apns.New(apns.Config{Key: pem, KeyID: "ABC123DEFG", TeamID: "DEF123GHIJ", Topic: "example.shop.app"})
 //
-// It accepts the push payload described in docs/providers/payloads.md. Fields of the "apns" object are merged into
+// It accepts the push payload described in [docs/providers/payloads.md]. Fields of the "apns" object are merged into
 // the APNs payload, as in {"apns":{"aps":{"sound":"default"}}}. The recipient is a hexadecimal device token.
 //
 // # Duplicates
@@ -21,6 +21,8 @@
 // The package is tested against documented responses, not against the live service. Authentication, rate limits and
 // bursts of new connections are unverified. Certificate authentication, Live Activities and broadcasts are not
 // supported.
+//
+// [docs/providers/payloads.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/payloads.md
 package apns
 
 import (
@@ -147,7 +149,9 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// Deliver sends one message to one device. See docs/providers/apns.md for how responses are classified.
+// Deliver sends one message to one device. See [docs/providers/apns.md] for how responses are classified.
+//
+// [docs/providers/apns.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/apns.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.DeliverMessage(ctx, d, members.Push)
 }

@@ -121,7 +121,9 @@ func Check(payload json.RawMessage) error {
 // CheckPayload is [Check], for users.Open.
 func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
 
-// Deliver posts one message. See docs/providers/chatwebhook.md for how responses are classified.
+// Deliver posts one message. See [docs/providers/chatwebhook.md] for how responses are classified.
+//
+// [docs/providers/chatwebhook.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/chatwebhook.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.post(ctx, d)
 	if err != nil {

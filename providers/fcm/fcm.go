@@ -3,7 +3,7 @@
 //	file, err := os.ReadFile("service-account.json")
 //	push, err := fcm.New(fcm.Config{ServiceAccount: string(file)})
 //
-// It accepts the push payload described in docs/providers/payloads.md. Fields of the "fcm" object are merged into the
+// It accepts the push payload described in [docs/providers/payloads.md]. Fields of the "fcm" object are merged into the
 // FCM message. The recipient is a device's registration token.
 //
 // # Duplicates
@@ -21,6 +21,8 @@
 //
 // The package is tested against documented responses, not against the live service. Authentication, quotas and the
 // size calculation are unverified. Topics and conditions are not supported.
+//
+// [docs/providers/payloads.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/payloads.md
 package fcm
 
 import (
@@ -103,7 +105,9 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// Deliver sends one message to one device. See docs/providers/fcm.md for how responses are classified.
+// Deliver sends one message to one device. See [docs/providers/fcm.md] for how responses are classified.
+//
+// [docs/providers/fcm.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/fcm.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.DeliverMessage(ctx, d, members.Push)
 }

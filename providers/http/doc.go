@@ -26,7 +26,7 @@
 //
 // # Outcomes
 //
-// See docs/providers/http.md for how responses are classified. Requests without a response are classified as follows:
+// See [docs/providers/http.md] for how responses are classified. Requests without a response are classified as follows:
 //
 //	DNS, connection or TLS failure                  unavailable
 //	certificate verification failure                misconfigured
@@ -46,4 +46,6 @@
 //
 // Connections are reused. Proxy environment variables are ignored, and responses are not decompressed. The provider
 // reads at most 64 KiB of a response body, for at most 2 s. The context passed to Deliver limits the whole call.
+//
+// [docs/providers/http.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/http.md
 package httpprovider

@@ -108,7 +108,9 @@ func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 // notifyq.ClientConfig.ValidateRecipient.
 func CheckRecipient(n notifyq.Notification) error { return limits.CheckRecipient(n.Recipient) }
 
-// Deliver sends one email. See docs/providers/resend.md for how responses are classified.
+// Deliver sends one email. See [docs/providers/resend.md] for how responses are classified.
+//
+// [docs/providers/resend.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/resend.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.client.Deliver(ctx, d)
 }

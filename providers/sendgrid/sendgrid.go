@@ -96,7 +96,9 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// Deliver sends one email. See docs/providers/sendgrid.md for how responses are classified.
+// Deliver sends one email. See [docs/providers/sendgrid.md] for how responses are classified.
+//
+// [docs/providers/sendgrid.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/sendgrid.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.client.Deliver(ctx, d)
 }

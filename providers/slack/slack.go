@@ -119,7 +119,9 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// Deliver sends one message. See docs/providers/slack.md for how responses are classified.
+// Deliver sends one message. See [docs/providers/slack.md] for how responses are classified.
+//
+// [docs/providers/slack.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/slack.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.api.DeliverMessage(ctx, d, members.Text)
 	if err != nil {

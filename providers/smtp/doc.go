@@ -48,7 +48,7 @@
 //
 // # Outcomes
 //
-// See docs/providers/smtp.md for the full classification of replies. In summary:
+// See [docs/providers/smtp.md] for the full classification of replies. In summary:
 //
 //   - By default, 4yz replies are retried and 5yz replies are permanent.
 //   - Enhanced status codes (RFC 3463) and known texts override the default. Quota, credit and sender problems are
@@ -92,4 +92,6 @@
 //   - Acceptance by the server does not guarantee delivery. Bounces arrive later in the sender's mailbox.
 //   - The provider does not sign with DKIM. Configure signing on the submission server.
 //   - PLAIN, LOGIN and XOAUTH2 authentication are supported, and require TLS except on loopback.
+//
+// [docs/providers/smtp.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/smtp.md
 package smtp

@@ -141,7 +141,9 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// Deliver sends one message to one number. See docs/providers/sns.md for how responses are classified.
+// Deliver sends one message to one number. See [docs/providers/sns.md] for how responses are classified.
+//
+// [docs/providers/sns.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/sns.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.api.DeliverMessage(ctx, d, members.Text)
 }

@@ -2,7 +2,7 @@
 //
 //	push, err := webpush.New(webpush.Config{Key: os.Getenv("VAPID_PRIVATE_KEY"), Subject: "mailto:ops@shop.example"})
 //
-// It accepts the push payload described in docs/providers/payloads.md, plus a required "subscription" field with the
+// It accepts the push payload described in [docs/providers/payloads.md], plus a required "subscription" field with the
 // browser's PushSubscription as JSON. If the subscription has no endpoint, the recipient is used as the endpoint URL.
 //
 // The service worker receives a JSON object with "title", "body", "data" and the fields of the payload's "webpush"
@@ -40,6 +40,8 @@
 //
 // The package is tested against documented responses, not against the live service. Encryption is tested against the
 // example in RFC 8291, but not with a real browser.
+//
+// [docs/providers/payloads.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/payloads.md
 package webpush
 
 import (
@@ -190,7 +192,9 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// Deliver sends one message to one browser. See docs/providers/webpush.md for how responses are classified.
+// Deliver sends one message to one browser. See [docs/providers/webpush.md] for how responses are classified.
+//
+// [docs/providers/webpush.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/webpush.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.api.DeliverMessage(ctx, d, members.Push)
 	if notifyq.ScopeOf(err) == notifyq.ScopeDestination && !recipientIsEndpoint(d) {
