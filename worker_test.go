@@ -44,7 +44,7 @@ const (
 var errNo = errors.New("no")
 
 // bundle is a schema, a client on it, and the log of its workers, for the few tests that need a hook of export_test.go. The
-// others have a larger one in internal/test/integration.
+// others have a larger one in internal/test/system/integration.
 type bundle struct {
 	*dbtest.DB
 	t      *testing.T

@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // listed counts the rows of a job list.
@@ -46,6 +47,7 @@ func TestActivityIsFilteredPagedAndMasked(t *testing.T) {
 }
 
 func TestInvalidFilterListsNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	job := b.scheduleEmail("k", "ann@example.com")
@@ -62,6 +64,7 @@ func TestInvalidFilterListsNothing(t *testing.T) {
 }
 
 func TestCountsAndFailureGroupsLinkToTheirJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.refused("", 3)
@@ -75,6 +78,7 @@ func TestCountsAndFailureGroupsLinkToTheirJobs(t *testing.T) {
 }
 
 func TestFailureGroupLinkOutlivesItsSampleJob(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, result := range []error{nil, notifyq.Permanent(errors.New("another error"))} {
 		b := open(t, console.Options{})
@@ -91,6 +95,7 @@ func TestFailureGroupLinkOutlivesItsSampleJob(t *testing.T) {
 }
 
 func TestListIsRedrivenWithItsFilter(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.refused("acme", 2)
@@ -106,6 +111,7 @@ func TestListIsRedrivenWithItsFilter(t *testing.T) {
 }
 
 func TestBulkCancelAffectsOnlyCountedJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
 	counted := b.schedule(notifyq.Notification{IdempotencyKey: "counted", Tenant: "acme"})
@@ -126,6 +132,7 @@ func TestBulkCancelAffectsOnlyCountedJobs(t *testing.T) {
 }
 
 func TestScheduledJobIsSentNow(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.schedule(notifyq.Notification{IdempotencyKey: "k", Delay: time.Hour}).ID.String()
@@ -138,6 +145,7 @@ func TestScheduledJobIsSentNow(t *testing.T) {
 }
 
 func TestErasureIsCountedAndThenConfirmed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.scheduleEmail("for-billing@example.com", "billing@example.com").ID.String()
@@ -164,6 +172,7 @@ func TestErasureIsCountedAndThenConfirmed(t *testing.T) {
 }
 
 func TestActionsRespectPermissionsAndTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, viewer := range []func(*http.Request) (console.Viewer, error){readOnly, of("acme")} {
 		b := open(t, console.Options{Viewer: viewer})
@@ -179,6 +188,7 @@ func TestActionsRespectPermissionsAndTenants(t *testing.T) {
 }
 
 func TestEraseButtonScrubsPauseReasonsWithoutTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	job := b.scheduleEmail("k", "billing@example.com")
@@ -189,6 +199,7 @@ func TestEraseButtonScrubsPauseReasonsWithoutTenants(t *testing.T) {
 }
 
 func TestActivityFoldsItsTimeFiltersUnlessOneIsSet(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	require.Regexp(t, `(?s)<details>.*name="since".*name="until".*name="scheduledUntil".*</details>`, b.get("activity"))
@@ -199,6 +210,7 @@ func TestActivityFoldsItsTimeFiltersUnlessOneIsSet(t *testing.T) {
 }
 
 func TestListsSayWhyAJobWaits(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	op := notifyq.Operation{Actor: "ops", Reason: "private"}
 	limit := func(l notifyq.TenantLimits) func(*browser) error {
@@ -252,6 +264,7 @@ func TestListsSayWhyAJobWaits(t *testing.T) {
 }
 
 func TestActivityNeedsNoMoreQueriesForMoreWaitingJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	require.NoError(t, b.client.PauseChannel(t.Context(), "EMAIL", notifyq.Operation{}))

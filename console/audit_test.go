@@ -11,9 +11,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestAuditLogIsFilteredPagedAndMasked(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	require.Contains(t, b.get("audit"), "The audit log is empty.")
@@ -44,6 +46,7 @@ func TestAuditLogIsFilteredPagedAndMasked(t *testing.T) {
 }
 
 func TestTenantViewerSeesItsAuditLogWithoutOperators(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	op := notifyq.Operation{Actor: "olga", Reason: "suspected fraud"}
@@ -59,6 +62,7 @@ func TestTenantViewerSeesItsAuditLogWithoutOperators(t *testing.T) {
 }
 
 func TestActivityRowsTellMessagesApart(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	var job notifyq.Job
@@ -75,6 +79,7 @@ func TestActivityRowsTellMessagesApart(t *testing.T) {
 }
 
 func TestBadDeliveryDoesNotLookLikeASuccess(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	jobs := map[notifyq.ReportKind]notifyq.Job{}
@@ -97,6 +102,7 @@ func TestBadDeliveryDoesNotLookLikeASuccess(t *testing.T) {
 }
 
 func TestTenantsPageListsTenantsWithoutLimits(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	require.Contains(t, b.get("tenants"), "No tenant is active.")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestChannelIsPausedAndResumedWithAReason(t *testing.T) {
@@ -28,6 +29,7 @@ func TestChannelIsPausedAndResumedWithAReason(t *testing.T) {
 }
 
 func TestChangeByAnotherProcessIsVisible(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.scheduleEmail("k", "ann@example.com")
@@ -37,6 +39,7 @@ func TestChangeByAnotherProcessIsVisible(t *testing.T) {
 }
 
 func TestOverviewStaysShortWithManyChannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	for _, sql := range []string{
@@ -55,6 +58,7 @@ func TestOverviewStaysShortWithManyChannels(t *testing.T) {
 }
 
 func TestHoldsAreShownOnlyToOperators(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const text = "The circuit is open for EMAIL jobs of tenant &#34;&lt;acme&gt;&#34; because of an account or configuration error."
 	b := open(t, console.Options{})
@@ -75,6 +79,7 @@ func TestHoldsAreShownOnlyToOperators(t *testing.T) {
 }
 
 func TestChannelShowsItsBudget(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	require.NoError(t, b.client.SetBudget(t.Context(), "SMS", notifyq.Budget{Daily: 1000, Reserve: 50}, notifyq.Operation{}))

@@ -10,9 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestViewerWithoutAStatedTenantIsLoggedOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	var log strings.Builder
 	var viewer console.Viewer

@@ -8,9 +8,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestDeliverabilityLeadsToTheBouncedJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	bounced := b.schedule(notifyq.Notification{IdempotencyKey: "a", Tenant: "acme", Group: "<blink>", Category: "news"})

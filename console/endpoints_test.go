@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // endpoint creates a disabled or failing endpoint with n parked events.
@@ -46,6 +47,7 @@ func (b *browser) parked(name string) int {
 const odd = `shop/"1"&<b>?`
 
 func TestEndpointsShowStateAndParkedEvents(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.endpoint("a", false, 1)
@@ -72,6 +74,7 @@ func TestEndpointsShowStateAndParkedEvents(t *testing.T) {
 }
 
 func TestEndpointIsEnabledWithReasonAndRate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
 	b.endpoint(odd, true, 2)
@@ -92,6 +95,7 @@ func TestEndpointIsEnabledWithReasonAndRate(t *testing.T) {
 }
 
 func TestEventsAreRedrivenSinglyOrInBulk(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.endpoint(odd, false, 1003)
@@ -121,6 +125,7 @@ func TestEventsAreRedrivenSinglyOrInBulk(t *testing.T) {
 }
 
 func TestBlockedKeysAreShownAndFreed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	require.Contains(t, b.get("receivers/blocked"), "No key is blocked")
@@ -152,6 +157,7 @@ func TestBlockedKeysAreShownAndFreed(t *testing.T) {
 }
 
 func TestFailingTopicIsShownRedrivenAndDiscarded(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	const query = "?name=a%26b"

@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -62,6 +63,7 @@ func TestFailuresAreGroupedAndMasked(t *testing.T) {
 }
 
 func TestReadOnlyViewerCannotRedrive(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: readOnly})
 	b.refused("", 1)
@@ -75,6 +77,7 @@ func TestReadOnlyViewerCannotRedrive(t *testing.T) {
 }
 
 func TestTenantSeesItsOwnFailures(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: of("acme")})
 	b.refused("", 2)
@@ -87,6 +90,7 @@ func TestTenantSeesItsOwnFailures(t *testing.T) {
 
 // Without an error to filter by, the redrive would match every failure on the channel.
 func TestFailuresWithoutErrorOfferNoBulkRedrive(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.scheduleEmail("k", "ann@example.com")
@@ -97,6 +101,7 @@ func TestFailuresWithoutErrorOfferNoBulkRedrive(t *testing.T) {
 }
 
 func TestFailedSectionIsLogged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
 	b := open(t, console.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -60,6 +61,7 @@ func TestGroupPagePausesResumesAndCancels(t *testing.T) {
 }
 
 func TestGroupPageRespectsTheViewer(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for mayOperate, want := range map[bool]int{true: http.StatusOK, false: http.StatusForbidden} {
 		b := open(t, acmeViewer(mayOperate))
@@ -80,6 +82,7 @@ func TestGroupPageRespectsTheViewer(t *testing.T) {
 }
 
 func TestGroupPageReachesAllTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	for _, tenant := range []string{"acme", "bolt"} {
@@ -102,6 +105,7 @@ func TestGroupPageReachesAllTenants(t *testing.T) {
 }
 
 func TestTenantsGroupsPageHasOnlyItsGroups(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	jobs := []notifyq.Notification{{Tenant: "bolt", Group: "theirs"}}
@@ -126,6 +130,7 @@ func TestTenantsGroupsPageHasOnlyItsGroups(t *testing.T) {
 }
 
 func TestGroupCanBePausedWithoutCounts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	_, err := b.db.Pool.Exec(t.Context(), "alter table "+b.db.Schema+".notification_outcomes rename to unavailable")
@@ -139,6 +144,7 @@ func TestGroupCanBePausedWithoutCounts(t *testing.T) {
 }
 
 func TestGroupsAreListedAndTheirCountsLinkToTheirJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	for key, n := range map[string]notifyq.Notification{
@@ -160,6 +166,7 @@ func TestGroupsAreListedAndTheirCountsLinkToTheirJobs(t *testing.T) {
 }
 
 func TestGroupPageCountsDigestedJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	for _, key := range []string{"1", "2"} {

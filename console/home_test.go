@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -52,6 +53,7 @@ func TestOverviewIsHealthyOnlyWithoutProblems(t *testing.T) {
 }
 
 func TestOverviewIsUnknownWhileTheQueueIsLocked(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 
 	b := open(t, console.Options{})
@@ -70,6 +72,7 @@ func TestOverviewIsUnknownWhileTheQueueIsLocked(t *testing.T) {
 }
 
 func TestOverviewChartsEachRange(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.worker("mail-1", "0")
@@ -85,6 +88,7 @@ func TestOverviewChartsEachRange(t *testing.T) {
 }
 
 func TestSilentWorkerIsOfflineWithItsTrueAge(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.worker("mail-1", "9 min")
@@ -95,6 +99,7 @@ func TestSilentWorkerIsOfflineWithItsTrueAge(t *testing.T) {
 }
 
 func TestOverviewShowsBouncesAndComplaints(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	viewer := new(atomic.Pointer[console.Viewer])
 	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return *viewer.Load(), nil }})
@@ -137,6 +142,7 @@ func figures(page string) string {
 }
 
 func TestRoutineCancellationsDoNotLookCancelled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, o := range []console.Options{{}, acmeViewer(true)} {
 		b := open(t, o)
@@ -171,6 +177,7 @@ func TestRoutineCancellationsDoNotLookCancelled(t *testing.T) {
 }
 
 func TestATenantsOverviewCountsOnlyItsDigests(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(false))
 	for _, tenant := range []string{"acme", "bolt", ""} {
@@ -182,6 +189,7 @@ func TestATenantsOverviewCountsOnlyItsDigests(t *testing.T) {
 }
 
 func TestOverviewGivesTheSameAdviceOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.worker("mail-1", "0")

@@ -11,9 +11,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSensitiveJobHasNoRevealOrRedrive(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Sensitive: true, Category: "login", TimeZone: "Asia/Tokyo"})
@@ -33,6 +35,7 @@ func TestSensitiveJobHasNoRevealOrRedrive(t *testing.T) {
 }
 
 func TestJobPageLinksToFallbackAndDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	job := b.schedule(notifyq.Notification{
@@ -59,6 +62,7 @@ func TestJobPageLinksToFallbackAndDigest(t *testing.T) {
 }
 
 func TestJobIsFoundByItsUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "acme", User: "<u1>"})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestJobPageMasksPersonalData(t *testing.T) {
@@ -149,6 +150,7 @@ func TestSearchByIDKeyOrRecipient(t *testing.T) {
 }
 
 func TestSearchByKeyPrefix(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	first, second := b.scheduleEmail("order-77-shipped", "ann@example.com"), b.scheduleEmail("order-77-invoice", "bob@example.com")
@@ -164,6 +166,7 @@ func TestSearchByKeyPrefix(t *testing.T) {
 }
 
 func TestPhoneNumberIsFoundInAnyFormat(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	made, err := b.client.Schedule(t.Context(), notifyq.Notification{
@@ -177,6 +180,7 @@ func TestPhoneNumberIsFoundInAnyFormat(t *testing.T) {
 }
 
 func TestInvalidReasonStaysInForm(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
@@ -188,6 +192,7 @@ func TestInvalidReasonStaysInForm(t *testing.T) {
 }
 
 func TestActionURLRedirectsToItsPage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
@@ -199,6 +204,7 @@ func TestActionURLRedirectsToItsPage(t *testing.T) {
 }
 
 func TestErasedNotificationIsNotSentAgain(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()
@@ -212,6 +218,7 @@ func TestErasedNotificationIsNotSentAgain(t *testing.T) {
 }
 
 func TestRevealedMailIsRenderedInASandbox(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Payload: []byte(`{"subject":"Receipt","html":"<h1>Thanks</h1>` + hostile + `"}`)})
@@ -223,6 +230,7 @@ func TestRevealedMailIsRenderedInASandbox(t *testing.T) {
 }
 
 func TestJobPageShowsErrorCodeProviderAndWarning(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	at := "jobs/" + b.scheduleEmail("k", "ann@example.com").ID.String()

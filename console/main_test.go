@@ -18,13 +18,11 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 func TestMain(m *testing.M) {
-	level.Only(quick)
 	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -78,6 +79,7 @@ func (b *browser) revealed(id uuid.UUID) string {
 }
 
 func TestRevealShowsTheRenderedMessage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	bare := open(t, console.Options{})
 	a := bare.withTemplates(`<p>Original</p><img src="https://tracker.example/p.gif"><a href="{{.UnsubscribeURL}}">Stop</a>`)
@@ -102,6 +104,7 @@ func TestRevealShowsTheRenderedMessage(t *testing.T) {
 }
 
 func TestListsShowTheReasonTheCallersKeyAndTheUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := open(t, console.Options{}).withTemplates("<p>News</p>")
 	a.notify("comment-31", users.Via{Channel: "EMAIL", Digest: time.Hour})
@@ -129,6 +132,7 @@ func TestListsShowTheReasonTheCallersKeyAndTheUser(t *testing.T) {
 }
 
 func TestATenantsViewerSeesNoWrittenReason(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(false))
 	job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "acme"})
@@ -143,6 +147,7 @@ func TestATenantsViewerSeesNoWrittenReason(t *testing.T) {
 }
 
 func TestAUsersPageSaysOnceWhatSentMeans(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := open(t, console.Options{}).withTemplates("<p>News</p>")
 	support := func(*http.Request) (console.Viewer, error) {

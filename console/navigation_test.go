@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // navigation returns the header's links, with a slash between its rows and the current ones in brackets.
@@ -48,6 +49,7 @@ func TestNavigationMarksTheCurrentGroupAndPage(t *testing.T) {
 }
 
 func TestNavigationLeadsOnlyToPagesThatTheViewerMaySee(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for want, o := range map[string]console.Options{
 		"Activity Failures Groups; Suppressions; Deliverability Policies; Usage Webhooks Audit log":            acmeViewer(false),

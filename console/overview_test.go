@@ -17,9 +17,11 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		config, err := pgxpool.ParseConfig("postgres://test@127.0.0.1/none?sslmode=disable")
@@ -44,6 +46,7 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 }
 
 func TestPageLimitsConcurrentQueries(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var started atomic.Int32
@@ -66,6 +69,7 @@ func TestPageLimitsConcurrentQueries(t *testing.T) {
 }
 
 func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	var logged bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&logged, nil))
@@ -81,6 +85,7 @@ func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
 }
 
 func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var failure error
@@ -97,6 +102,7 @@ func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
 }
 
 func TestOverviewDoesNotCallJobsCancelledWhoseReasonsItHasNotRead(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := &homePage{overview: &overview{}}
 	p.Stats.Value.Jobs = map[notifyq.Status]int64{notifyq.StatusCancelled: 50_000}

@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	job := uuid.New()
 	pending, failed := "activity?channel=SMS&status=PENDING", "activity?channel=SMS&like="+failureToken(job, "")+"&status=FAILED"
@@ -30,6 +32,7 @@ func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
 }
 
 func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for want, health := range map[badge]notifyq.Health{
 		{"active", "good"}: {},
@@ -46,6 +49,7 @@ func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {
 }
 
 func TestPausedTenantDoesNotSeeActiveChannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	o := &overview{Health: notifyq.Health{
 		Problems: []notifyq.Problem{{Code: notifyq.ProblemTenantPaused, Level: notifyq.HealthWarning, Tenant: "acme"}},

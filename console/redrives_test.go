@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // choice returns the default redrive form, overridden by name-value pairs.
@@ -63,6 +64,7 @@ func TestRedriveIsCountedBeforeItIsStarted(t *testing.T) {
 }
 
 func TestRedriveIsPausedResumedAndCancelled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
 	r, err := b.client.StartRedrive(t.Context(), notifyq.StartRedriveParams{PerSecond: 1})
@@ -88,6 +90,7 @@ func TestRedriveIsPausedResumedAndCancelled(t *testing.T) {
 }
 
 func TestRedriveFormShowsFieldErrors(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
 	b.refused("", 1)
@@ -119,6 +122,7 @@ func TestRedriveFormShowsFieldErrors(t *testing.T) {
 }
 
 func TestTenantRedrivesOnlyItsOwnJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: of("acme")})
 	others := b.refused("", 2)

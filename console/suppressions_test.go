@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func (b *browser) suppress(tenant, address string) notifyq.Suppression {
@@ -46,6 +47,7 @@ func TestSuppressionsCanBeAddedFoundAndRemoved(t *testing.T) {
 }
 
 func TestSuppressionsRespectTheViewersAccess(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for operates, want := range map[bool]int{true: http.StatusNotFound, false: http.StatusForbidden} {
 		b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantPageEditsLimitsAndShowsUsage(t *testing.T) {
@@ -42,6 +43,7 @@ func TestTenantPageEditsLimitsAndShowsUsage(t *testing.T) {
 }
 
 func TestTenantPageEditsReserves(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: operator})
 	b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k", Channel: "EMAIL", Recipient: "u@example.test", Payload: []byte(`{}`)})
@@ -58,6 +60,7 @@ func TestTenantPageEditsReserves(t *testing.T) {
 }
 
 func TestLimitsFormShowsInheritedLimitsWithoutStoringThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: operator})
 	_, err := b.client.Limits().UpdateDefaults(t.Context(), func(l *notifyq.TenantLimits) {
@@ -72,6 +75,7 @@ func TestLimitsFormShowsInheritedLimitsWithoutStoringThem(t *testing.T) {
 }
 
 func TestTenantViewerOnlyReadsItsOwnLimits(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{
@@ -87,6 +91,7 @@ func TestTenantViewerOnlyReadsItsOwnLimits(t *testing.T) {
 }
 
 func TestActionOnAMisspelledTenantShowsAWarningOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: operator})
 	b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k", Channel: "EMAIL", Recipient: "u@example.test", Payload: []byte(`{}`)})
@@ -105,6 +110,7 @@ func TestActionOnAMisspelledTenantShowsAWarningOnce(t *testing.T) {
 }
 
 func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: operator})
 	b.post("tenants/limits?name=acme", url.Values{
@@ -126,6 +132,7 @@ func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
 }
 
 func TestTenantPagesShowAQuotaThatCopiesHaveFilled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: operator})
 	_, err := b.client.Limits().UpdateDefaults(t.Context(), func(l *notifyq.TenantLimits) {
@@ -142,6 +149,7 @@ func TestTenantPagesShowAQuotaThatCopiesHaveFilled(t *testing.T) {
 }
 
 func TestStaleLimitsFormNamesWhatItRemoved(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{Viewer: operator})
 	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 9}, notifyq.Operation{}))

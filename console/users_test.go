@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -64,6 +65,7 @@ func TestAUsersPageIsFoundMaskedAndRevealed(t *testing.T) {
 }
 
 func TestAUsersPageNeedsItsRights(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, path, viewer := openWithUsers(t)
 	for v, want := range map[console.Viewer][2]int{
@@ -87,6 +89,7 @@ func TestAUsersPageNeedsItsRights(t *testing.T) {
 }
 
 func TestErasingAnAddressLeadsToItsUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, path, _ := openWithUsers(t)
 	_, page := b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
@@ -99,6 +102,7 @@ func TestErasingAnAddressLeadsToItsUsers(t *testing.T) {
 }
 
 func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, path, _ := openWithUsers(t)
 	copied, err := b.client.Schedule(t.Context(), notifyq.Notification{
@@ -115,6 +119,7 @@ func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
 }
 
 func TestOnlyProgramsWithUsersLinkThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	linked, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".", "..", "../httpapi").Output()
 	require.NoError(t, err)
@@ -169,6 +174,7 @@ func BenchmarkUserPageAmongAMillion(b *testing.B) {
 }
 
 func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, path, viewer := openWithUsers(t)
 	b.post(path+"/reveal", url.Values{"reason": {"r"}})
@@ -179,6 +185,7 @@ func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
 }
 
 func TestAUsersPageMasksPastAndErasedAddresses(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, path, _ := openWithUsers(t)
 	people, err := users.New(b.db.Pool, b.client, users.Config{})
@@ -191,6 +198,7 @@ func TestAUsersPageMasksPastAndErasedAddresses(t *testing.T) {
 }
 
 func TestAGroupWithOnlyInboxItemsIsCancelled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, ctx := open(t, console.Options{}), t.Context()
 	people, err := users.New(b.db.Pool, b.client, users.Config{})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -40,6 +41,7 @@ func (b *browser) limitAcme(l notifyq.TenantLimits) {
 }
 
 func TestListsNameTheRateForJobsBehindTheNextToken(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, o := range []console.Options{{}, acmeViewer(false)} {
 		b := open(t, o)
@@ -58,6 +60,7 @@ func TestListsNameTheRateForJobsBehindTheNextToken(t *testing.T) {
 
 // A job with an unknown outcome keeps its reservation, so a full quota delays only the others.
 func TestListsNameAQuotaOnlyForJobsWithoutAReservation(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.worker("mail-1", "0")
@@ -75,6 +78,7 @@ func TestListsNameAQuotaOnlyForJobsWithoutAReservation(t *testing.T) {
 }
 
 func TestListsFindACircuitAmongManyHolds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.worker("mail-1", "0")
@@ -86,6 +90,7 @@ func TestListsFindACircuitAmongManyHolds(t *testing.T) {
 }
 
 func TestListsDoNotBlameTheChannelOfAFallbackThatWaitsForItsPrimary(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	primary := b.schedule(notifyq.Notification{IdempotencyKey: "primary", Fallback: &notifyq.Fallback{
@@ -118,6 +123,7 @@ func TestListsDoNotBlameTheChannelOfAFallbackThatWaitsForItsPrimary(t *testing.T
 }
 
 func TestListsKeepTheDueTimeBesideAWarningOfNoWorker(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.worker("mail-1", "0")

@@ -8,9 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantManagesItsWebhookEndpoint(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	form := url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}, "Events": {"notification.sent, notification.failed"}}
@@ -36,6 +38,7 @@ func TestTenantManagesItsWebhookEndpoint(t *testing.T) {
 }
 
 func TestParkedWebhookDeliveryIsMaskedAndReplayed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(true))
 	b.post("webhooks", url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}})
@@ -49,6 +52,7 @@ func TestParkedWebhookDeliveryIsMaskedAndReplayed(t *testing.T) {
 }
 
 func TestReadOnlyViewerSeesNoWebhookPathOrOtherTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := open(t, acmeViewer(false))
 	for _, tenant := range []string{"acme", "other"} {

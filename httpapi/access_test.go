@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const (
@@ -71,6 +72,7 @@ func TestOnlyKnownKeysAreAccepted(t *testing.T) {
 }
 
 func TestListsHoldNoOtherTenantsJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	job := s.schedule(t, body(), bearer(acmeAll)...)
@@ -86,6 +88,7 @@ func TestListsHoldNoOtherTenantsJobs(t *testing.T) {
 }
 
 func TestEmptyTenantIsATenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	s.schedule(t, body(), bearer(acmeAll)...)
@@ -126,6 +129,7 @@ func (s *server) ask(t *testing.T, method, target, host string, headers ...strin
 }
 
 func TestKeylessServerRejectsCrossSiteRequests(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	host := strings.TrimPrefix(s.url, "http://")
@@ -150,6 +154,7 @@ func TestKeylessServerRejectsCrossSiteRequests(t *testing.T) {
 
 // DNS rebinding: the browser treats a page from another host name that resolves here as same-origin.
 func TestKeylessServerRejectsOtherHostNames(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, host := range []string{
@@ -170,6 +175,7 @@ func TestKeylessServerRejectsOtherHostNames(t *testing.T) {
 
 // Other sites do not have the key, and such servers have real host names.
 func TestServerWithKeysAcceptsAnyHostAndOrigin(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	headers := append(bearer(allSystem), "Origin", "https://console.example", "Sec-Fetch-Site", "cross-site")
@@ -178,6 +184,7 @@ func TestServerWithKeysAcceptsAnyHostAndOrigin(t *testing.T) {
 
 // A page can post a form to any origin without a preflight.
 func TestContentTypeOfEmptyBodyIsCheckedIfPresent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	const pause = "/channels/EMAIL/pause"
@@ -212,6 +219,7 @@ func (r *ring) read(context.Context) (auth.Known, error) {
 }
 
 func TestKeyIsRequiredOnceOneWasStored(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const keyOfSettings = "of-settings-0123456789"
 	errDown := errors.New("away")
@@ -256,6 +264,7 @@ func TestKeyIsRequiredOnceOneWasStored(t *testing.T) {
 }
 
 func TestRecordShowsTheNameOfAStoredKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	known := auth.Known{Ever: true, Keys: []auth.Key{auth.Stored("ann", "*", []string{"operate", "teleport"}, apikey.Hash(acmeAll), time.Time{})}}
 	s := serve(t, func(c *standalone.Config) { c.Stored = auth.NewRing((&ring{known: known}).read) })
@@ -267,6 +276,7 @@ func TestRecordShowsTheNameOfAStoredKey(t *testing.T) {
 }
 
 func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) {
 		keys(t, acmeAll+":acme"+allScopes+","+allSystem+":*"+allScopes+"+tenants")(c)
@@ -352,6 +362,7 @@ func (s *server) signIn(t *testing.T, key, to string) testResponse {
 }
 
 func TestConsoleRequiresAKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := withConsole(t, manyKeys(t))
 	require.Contains(t, s.get(t, "/console").body, `name="key"`)
@@ -374,6 +385,7 @@ func TestConsoleRequiresAKey(t *testing.T) {
 }
 
 func TestConsoleIsOffByDefault(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, path := range []string{"/console", "/console/", "/console/signin", "/console/assets/style.css"} {

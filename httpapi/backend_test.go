@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const backendKey = "backend-key-0123456789"
@@ -45,6 +46,7 @@ func (s *server) backend(t *testing.T, status int, method, target, body string) 
 }
 
 func TestBackendSchedulesAsTheTenantsOwnKeyWould(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
 	job := s.backend(t, http.StatusCreated, "POST", "/notifications?tenant=acme", body()).object(t)
@@ -73,6 +75,7 @@ func TestBackendSchedulesAsTheTenantsOwnKeyWould(t *testing.T) {
 }
 
 func TestBackendManagesATenantsKeys(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
 	works := func(a testResponse) bool {
@@ -117,6 +120,7 @@ func TestBackendManagesATenantsKeys(t *testing.T) {
 }
 
 func TestTenantsKeyKeepsTheUsersScopeWhenRotated(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
 	s.backend(t, http.StatusCreated, "POST", "/tenants/acme/keys", `{"name":"people","scopes":["users","schedule"]}`)
@@ -124,6 +128,7 @@ func TestTenantsKeyKeepsTheUsersScopeWhenRotated(t *testing.T) {
 }
 
 func TestBackendManagesATenantsSenders(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
 	const path = "/tenants/acme/senders"
@@ -145,6 +150,7 @@ func TestBackendManagesATenantsSenders(t *testing.T) {
 }
 
 func TestOnlyAKeyForAllTenantsHasTheScopeTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	_, err := auth.ParseKeys(acmeAll + ":acme:read+tenants")
 	require.ErrorContains(t, err, "must have the tenant *")
@@ -162,6 +168,7 @@ func TestOnlyAKeyForAllTenantsHasTheScopeTenants(t *testing.T) {
 }
 
 func TestPurgeEndsATenantsAccessAtOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
 	const create = `{"name":"acme-app","scopes":["read"]}`
@@ -180,6 +187,7 @@ func TestPurgeEndsATenantsAccessAtOnce(t *testing.T) {
 }
 
 func TestMovedTenantIsRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
 	s.backend(t, http.StatusCreated, "POST", "/tenants/acme/keys", `{"name":"acme-app","scopes":["read"]}`)

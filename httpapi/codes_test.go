@@ -12,6 +12,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // inSources returns the distinct first submatches of pattern in the files, except tests, that match the globs.
@@ -42,6 +44,7 @@ func schemaErrors(t *testing.T, registry huma.Registry, s *huma.Schema, text str
 }
 
 func TestDocumentListsEveryErrorCodeAndAllowsNewOnes(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	registry := s.serves.OpenAPI().Components.Schemas

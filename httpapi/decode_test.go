@@ -13,11 +13,13 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // The first request and its stored form come from the database fixture of 0.1.0. A caller that repeats it may now
 // encode it differently.
 func TestAlternativeSpellingsAreTheSameRequest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	const released = "d57b31eb501b7921122af32135dd2bb38991c164711adcdbd4b91f79d455ab57"
@@ -59,6 +61,7 @@ func TestAlternativeSpellingsAreTheSameRequest(t *testing.T) {
 
 // If two channels differ only in case, each must be named exactly.
 func TestChannelsThatDifferInCaseAreDistinct(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { c.Channels = []notifyq.Channel{"EMAIL", "email", "WhatsApp", "SMS"} })
 	for name, want := range map[string]string{
@@ -78,6 +81,7 @@ func TestChannelsThatDifferInCaseAreDistinct(t *testing.T) {
 }
 
 func TestOtherSpellingsInQueriesAndOperations(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.fill(t, 4)
@@ -92,6 +96,7 @@ func TestOtherSpellingsInQueriesAndOperations(t *testing.T) {
 }
 
 func TestErrorsSuggestCorrections(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, c := range []struct{ body, rule string }{
@@ -122,6 +127,7 @@ func TestErrorsSuggestCorrections(t *testing.T) {
 }
 
 func TestSystemNullIsTheSameAsAbsent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, body("sendAt", "null", "delaySeconds", "null", "expiresAt", "null", "priority", "null", "maxAttempts", "null", "onAmbiguous", "null"))
@@ -170,6 +176,7 @@ func TestBatchItemThatIsNotStrictJSONFailsAlone(t *testing.T) {
 }
 
 func TestAmbiguousTimesAreRejected(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, value := range []string{
@@ -188,6 +195,7 @@ func TestAmbiguousTimesAreRejected(t *testing.T) {
 }
 
 func TestTimesRoundTripAndNeverRoundDown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	day := time.Now().UTC().AddDate(0, 0, 30).Format(time.DateOnly)
@@ -216,6 +224,7 @@ func TestTimesRoundTripAndNeverRoundDown(t *testing.T) {
 }
 
 func TestPastTimeIsDueImmediately(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for i, past := range []time.Duration{50 * time.Millisecond, time.Second, time.Hour, 10 * 365 * 24 * time.Hour} {
@@ -226,6 +235,7 @@ func TestPastTimeIsDueImmediately(t *testing.T) {
 }
 
 func TestDelays(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, value := range []string{
@@ -246,6 +256,7 @@ func TestDelays(t *testing.T) {
 }
 
 func TestHorizonAndExpiry(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	in := func(d time.Duration) string { return strconv.Quote(time.Now().Add(d).Format(time.RFC3339)) }
@@ -269,6 +280,7 @@ func at(t *testing.T, job map[string]any, name string) time.Time {
 }
 
 func TestPastedRecipientsAreCleaned(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for pasted, want := range map[string]struct{ channel, recipient string }{
@@ -285,6 +297,7 @@ func TestPastedRecipientsAreCleaned(t *testing.T) {
 }
 
 func TestRecipientsInvalidForTheirChannelAreRejected(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for recipient, channel := range map[string]string{

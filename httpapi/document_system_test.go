@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -119,6 +120,7 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 }
 
 func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	document := s.serves.OpenAPI()
@@ -148,6 +150,7 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 }
 
 func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")

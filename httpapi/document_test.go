@@ -26,6 +26,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/scrape"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/templates"
@@ -171,6 +172,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	want := strings.Fields(`id status tenant idempotencyKey recipient channel priority scheduledAt nextAttemptAt expiresAt attemptCount
@@ -188,6 +190,7 @@ func TestJobHasTheDocumentedMembers(t *testing.T) {
 }
 
 func TestResponsesMatchSchemas(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.made(t, "1", "ok@example.test")
@@ -251,6 +254,7 @@ func visitSchemas(r huma.Registry, at string, s *huma.Schema, visit func(at stri
 
 // This test checks what the generators need without running them, which .ci/clients does.
 func TestDocumentSuitsClientGenerators(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	d := serveEverything(t, 0).serves.OpenAPI()
 	registry := d.Components.Schemas
@@ -338,6 +342,7 @@ func requireAllMembers(t *testing.T, r huma.Registry, name, object string) {
 }
 
 func TestTemplatedPayloadIsDocumented(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	registry := serve(t, nil).serves.OpenAPI().Components.Schemas
 	const reference = `{"name": "mention", "locale": "de-CH", "data": {"n": 1}, "dataJSON": "{\"n\": 1}",
@@ -361,6 +366,7 @@ func TestTemplatedPayloadIsDocumented(t *testing.T) {
 }
 
 func TestMountedHandlersMatchTheDocument(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	database := health.Server{Pool: health.Pool{Pool: db.Pool}}
@@ -419,6 +425,7 @@ func TestMountedHandlersMatchTheDocument(t *testing.T) {
 }
 
 func TestDocsPageLoadsNoExternalResources(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	index := s.get(t, "/docs")
@@ -440,6 +447,7 @@ func TestDocsPageLoadsNoExternalResources(t *testing.T) {
 }
 
 func TestDocsCanBeSwitchedOff(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { c.Docs = false })
 	for _, target := range []string{"/docs", "/openapi.json", "/docs/swagger-ui.css", "/docs/start.js"} {
@@ -448,6 +456,7 @@ func TestDocsCanBeSwitchedOff(t *testing.T) {
 }
 
 func TestMountedHandlersNeedNoKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
 	for _, target := range []string{"/health", "/livez", "/readyz", "/metrics"} {

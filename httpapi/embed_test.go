@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 var everyScope = []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate}
@@ -63,6 +64,7 @@ func embed(t *testing.T) *server {
 }
 
 func TestNewRejectsInvalidConfig(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	client, hook := new(notifyq.Client), func(*http.Request) (httpapi.Identity, error) { return httpapi.Identity{}, nil }
 	for field, cfg := range map[string]httpapi.Config{
@@ -115,6 +117,7 @@ func TestEmbeddedHandlerIsolatesTenants(t *testing.T) {
 }
 
 func TestEmbeddedHandlerWorksUnderAPrefix(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := embed(t)
 	s.schedule(t, body("idempotencyKey", `"first"`), "X-User", "acme")
@@ -129,6 +132,7 @@ func TestEmbeddedHandlerWorksUnderAPrefix(t *testing.T) {
 }
 
 func TestCrossOriginChangesRequireABearerToken(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := embed(t)
 	pause := func(site, authorization string) testResponse {

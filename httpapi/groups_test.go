@@ -5,9 +5,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestOnlyOperatorsReachGroupsInAllTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	acme, system := bearer(acmeAll), bearer(allSystem)

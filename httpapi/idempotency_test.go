@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSameRequestIsReplayedAndDifferentOneConflicts(t *testing.T) {
@@ -57,6 +58,7 @@ func TestSameRequestIsReplayedAndDifferentOneConflicts(t *testing.T) {
 // Processes with old and new settings of MAX_RETRIES and AMBIGUOUS_POLICY run side by side while a deployment rolls. A
 // client that repeats its request may meet either.
 func TestSameRequestIsReplayedUnderOtherSettings(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	before := serve(t, nil)
 	after := serveOn(t, before.db, func(c *standalone.Config) {
@@ -90,6 +92,7 @@ func TestSameRequestIsReplayedUnderOtherSettings(t *testing.T) {
 }
 
 func TestDelayedRequestIsReplayedLater(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, body("delaySeconds", "60"))
@@ -101,6 +104,7 @@ func TestDelayedRequestIsReplayedLater(t *testing.T) {
 
 // Keys and recipients are compared byte for byte, as in lists. Whitespace around a recipient is trimmed.
 func TestKeysAndRecipientsAreComparedExactly(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for i, pair := range [][2]string{
@@ -119,6 +123,7 @@ func TestKeysAndRecipientsAreComparedExactly(t *testing.T) {
 }
 
 func TestParallelRequestsUnderOneKeyMakeOneJob(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := serve(t, nil)
 	servers := []*server{db, serveOn(t, db.db, nil)}
@@ -146,6 +151,7 @@ func TestParallelRequestsUnderOneKeyMakeOneJob(t *testing.T) {
 }
 
 func TestParallelRequestsUnderAnotherDefaultIsolation(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	cfg := s.db.Pool.Config().Copy()

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // These bodies are rejected before field validation, and nothing is stored.
@@ -147,6 +149,7 @@ func TestInvalidNotificationsAreRejected(t *testing.T) {
 }
 
 func TestRequiredMembersMustNotBeNull(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, c := range []struct{ path, body, rule string }{
@@ -168,6 +171,7 @@ func TestRequiredMembersMustNotBeNull(t *testing.T) {
 }
 
 func TestKelvinSignDoesNotMatchK(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	a := s.post(t, "/notifications", `{"idempotency`+"\u212a"+`ey":"c07",`+body("idempotencyKey", "")[1:])
@@ -177,6 +181,7 @@ func TestKelvinSignDoesNotMatchK(t *testing.T) {
 }
 
 func TestEveryInvalidFieldIsReported(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	p := s.post(t, "/notifications", `{"recipient":1,"priority":"x","delaySeconds":1.5,"zzz":0}`).
@@ -190,6 +195,7 @@ func TestEveryInvalidFieldIsReported(t *testing.T) {
 
 // These payloads must be accepted and stored byte for byte.
 func TestPayloadsAreKeptAsSent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for i, payload := range []string{
@@ -225,6 +231,7 @@ func TestPayloadsAreKeptAsSent(t *testing.T) {
 }
 
 func TestEscapedMemberNamesAreDecoded(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, `{"\u0069dempotencyKey":"k","recip\u0069ent":"u@\u0065xample.test","channel":"EMAIL","payload":1}`+"\n\n\n")
@@ -232,6 +239,7 @@ func TestEscapedMemberNamesAreDecoded(t *testing.T) {
 }
 
 func TestContentTypesThatAreNotJSONAreRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, contentType := range []string{
@@ -265,6 +273,7 @@ func TestContentTypesThatAreNotJSONAreRefused(t *testing.T) {
 }
 
 func TestMalformedBatchesAreRejected(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for text, field := range map[string]string{
@@ -281,6 +290,7 @@ func TestMalformedBatchesAreRejected(t *testing.T) {
 }
 
 func TestBatchResultsKeepRequestOrder(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	first := s.schedule(t, body("idempotencyKey", `"there"`))

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // page is a page as a client sees it.
@@ -60,6 +62,7 @@ func (s *server) fill(t *testing.T, count int, headers ...string) {
 }
 
 func TestSystemPaginationReturnsEachJobOnceDuringInserts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.fill(t, 300)
@@ -91,6 +94,7 @@ func TestSystemPaginationReturnsEachJobOnceDuringInserts(t *testing.T) {
 }
 
 func TestRecipientsAreTakenLiterally(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for i, recipient := range []string{"+15550100", "15550100", "100%", "a_c", "abc"} {
@@ -110,6 +114,7 @@ func TestRecipientsAreTakenLiterally(t *testing.T) {
 }
 
 func TestInvalidQueriesAreRejected(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.fill(t, 10)
@@ -157,6 +162,7 @@ func TestFindJobByIdempotencyKey(t *testing.T) {
 }
 
 func TestExplainReportsWhoPausedAChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	id := s.schedule(t, body(), bearer(acmeAll)...)["id"].(string)
@@ -184,6 +190,7 @@ func TestExplainReportsWhoPausedAChannel(t *testing.T) {
 
 // A caller with access to all tenants finds the key in each of them.
 func TestKeyIsFoundInEveryTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	for _, key := range []string{acmeAll, otherAll, noTenant} {
@@ -197,6 +204,7 @@ func TestKeyIsFoundInEveryTenant(t *testing.T) {
 }
 
 func TestSearchAcceptsListFilters(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, key := range []string{`"1"`, `"2"`, `"3"`} {

@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/users"
 )
@@ -93,6 +94,7 @@ func (s fullServer) caller(t *testing.T) func(pattern string, body io.Reader) *h
 }
 
 func TestEveryRouteStopsReadingWithinTheBudget(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const budget = 128 << 10
 	s, spaces := serveEverything(t, budget), strings.Repeat(" ", 1<<20)
@@ -112,6 +114,7 @@ func TestEveryRouteStopsReadingWithinTheBudget(t *testing.T) {
 }
 
 func TestCallersWithoutAKeyCannotUseUpTheBudget(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveEverything(t, 16<<20)
 	large := strings.Repeat(" ", 1_000_000)
@@ -138,6 +141,7 @@ func TestCallersWithoutAKeyCannotUseUpTheBudget(t *testing.T) {
 }
 
 func TestUnreadResponsesStayWithinAUsersShare(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const budget, requests = 8 << 10, 50
 	s := serveEverything(t, budget)
@@ -150,6 +154,7 @@ func TestUnreadResponsesStayWithinAUsersShare(t *testing.T) {
 }
 
 func TestSlowPublicBodiesCannotOccupyEveryConnection(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveEverything(t, 0)
 	var running sync.WaitGroup
@@ -176,6 +181,7 @@ func TestSlowPublicBodiesCannotOccupyEveryConnection(t *testing.T) {
 
 // Closing the connection would cancel the request, and mail providers do not repeat a one-click unsubscribe.
 func TestPublicRequestIsNotEvictedAfterItsBodyIsRead(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	read, finish := make(chan struct{}), make(chan struct{})
 	s := serveOn(t, dbtest.New(t), func(c *standalone.Config) {
@@ -244,6 +250,7 @@ func crowded(registry huma.Registry, s *huma.Schema, size int) (bodies []string)
 
 // It counts the allocations of the whole process, so it is not parallel.
 func TestLongListOfPreferencesIsRefusedBeforeItIsAllocated(t *testing.T) {
+	level.Slow(t)
 	s, text := serveEverything(t, 0), `{"preferences":[`+repeated("0", 1_000_000)+"]}"
 	status, allocated := s.measure(s.caller(t)("PATCH /me/preferences", strings.NewReader(text)))
 	require.Equal(t, http.StatusBadRequest, status)
@@ -262,6 +269,7 @@ func (s fullServer) measure(r *http.Request) (status, allocated int) {
 
 // It counts the allocations of the whole process, so it is not parallel.
 func TestSystemDecodingAllocatesAFewTimesTheBody(t *testing.T) {
+	level.Slow(t)
 	const size, most = 120 << 10, 10
 	s := serveEverything(t, 0)
 	request := s.caller(t)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -71,6 +72,7 @@ func (s *server) made(t *testing.T, key, recipient string, more ...string) strin
 }
 
 func TestGroupProgressCountsDigestedJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, key := range []string{"1", "2"} {
@@ -129,6 +131,7 @@ func TestJobLifecycleOverHTTP(t *testing.T) {
 }
 
 func TestBulkRetryTakesOldestFirst(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for i := range 5 {
@@ -158,6 +161,7 @@ func TestBulkRetryTakesOldestFirst(t *testing.T) {
 }
 
 func TestOperationsOnUnknownIDs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, id := range []string{
@@ -184,6 +188,7 @@ func TestOperationsOnUnknownIDs(t *testing.T) {
 }
 
 func TestRulesMayNameAChannelThatCoversServedOnes(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { c.Channels = []notifyq.Channel{"PUSH.ios", "PUSH.web"} })
 	require.Contains(t, s.post(t, "/channels/push/pause", "").body, `"channel":"PUSH","paused":true`)
@@ -195,6 +200,7 @@ func TestRulesMayNameAChannelThatCoversServedOnes(t *testing.T) {
 }
 
 func TestPausedChannelsAndReceivers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	require.JSONEq(t, `{"channel":"EMAIL","paused":true}`, s.post(t, "/channels/EMAIL/pause", "").body)
@@ -214,6 +220,7 @@ func TestPausedChannelsAndReceivers(t *testing.T) {
 }
 
 func TestCancelAndRetryRaceWithoutServerErrors(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	id := s.made(t, "1", "ok", "delaySeconds", "60")
@@ -235,6 +242,7 @@ func TestCancelAndRetryRaceWithoutServerErrors(t *testing.T) {
 }
 
 func TestListAndSearchTakeTheSameFilters(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.schedule(t, body("idempotencyKey", `"1"`, "recipient", `"billing@example.com"`))
@@ -258,6 +266,7 @@ func TestListAndSearchTakeTheSameFilters(t *testing.T) {
 }
 
 func TestJobsAreFilteredAndErasedByUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	require.Equal(t, "u1", s.schedule(t, body("user", `"u1"`))["user"])
@@ -276,6 +285,7 @@ func TestJobsAreFilteredAndErasedByUser(t *testing.T) {
 }
 
 func TestBulkCancelNeedsACountFirst(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	id := s.schedule(t, body())["id"].(string)
@@ -289,6 +299,7 @@ func TestBulkCancelNeedsACountFirst(t *testing.T) {
 }
 
 func TestRevealAndErasureNeedTheirScopesAndAreAudited(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const revealer, reason, erase = "revealer-0123456789", `{"reason":"ticket"}`, `{"recipient":"ANN@example.com","reason":"ticket"}`
 	s := serve(t, keys(t, acmeRead+":acme:read+schedule,"+revealer+":acme:reveal,"+operator+":acme:operate"))
@@ -315,6 +326,7 @@ func TestRevealAndErasureNeedTheirScopesAndAreAudited(t *testing.T) {
 }
 
 func TestTenantsCannotReachEachOthersGroups(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	require.Equal(t, http.StatusOK, s.post(t, "/groups/news/pause?tenant=acme", "", bearer(allSystem)...).status)
@@ -327,6 +339,7 @@ func TestTenantsCannotReachEachOthersGroups(t *testing.T) {
 }
 
 func TestHoldsRequireAKeyForAllTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s, job := serve(t, manyKeys(t)), uuid.New()
 	s.db.HoldTenant(t, "acme", job)
@@ -343,6 +356,7 @@ func TestHoldsRequireAKeyForAllTenants(t *testing.T) {
 }
 
 func TestRedriveOverHTTP(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.made(t, "1", "down@example.test", "maxAttempts", "1")

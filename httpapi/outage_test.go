@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func everyCall(id string) []string {
@@ -45,6 +46,7 @@ func (s *server) call(t *testing.T, c string) testResponse {
 
 // If the database never responds, the request timeout ends the wait.
 func TestUnresponsiveDatabaseTimesOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	silent := listenSilently(t)
@@ -88,6 +90,7 @@ func listenSilently(t *testing.T) string {
 }
 
 func TestExhaustedPoolTimesOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	s := serveOn(t, db, nil)
@@ -106,6 +109,7 @@ func TestExhaustedPoolTimesOut(t *testing.T) {
 }
 
 func TestLockedTableTimesOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	s := serveOn(t, db, nil)
@@ -122,6 +126,7 @@ func TestLockedTableTimesOut(t *testing.T) {
 
 // The API respects default_transaction_read_only: writes fail with an explanation, and reads still work.
 func TestReadOnlyDatabaseRejectsWrites(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	open := serveOn(t, db, nil)
@@ -143,6 +148,7 @@ func TestReadOnlyDatabaseRejectsWrites(t *testing.T) {
 
 // Requests that time out waiting for a concurrency slot during an outage must not be blamed on their key's quota.
 func TestOutageReturns503InsteadOf429(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	silent := listenSilently(t)
@@ -165,6 +171,7 @@ func TestOutageReturns503InsteadOf429(t *testing.T) {
 // PostgreSQL parses JSON recursively. The limit of 64 levels must fit in the smallest stack that
 // a role can be given.
 func TestDeepestPayloadFitsSmallestServerStack(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	cfg := db.Pool.Config().Copy()
@@ -180,6 +187,7 @@ func TestDeepestPayloadFitsSmallestServerStack(t *testing.T) {
 
 // A server that is out of connections (53300) counts as unavailable, so the caller should retry.
 func TestConnectionLimitReturns503(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	role := "few_" + db.Schema
@@ -211,6 +219,7 @@ func TestConnectionLimitReturns503(t *testing.T) {
 }
 
 func TestIDMayBeInUpperCase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, body())
@@ -219,6 +228,7 @@ func TestIDMayBeInUpperCase(t *testing.T) {
 
 // Retrying does not fix a bug in this program, and the log must not suggest a network problem.
 func TestUnreadableRowIsNotReportedAsOutage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	id := s.schedule(t, body())["id"].(string)
@@ -240,6 +250,7 @@ func TestUnreadableRowIsNotReportedAsOutage(t *testing.T) {
 }
 
 func TestMissingSchemaReturns503(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	missing := *dbtest.New(t)
 	missing.Schema = "no_such_schema"
@@ -254,6 +265,7 @@ func TestMissingSchemaReturns503(t *testing.T) {
 
 // Neon and Supavisor report an outage as XX000, at the login or in place of a statement's response.
 func TestProxyWithoutABackendReturns503(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	failure := dbtest.Fatal("XX000", "no backend")

@@ -6,9 +6,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantKeyChangesOnlyItsPolicyOverride(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	operator := bearer(allSystem)
@@ -36,6 +39,7 @@ func TestTenantKeyChangesOnlyItsPolicyOverride(t *testing.T) {
 }
 
 func TestInvalidPolicyNamesItsField(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	quiet := func(members string) string { return `{"timeZone":"UTC","quietHours":[{` + members + `}]}` }
@@ -67,6 +71,7 @@ func TestInvalidPolicyNamesItsField(t *testing.T) {
 }
 
 func TestPutNamesWhatItRemoved(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, c := range []struct{ path, whole, part, removed string }{

@@ -9,10 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // Submitted data must not appear in logs, or in the body or headers of an error response.
 func TestSystemNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	const canary = "CANARY"

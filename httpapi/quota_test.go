@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // Two tenants: a greedy one and its neighbour.
@@ -129,6 +130,7 @@ func (u *unread) Write(b []byte) (int, error) {
 }
 
 func TestStalledBodiesStayWithinQuota(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.MaxMemoryBytes = 1 << 20 })
 	text := body("payload", `"`+strings.Repeat("x", 60<<10)+`"`)
@@ -141,6 +143,7 @@ func TestStalledBodiesStayWithinQuota(t *testing.T) {
 }
 
 func TestUnreadResponsesStayWithinQuota(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.MaxMemoryBytes = 16 << 20 })
 	for _, key := range []string{greedy, neighbour} {
@@ -156,6 +159,7 @@ func TestUnreadResponsesStayWithinQuota(t *testing.T) {
 }
 
 func TestSlowBatchesDoNotStarveOthers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBoth(t, nil)
 	became := s.hold(t, 4, "POST /notifications/batch", batchOf(httpapi.MaxBatchBytes-100<<10)).count()
@@ -166,6 +170,7 @@ func TestSlowBatchesDoNotStarveOthers(t *testing.T) {
 
 // A lock slows the calls. Calls waiting for a slot cannot be observed, so the neighbour sends several requests.
 func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBoth(t, nil)
 	s.schedule(t, body(), by(neighbour)...)
@@ -193,6 +198,7 @@ func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
 }
 
 func TestConcurrentRequestsAreLimitedPerKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.MaxRequests = 4; everything(c) })
 	became := s.hold(t, 3, "POST /notifications", "{").count()
@@ -206,6 +212,7 @@ func TestConcurrentRequestsAreLimitedPerKey(t *testing.T) {
 
 // Ordinary concurrency must work with the default limits, even on a slow machine.
 func TestConcurrentCallsSucceedWithDefaultLimits(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveBoth(t, func(c *standalone.Config) { c.Timeout = 5 * time.Minute })
 	s.fill(t, 1000, by(greedy)...)
@@ -227,6 +234,7 @@ func TestConcurrentCallsSucceedWithDefaultLimits(t *testing.T) {
 }
 
 func TestSystemOneConnectionIsEnough(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	cfg := db.Pool.Config().Copy()

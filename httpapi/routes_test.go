@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // access is each key's status on each route, for its own tenant's job, another tenant's, or none. 403* means that the route
@@ -269,6 +270,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 }
 
 func TestSystemEveryRouteEnforcesScopesAndTenants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for kind, keys := range map[string]func(*standalone.Config){"of the settings": manyKeys(t), "stored": storedKeys(manyKeys(t))} {
 		t.Run(kind, func(t *testing.T) {
@@ -349,6 +351,7 @@ func TestAccessTableCoversEveryRoute(t *testing.T) {
 
 // The result depends only on the path, not on the caller or the ID.
 func TestSystemUnsupportedMethodsAreRejectedForEveryKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
 	mux := http.NewServeMux()

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // checkAddress applies the rule of schedule_json, which treats a recipient without an @ as a user ID.
@@ -147,6 +148,7 @@ func memberCases() map[string][]string {
 }
 
 func TestSystemScheduleJSONMatchesHTTP(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	cases := memberCases()
@@ -179,6 +181,7 @@ func TestSystemScheduleJSONMatchesHTTP(t *testing.T) {
 }
 
 func TestScheduleJSONTakesSQLValues(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	var id string
@@ -192,6 +195,7 @@ func TestScheduleJSONTakesSQLValues(t *testing.T) {
 }
 
 func TestScheduleJSONMatchesTheChannelsOfWorkers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { c.Channels = nil })
 	_, err := s.db.Pool.Exec(t.Context(), `insert into `+s.db.Schema+`.workers
@@ -213,6 +217,7 @@ func TestScheduleJSONMatchesTheChannelsOfWorkers(t *testing.T) {
 
 // s.client has no validators, so it stores these recipients as earlier releases did.
 func TestStoredRequestsReplayDespiteNewRecipientRules(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	for _, recipient := range []string{"billing@example,com", "a@example.test, b@example.test", "ann@example.test;"} {
@@ -232,6 +237,7 @@ func fallback(changes ...string) string {
 }
 
 func TestSystemScheduleJSONMatchesHTTPForNestedMembers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	cases, schemas := memberCases(), s.document(t).Components.Schemas
@@ -253,6 +259,7 @@ func TestSystemScheduleJSONMatchesHTTPForNestedMembers(t *testing.T) {
 }
 
 func TestSystemScheduleJSONMatchesHTTPForCombinedOptions(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	content, err := s.client.StoreContent(t.Context(), "shared")
@@ -279,6 +286,7 @@ func TestSystemScheduleJSONMatchesHTTPForCombinedOptions(t *testing.T) {
 }
 
 func TestOptionErrorsNameTheMember(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for want, changes := range map[string][]string{
@@ -297,6 +305,7 @@ func TestOptionErrorsNameTheMember(t *testing.T) {
 }
 
 func TestOptionsReplayAcrossGoHTTPAndSQL(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	payload := json.RawMessage(`{"t":1}`)
@@ -341,6 +350,7 @@ func TestOptionsReplayAcrossGoHTTPAndSQL(t *testing.T) {
 }
 
 func TestOnlyANewRequestReplaces(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	request := func(key string, changes ...string) string {
@@ -368,6 +378,7 @@ func TestOnlyANewRequestReplaces(t *testing.T) {
 }
 
 func TestJobReportsItsOptions(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, body("group", `"g"`, "category", `"c"`, "timeZone", `"UTC"`, "sensitive", "true", "fallback", fallback()))
@@ -381,6 +392,7 @@ func TestJobReportsItsOptions(t *testing.T) {
 }
 
 func TestScheduleJSONKeepsTheSessionTimeZone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	var id, zone string

@@ -22,7 +22,6 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
@@ -190,7 +189,6 @@ func keys(t *testing.T, text string) func(*standalone.Config) {
 }
 
 func TestMain(m *testing.M) {
-	level.Only(quick)
 	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }

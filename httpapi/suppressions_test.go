@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantKeyManagesOnlyItsSuppressions(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	operator := bearer(allSystem)
@@ -39,6 +41,7 @@ func TestTenantKeyManagesOnlyItsSuppressions(t *testing.T) {
 }
 
 func TestSuppressionCSVStaysWithinTheTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); c.RequireReason = true })
 	upload := func(query, file string) testResponse {

@@ -18,9 +18,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemReturns503UntilDatabaseRestarts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	s := serveOn(t, server.New(t), nil)
@@ -41,6 +43,7 @@ func TestSystemReturns503UntilDatabaseRestarts(t *testing.T) {
 }
 
 func TestSystemGeneratedTypeScriptClient(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if _, err := exec.LookPath("openapi-typescript"); err != nil && os.Getenv("CI") == "" {
 		t.Skip("openapi-typescript is not installed")
@@ -94,6 +97,7 @@ func TestSystemGeneratedTypeScriptClient(t *testing.T) {
 }
 
 func TestSystemScheduleJSONMatchesHTTPForRandomRecipients(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	random := rand.New(rand.NewPCG(1, 2))

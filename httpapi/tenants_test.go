@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantLimitsOverHTTP(t *testing.T) {
@@ -51,6 +52,7 @@ func TestTenantLimitsOverHTTP(t *testing.T) {
 }
 
 func TestReservesOverHTTP(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	const path = "/tenants/acme/limits"
@@ -70,6 +72,7 @@ func TestReservesOverHTTP(t *testing.T) {
 }
 
 func TestUsageOverHTTP(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, tenant := range []string{"acme", "bolt"} {
@@ -93,6 +96,7 @@ func TestUsageOverHTTP(t *testing.T) {
 }
 
 func TestResourcesAcceptTheirOwnResponse(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	fax := map[notifyq.Channel]notifyq.Quota{"FAX": {Daily: 1}} // another server's channel
@@ -134,6 +138,7 @@ func TestResourcesAcceptTheirOwnResponse(t *testing.T) {
 }
 
 func TestCapsOverHTTP(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s, acme := serve(t, manyKeys(t)), bearer(acmeAll)
 	s.do(t, http.MethodPut, "/limits/defaults", `{"webhookEndpoints":1,"pausedGroups":1}`, bearer(allSystem)...)
@@ -148,6 +153,7 @@ func TestCapsOverHTTP(t *testing.T) {
 }
 
 func TestImportOverTheCapStoresItsOptOuts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	s.do(t, http.MethodPut, "/limits/defaults", `{"suppressions":1}`, bearer(allSystem)...)
@@ -169,6 +175,7 @@ func TestImportOverTheCapStoresItsOptOuts(t *testing.T) {
 }
 
 func TestTenantListShowsWhatQuotasCount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.do(t, http.MethodPut, "/tenants/acme/limits", `{"quotas":{"SMS":{"daily":5}}}`)

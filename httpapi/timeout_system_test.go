@@ -17,9 +17,11 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemSlowValidationIsNotBlamedOnTheDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const timeout = time.Second
 	db := dbtest.New(t)
@@ -80,6 +82,7 @@ func (*stalledReads) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEnd
 
 // Every release of `notifyq check` reports CRITICAL for this code, and UNKNOWN for overloaded.
 func TestSystemHealthTimeoutIsCriticalAlthoughTheDatabaseResponds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, stalled := dbtest.New(t), new(stalledReads)
 	cfg := db.Pool.Config()

@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const (
@@ -18,6 +19,7 @@ const (
 )
 
 func TestWebhookEndpointIsVisibleOnlyToItsTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, manyKeys(t))
 	acme := bearer(acmeAll)
@@ -54,6 +56,7 @@ func TestWebhookEndpointIsVisibleOnlyToItsTenant(t *testing.T) {
 
 // No worker runs, so the URLs are only parsed.
 func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	require.Equal(t, http.StatusCreated, s.post(t, hooksPath, crmHook).status)
@@ -80,6 +83,7 @@ func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
 }
 
 func TestCreatingAWebhookEndpointNeedsEncryptionKeys(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
@@ -112,6 +116,7 @@ func (s *server) missing(t *testing.T, name string) (count int) {
 
 // Redriving everything at once would exceed the request timeout, and the progress would go unreported.
 func TestReceiverWithALargeBacklogIsEnabledInSeveralRequests(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	s.miss(t, "shop", httpapi.MaxEnabled+10)

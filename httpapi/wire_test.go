@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestUnknownRoutesAndMethodsReturnProblemDetails(t *testing.T) {
@@ -44,6 +45,7 @@ func TestUnknownRoutesAndMethodsReturnProblemDetails(t *testing.T) {
 }
 
 func TestHeadIsGetWithoutABody(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	id := s.made(t, "1", "ok")
@@ -57,6 +59,7 @@ func TestHeadIsGetWithoutABody(t *testing.T) {
 }
 
 func TestEveryResponseHasItsHeaders(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for _, target := range []string{"/notifications", "/nope", "/notifications/x", "/openapi.json", "/docs", "/docs/swagger-ui.css"} {
@@ -88,6 +91,7 @@ func (s *server) raw(t *testing.T, sent string) int {
 }
 
 func TestBodyLimitsApplyRegardlessOfContentLength(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for target, limit := range map[string]int{
@@ -111,6 +115,7 @@ func TestBodyLimitsApplyRegardlessOfContentLength(t *testing.T) {
 
 // An endless body gets a response, and its connection is closed, shortly after the size limit.
 func TestEndlessChunksAreRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", strings.TrimPrefix(s.url, "http://"))
@@ -142,6 +147,7 @@ func TestEndlessChunksAreRefused(t *testing.T) {
 }
 
 func TestBodyFramingIsValidated(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	head := "POST /notifications HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
@@ -159,6 +165,7 @@ func TestBodyFramingIsValidated(t *testing.T) {
 
 // A slow body hits the read timeout and still gets a response.
 func TestSlowBodyGetsAResponse(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	handler, err := standalone.New(standalone.Config{Config: httpapi.Config{Client: s.client}})
@@ -176,6 +183,7 @@ func TestSlowBodyGetsAResponse(t *testing.T) {
 }
 
 func TestPipelinedResponsesAreInOrder(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", strings.TrimPrefix(s.url, "http://"))
@@ -201,6 +209,7 @@ func TestPipelinedResponsesAreInOrder(t *testing.T) {
 
 // A client that disconnects mid-request stores all or nothing, and causes no server error.
 func TestClientDisconnectIsNotAServerError(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
 	for i := range 20 {

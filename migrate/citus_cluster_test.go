@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -56,6 +57,7 @@ func requireDistributed(t *testing.T, pool *pgxpool.Pool, name string) {
 }
 
 func TestCitusClusterCreatesADistributedSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool, name := clusterSchema(t)
 	_, err := migrate.Up(t.Context(), withSetting(t, pool, "citus.enable_schema_based_sharding", "on"), migrate.Options{Schema: name, GrantTo: name})
@@ -64,6 +66,7 @@ func TestCitusClusterCreatesADistributedSchema(t *testing.T) {
 }
 
 func TestCitusClusterDistributesAMigratedSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool, name := clusterSchema(t)
 	_, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: name, GrantTo: name})
@@ -73,6 +76,7 @@ func TestCitusClusterDistributesAMigratedSchema(t *testing.T) {
 }
 
 func TestCitusClusterUpgradesADistributedSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const released = 11
 	pool, name := clusterSchema(t)

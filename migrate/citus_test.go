@@ -7,10 +7,12 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
 func TestSystemSchemaIsTheSameOnCitus(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkCitusUpgrades(t, 0)
 }
@@ -33,6 +35,7 @@ func checkCitusUpgrades(t *testing.T, versions ...int) {
 
 // Citus rejects combined statements. Prepare checks for them, since it accepts only a single statement.
 func TestCitusGetsEachStatementAlone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	conn, err := open(t, dbtest.NewDatabase(t)).Acquire(t.Context())
 	require.NoError(t, err)

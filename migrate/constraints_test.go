@@ -8,10 +8,12 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // The database and the library must accept exactly the same channel names.
 func TestDatabaseChannelsMatchLibrary(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	names := map[string]bool{

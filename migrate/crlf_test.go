@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -33,6 +34,7 @@ func main() {
 // Git can convert line endings on checkout, also in an application's vendor directory. The test builds a program that
 // embeds converted migrations.
 func TestSystemMigrationsWithCRLFLoadUnchanged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	write := func(name string, text []byte) string {

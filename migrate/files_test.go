@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -120,6 +121,7 @@ func TestSchemaPackageKnowsEveryTable(t *testing.T) {
 
 // Like psql -1 -f: the whole script in one message, inside a transaction.
 func TestSQLMakesASchemaThatUpAndValidateAccept(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	text, err := migrate.SQL("")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // functionChanges returns the migration steps that would give the schema exactly the functions in file. It creates them
@@ -96,6 +97,7 @@ a released signature must not be dropped. If you changed a function in a migrati
 }
 
 func TestEveryDifferenceInAFunctionIsFound(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, file := dbtest.New(t), functionFiles(t)
 	for _, edit := range [][2]string{
@@ -118,6 +120,7 @@ func TestEveryDifferenceInAFunctionIsFound(t *testing.T) {
 
 // On a server where PUBLIC cannot execute functions, a role that was granted schedule() also needs its new helpers.
 func TestNewFunctionsGetTheGranteesOfSchedule(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, ctx := dbtest.New(t), t.Context()
 	file, err := os.ReadFile("sql/023_schedule_json.sql")
@@ -150,6 +153,7 @@ func TestNewFunctionsGetTheGranteesOfSchedule(t *testing.T) {
 }
 
 func TestRoleThatOnlySchedulesNeedsNoGrantForReserves(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, ctx := dbtest.New(t), t.Context()
 	file, err := os.ReadFile("sql/032_reserves.sql")

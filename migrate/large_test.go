@@ -13,11 +13,13 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
 // Set NOTIFYQ_MIGRATE_ROWS=10000000 and use -v to measure how long the migration blocks writers.
 func TestSystemLargeOutboxIsMigratedDuringWrites(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	rows := 20_000
 	if given := os.Getenv("NOTIFYQ_MIGRATE_ROWS"); given != "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -22,6 +23,7 @@ const waiting = "waiting for another migration"
 
 // The server releases the lock of a migrator that was killed or lost its connection.
 func TestDeadHolderFreesTheLock(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	holder := hold(t, pool, migrate.LockKey(schema.Default))
@@ -34,6 +36,7 @@ func TestDeadHolderFreesTheLock(t *testing.T) {
 }
 
 func TestWaitForPausedLockHolderTimesOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	hold(t, pool, migrate.LockKey(schema.Default))
@@ -54,6 +57,7 @@ func TestWaitForPausedLockHolderTimesOut(t *testing.T) {
 
 // The host calls Up inside its own migration, on another connection: tern alone would block forever.
 func TestUpDoesNotBlockForeverWhenHostHoldsTernLock(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	holder := hold(t, pool, ternLock)
@@ -75,6 +79,7 @@ func TestUpDoesNotBlockForeverWhenHostHoldsTernLock(t *testing.T) {
 
 // The server rolls back the partial migration, and the next Up reruns it.
 func TestSystemMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	const gate = 4711

@@ -19,7 +19,6 @@ import (
 
 func TestMain(m *testing.M) {
 	migrate.ShortenWaits()
-	level.Only(quick)
 	dbtest.Main(m)
 }
 
@@ -93,6 +92,7 @@ func TestStatusReportsAppliedMigrations(t *testing.T) {
 }
 
 func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t)) // not shared: the fingerprint covers the whole database
 	log := &logged{}
@@ -113,6 +113,7 @@ func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
 
 // The host may run tern too, whose version table has the same name.
 func TestHostsVersionTableIsIgnored(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	exec(t, pool, "create table public.schema_version (version int4 primary key); insert into public.schema_version values (3)")
@@ -127,6 +128,7 @@ func TestHostsVersionTableIsIgnored(t *testing.T) {
 }
 
 func TestSystemTwoSchemasLiveInOneDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	pool := open(t, url)
@@ -173,6 +175,7 @@ func TestBadOptionsAreRefused(t *testing.T) {
 }
 
 func TestDatabaseThatIsNotUTF8IsRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, encoding := range []string{"LATIN1", "SQL_ASCII"} {
 		pool := open(t, dbtest.NewDatabase(t, "encoding '"+encoding+"' lc_collate 'C' lc_ctype 'C'"))
@@ -185,6 +188,7 @@ func TestDatabaseThatIsNotUTF8IsRefused(t *testing.T) {
 }
 
 func TestFrozenDatabaseIsNotMigrated(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	exec(t, open(t, url), "do $$ begin execute format('alter database %%I set default_transaction_read_only = on', current_database()); end $$")

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -73,6 +74,7 @@ func qualify(sql string) string { return strings.ReplaceAll(sql, "@", "notifyq."
 
 // Each object resembles the one that an interrupted upgrade from that release would leave.
 func TestSystemUpgradeRefusesTheApplicationsNames(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, 0)
 	applied := ""
@@ -108,6 +110,7 @@ func TestSystemUpgradeRefusesTheApplicationsNames(t *testing.T) {
 
 // The catalog shows which names the migrations use, so this fails if a new migration has a statement that names.go cannot parse.
 func TestSystemEveryNameOfTheMigrationsIsChecked(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, 0)
 	const record = `
@@ -140,6 +143,7 @@ func TestSystemEveryNameOfTheMigrationsIsChecked(t *testing.T) {
 
 // An online script leaves the version unchanged until its end, so its checks meet the objects of many pending migrations.
 func TestSystemOnlineScriptAcceptsItsOwnObjectsAfterEveryStep(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, 1)
 	steps := strings.Split(upgradeSQL(t, 1, true), stepEnd)
@@ -156,6 +160,7 @@ func TestSystemOnlineScriptAcceptsItsOwnObjectsAfterEveryStep(t *testing.T) {
 }
 
 func TestInstallationResumesBesideHarmlessNames(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, 0)
 	exec(t, pool, `
@@ -173,6 +178,7 @@ func TestInstallationResumesBesideHarmlessNames(t *testing.T) {
 }
 
 func TestSystemInstallationThatSharesNamesStillUpgrades(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, 1)
 	exec(t, pool, "create table notifyq.workers (id serial primary key); create function notifyq.wake(int) returns int return 1")
@@ -192,6 +198,7 @@ func TestSystemInstallationThatSharesNamesStillUpgrades(t *testing.T) {
 }
 
 func TestSystemPsqlChangesNothingAfterARefusal(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if _, err := osexec.LookPath("psql"); err != nil {
 		t.Skip(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // hugeArrays returns JSON arrays whose text exceeds PostgreSQL's limit of 1 GB, so a statement that expands one fails.
@@ -32,6 +33,7 @@ func headersOf(number string, n int) string {
 }
 
 func TestPublishRefusesLongNumbersWithoutExpandingThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	const tooLong = "headers: must have at most 8192 bytes of names and values in total"
@@ -64,6 +66,7 @@ func TestPublishRefusesLongNumbersWithoutExpandingThem(t *testing.T) {
 }
 
 func TestPublishStoresNumbersUpToTheLimit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	const trace = `"traceparent":"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"`
@@ -95,6 +98,7 @@ func scheduleJSON(t *testing.T, db *dbtest.DB, members string) (detail string) {
 }
 
 func TestSchedulingRefusesLongNumbersWithoutExpandingThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	arrays := hugeArrays()
@@ -127,6 +131,7 @@ func TestSchedulingRefusesLongNumbersWithoutExpandingThem(t *testing.T) {
 }
 
 func TestSchedulingStoresNumbersUpToTheLimit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	small := "0." + strings.Repeat("0", 16382) + "1"

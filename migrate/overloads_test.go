@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -61,6 +62,7 @@ func requireUpBesideOverloads(t *testing.T, admin, pool *pgxpool.Pool, role stri
 }
 
 func TestInstallationWorksBesideOverloads(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, harmlessOverloads)
@@ -71,6 +73,7 @@ func TestInstallationWorksBesideOverloads(t *testing.T) {
 }
 
 func TestSystemUpgradeWorksBesideOverloads(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	installInPublic(t, admin, 61)
@@ -92,6 +95,7 @@ func TestSystemUpgradeWorksBesideOverloads(t *testing.T) {
 }
 
 func TestSystemOverloadIsNoEvidenceOfALostVersion(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	installInPublic(t, admin, 59)
@@ -106,6 +110,7 @@ func TestSystemOverloadIsNoEvidenceOfALostVersion(t *testing.T) {
 }
 
 func TestSystemLaterOverloadsBreakNeitherUpNorGrants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	installInPublic(t, admin, 66)
@@ -143,6 +148,7 @@ func functionNames(t *testing.T, pool *pgxpool.Pool, schemaName string) []string
 
 // This fails if a migration looks up a function by its name in a way that names.go does not recognize.
 func TestSystemEveryOverloadIsRefusedOrLeftAlone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	names := functionNames(t, db.Pool, db.Schema)
@@ -170,6 +176,7 @@ func TestSystemEveryOverloadIsRefusedOrLeftAlone(t *testing.T) {
 
 // The application creates each overload after the installation, and a later migration would fail on it or copy its privileges.
 func TestSystemUpgradeRefusesOverloadsThatWouldStopIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, 0)
 	applied := ""

@@ -19,6 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -92,6 +93,7 @@ const hostileDefaultsSQL = `
 	end $$`
 
 func TestSystemUpMigratesThroughAProxyWithItsOwnSettingsAndRole(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		gateway dbtest.Gateway
@@ -126,6 +128,7 @@ func TestSystemUpMigratesThroughAProxyWithItsOwnSettingsAndRole(t *testing.T) {
 }
 
 func TestRoleIsTakenFromTheConnectionString(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	address := dropping.Start(t, dbtest.NewDatabase(t))
 	options := func(text string) string { return "options=" + strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
@@ -142,6 +145,7 @@ func TestRoleIsTakenFromTheConnectionString(t *testing.T) {
 }
 
 func TestSystemIndexBuildBehindAProxyIsLoggedAndTimesOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin := atVersion(t, lastInOneTransaction)
 	_, err := session(t, admin).Exec(t.Context(), "begin isolation level repeatable read; select 1") // a build waits for older snapshots
@@ -160,6 +164,7 @@ func TestSystemIndexBuildBehindAProxyIsLoggedAndTimesOut(t *testing.T) {
 }
 
 func TestSystemPgBouncerInSessionModeMigratesAndKeepsNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		backends int
@@ -183,6 +188,7 @@ func TestSystemPgBouncerInSessionModeMigratesAndKeepsNothing(t *testing.T) {
 }
 
 func TestFailureInSessionModeKeepsNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin := open(t, dbtest.NewDatabase(t))
 	pooler := dbtest.NewPooler(t, urlOf(admin), 2, sessionMode, noReset)
@@ -208,6 +214,7 @@ func TestFailureInSessionModeKeepsNothing(t *testing.T) {
 }
 
 func TestTransactionPoolerRefusesPendingMigrations(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		backends int
@@ -243,6 +250,7 @@ func TestTransactionPoolerRefusesPendingMigrations(t *testing.T) {
 }
 
 func TestPoolerThatCannotServeUpIsRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	opts := migrate.Options{Schema: db.Schema}
@@ -256,6 +264,7 @@ func TestPoolerThatCannotServeUpIsRefused(t *testing.T) {
 }
 
 func TestProxyThatAllowsOneConnectionIsRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin := open(t, dbtest.NewDatabase(t))
 	var logins atomic.Int32
@@ -273,6 +282,7 @@ func TestProxyThatAllowsOneConnectionIsRefused(t *testing.T) {
 }
 
 func TestSystemDirectConnectionNeedsNoSecondOne(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, "create schema notifyq authorization %[1]s; alter role %[1]s connection limit 1", role)
@@ -280,6 +290,7 @@ func TestSystemDirectConnectionNeedsNoSecondOne(t *testing.T) {
 }
 
 func TestSystemExhaustedPoolerDoesNotHangUp(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin := open(t, dbtest.NewDatabase(t))
 	pool := open(t, dbtest.NewPooler(t, urlOf(admin), 1))
@@ -292,6 +303,7 @@ func TestSystemExhaustedPoolerDoesNotHangUp(t *testing.T) {
 
 // This pooler breaks the probe's assumptions: it leaves each client on its backend until the migrations have begun.
 func TestUpStopsWhenItsBackendChangesAfterTheProbe(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin := open(t, dbtest.NewDatabase(t))
 	gateway := dbtest.Gateway{Mover: func() func(string) bool {
@@ -347,6 +359,7 @@ func TestUpToDateSchemaPassesThroughATransactionPooler(t *testing.T) {
 
 // A migration of any release holds the schema's lock for its session.
 func TestGrantsWaitForAMigrationWithoutOccupyingThePooler(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, app := withRole(t)
 	exec(t, admin, "%s", mustSQL(t))
@@ -373,6 +386,7 @@ func TestGrantsWaitForAMigrationWithoutOccupyingThePooler(t *testing.T) {
 
 // A service with short-lived passwords sets them in BeforeConnect.
 func TestUpAsksForAFreshPassword(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	cfg, err := pgxpool.ParseConfig(dbtest.NewDatabase(t))
 	require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -15,6 +16,7 @@ const userTablesSQL = `select count(*) from pg_class c where c.relnamespace = 'n
 	and c.relname like 'user%' and has_table_privilege($1, c.oid, 'select, insert, update, delete')`
 
 func TestSystemUpgradeGivesUsersOnlyToRolesThatNeedThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, _ := withRole(t)
 	exec(t, admin, "%s", upTo(t, 44))
@@ -57,6 +59,7 @@ func TestSystemUpgradeGivesUsersOnlyToRolesThatNeedThem(t *testing.T) {
 }
 
 func TestPublicLosesPrivilegedFunctionsAfterARestoreWithoutPrivileges(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, "%s", mustSQL(t))

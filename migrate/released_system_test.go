@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -24,6 +25,7 @@ const beforeVacuumSettings = 10
 
 // After a collation change, index lookups could miss a receiver, which was then inserted again.
 func TestSystemDuplicateReceiversAreMerged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, `
@@ -39,6 +41,7 @@ func TestSystemDuplicateReceiversAreMerged(t *testing.T) {
 }
 
 func TestSystemCustomVacuumSettingsArePreserved(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const options = `select array_to_string(array_remove(reloptions, 'autovacuum_enabled=off'), ' ') from pg_class where oid = 'notifyq.notifications'::regclass`
 	db := dbtest.New(t)
@@ -59,6 +62,7 @@ func TestSystemCustomVacuumSettingsArePreserved(t *testing.T) {
 
 // A manual VACUUM holds the same lock and may take hours on a large table.
 func TestSystemVacuumSettingsDoNotWaitForAVacuum(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, beforeVacuumSettings)
 	tx, err := pool.Begin(t.Context())
@@ -75,6 +79,7 @@ func TestSystemVacuumSettingsDoNotWaitForAVacuum(t *testing.T) {
 }
 
 func TestSystemErrorNamesViewThatBlocksMigration(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, "create view public.receivers as select name from notifyq.webhook_endpoints")
@@ -85,6 +90,7 @@ func TestSystemErrorNamesViewThatBlocksMigration(t *testing.T) {
 }
 
 func TestSystemUpgradeTruncatesBloatedClaimMarks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, `
@@ -96,6 +102,7 @@ func TestSystemUpgradeTruncatesBloatedClaimMarks(t *testing.T) {
 }
 
 func TestSystemUpgradeLetsOnlyAuditLogWritersErase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for privilege, want := range map[string]string{"insert": "true", "select": "false"} {
 		admin, role, _ := withRole(t)
@@ -108,6 +115,7 @@ func TestSystemUpgradeLetsOnlyAuditLogWritersErase(t *testing.T) {
 }
 
 func TestSystemDownRemovesEverythingAndUpRecreatesIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	pool := open(t, url)

@@ -13,12 +13,14 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
 const rolePassword = "hunter2-canary"
 
 func TestRoleWithoutCreateLeavesNoPartialSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	err := upError(t, pool, migrate.Options{})
@@ -36,6 +38,7 @@ func TestRoleWithoutCreateLeavesNoPartialSchema(t *testing.T) {
 
 // An administrator made the schema; the role may create in it, and nowhere else.
 func TestRoleMigratesInASchemaMadeForIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, "create schema notifyq authorization %s", role)
@@ -77,6 +80,7 @@ func TestRoleWithGrantsWorksAndCreatesNothing(t *testing.T) {
 
 // Runs concurrently, as in a rollout, and again on an up-to-date schema, where only the grants may be missing.
 func TestUpGrants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
@@ -98,6 +102,7 @@ func TestUpGrants(t *testing.T) {
 }
 
 func TestUpMigratesNothingForARoleThatDoesNotExist(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	err := upError(t, pool, migrate.Options{GrantTo: "nobody"})
@@ -107,6 +112,7 @@ func TestUpMigratesNothingForARoleThatDoesNotExist(t *testing.T) {
 }
 
 func TestMissingPrivilegeErrorNamesTable(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
@@ -136,6 +142,7 @@ func TestMissingPrivilegeErrorNamesTable(t *testing.T) {
 }
 
 func TestValidateReportsWhatIsMissing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	validate := func() error { return migrate.Validate(t.Context(), pool, migrate.Options{}) }
@@ -155,6 +162,7 @@ func TestValidateReportsWhatIsMissing(t *testing.T) {
 
 // Old redrives are not pruned, but everything else works.
 func TestValidateAcceptsRoleWithoutDeleteOnRedrives(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	_, err := migrate.Up(t.Context(), admin, migrate.Options{GrantTo: role})
@@ -165,6 +173,7 @@ func TestValidateAcceptsRoleWithoutDeleteOnRedrives(t *testing.T) {
 
 // Validate queries through the caller's pool, which may be behind PgBouncer and in any of pgx's modes.
 func TestValidateWorksInEveryQueryMode(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	for _, mode := range []pgx.QueryExecMode{
@@ -187,6 +196,7 @@ func TestValidateWorksInEveryQueryMode(t *testing.T) {
 
 // A system test tries more settings.
 func TestHostileRoleSettingsHaveNoEffect(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkRoleSetting(t, "search_path = 'other', 'pg_catalog'")
 }
@@ -217,6 +227,7 @@ func checkRoleSetting(t *testing.T, set string) {
 }
 
 func TestErrorsContainNoPassword(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	_, _, pool := withRole(t)
 	noServer := "postgres://app:" + rolePassword + "@127.0.0.1:1/db"
@@ -248,6 +259,7 @@ func withRole(t *testing.T) (admin *pgxpool.Pool, role string, pool *pgxpool.Poo
 }
 
 func TestSQLEndsWithTheGrantsAsComments(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	sql, err := migrate.SQL("other")
 	require.NoError(t, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -18,6 +19,7 @@ func upgradeSQL(t *testing.T, from int, online bool) string {
 }
 
 func TestSystemUpgradeScriptMatchesANewInstallation(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkUpgradeScript(t, 1, true)
 	for _, opts := range []migrate.UpgradeOptions{{From: -1}, {From: schema.Version + 1}, {Online: true}, {From: 1, Schema: "a'"}} {
@@ -45,6 +47,7 @@ func checkUpgradeScript(t *testing.T, from int, online bool) {
 }
 
 func TestUpRestoresALostVersion(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkLostVersion(t, schema.Version, "delete from notifyq.schema_version")
 	checkLostVersion(t, 61, "delete from notifyq.schema_version") // the next migration only replaces a function
@@ -64,6 +67,7 @@ func checkLostVersion(t *testing.T, version int, lose string) {
 }
 
 func TestScriptInstallsInASchemaMadeForTheRole(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, "create schema notifyq; grant usage, create on schema notifyq to %s", role)

@@ -23,6 +23,7 @@ import (
 
 // Only the release check starts from every version. Other runs start from the released ones and the preceding one.
 func TestSystemUpgradeFromEveryVersion(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	releases, err := os.ReadFile("../testdata/released/releases")
 	require.NoError(t, err)
@@ -37,22 +38,26 @@ func TestSystemUpgradeFromEveryVersion(t *testing.T) {
 
 // On Citus, a migration runs the same statements from every version except 0.
 func TestSystemUpgradeOnCitus(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkCitusUpgrades(t, 1, 11, schema.Version-1)
 }
 
 func TestSystemUpgradeScriptInOneTransaction(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkUpgradeScript(t, 11, false)
 }
 
 func TestSystemUpRestoresALostVersionOfAnOlderSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkLostVersion(t, lastInOneTransaction, "delete from notifyq.schema_version")
 	checkLostVersion(t, 11, "update notifyq.schema_version set version = 0") // as an earlier release's failed attempt leaves it
 }
 
 func TestSystemHostileRoleSettingsHaveNoEffect(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	settings := []string{
 		"search_path = 'other', 'public'", "search_path = ''", "statement_timeout = 1", "lock_timeout = 1",
@@ -74,6 +79,7 @@ func TestSystemHostileRoleSettingsHaveNoEffect(t *testing.T) {
 }
 
 func TestSystemConcurrentMigrators(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkConcurrentMigrators(t, 5)
 }
@@ -81,6 +87,7 @@ func TestSystemConcurrentMigrators(t *testing.T) {
 // Every DDL command fails the first time that it runs, and Up is repeated until it succeeds. A command is identified by
 // its query and its position in the transaction.
 func TestSystemUpResumesAfterFailureInAnyCommand(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, `
@@ -113,6 +120,7 @@ func TestSystemUpResumesAfterFailureInAnyCommand(t *testing.T) {
 
 // A killed or cancelled build leaves an invalid index.
 func TestSystemIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, "create table public.other ()")
@@ -163,6 +171,7 @@ func TestSystemIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 
 // A statement waiting for a lock holds a snapshot, which would block the lock holder's CREATE INDEX CONCURRENTLY.
 func TestSystemHolderCanBuildAnIndexConcurrentlyWhileOthersWait(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	exec(t, pool, "create table public.host as select generate_series(1, 1000) as n")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -40,6 +41,7 @@ const files = `
 
 // An upgrade from version 1 runs every later migration. TestSystemUpgradeFromEveryVersion starts from others.
 func TestUpgradedSchemaMatchesNewSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkUpgrade(t, 1)
 }
@@ -80,6 +82,7 @@ func TestEveryTableHasAKey(t *testing.T) {
 
 // Other collations depend on the operating system, whose changes can corrupt an index.
 func TestEveryTextIndexUsesByteOrder(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	const others = `
@@ -92,6 +95,7 @@ func TestEveryTextIndexUsesByteOrder(t *testing.T) {
 
 // A process may be killed after the last step and before the version is written.
 func TestSystemStepsAreIdempotent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, schema.Version)
 	exec(t, pool, "insert into notifyq.claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), gen_random_uuid())")
@@ -105,6 +109,7 @@ func TestSystemStepsAreIdempotent(t *testing.T) {
 
 // Writers queue behind a statement that waits for an exclusive lock, so the migration must yield and retry.
 func TestSystemWaitingMigrationDoesNotBlockWorkers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, "do $$ begin execute format('alter database %%I set deadlock_timeout = 10', current_database()); end $$")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -34,6 +35,7 @@ func smsAfter(d time.Duration) change {
 }
 
 func TestSystemAdvanceEndsEachKindOfWait(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, waitAnHour := range map[string]func(w *world){
 		"due time": func(w *world) {
@@ -82,6 +84,7 @@ func TestSystemAdvanceEndsEachKindOfWait(t *testing.T) {
 }
 
 func TestAdvanceByExactlyOneWindowFreesACategorySlot(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.setPolicy(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: 24 * time.Hour, Drop: true}}})
@@ -93,6 +96,7 @@ func TestAdvanceByExactlyOneWindowFreesACategorySlot(t *testing.T) {
 }
 
 func TestRunDueExpiresJobsAndSendsTheirFallbacks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	id := w.schedule("a", smsAfter(0), func(n *notifyq.Notification) {
@@ -106,6 +110,7 @@ func TestRunDueExpiresJobsAndSendsTheirFallbacks(t *testing.T) {
 
 // The pre-send checks postpone a fallback if another transaction, such as the expiry, has locked its primary.
 func TestRunDueWaitsForAFallbackThatIsCheckedAgain(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.schedule("a", smsAfter(0), func(n *notifyq.Notification) {

@@ -10,10 +10,12 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 func TestDigestBeingBuiltDoesNotOutliveItsGroup(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, stop := range map[string]func(w *world, item uuid.UUID) error{
 		"cancel": func(w *world, _ uuid.UUID) error {
@@ -77,6 +79,7 @@ func (w *world) failEmail(err error) {
 }
 
 func TestPrimaryRetriesWhileItsFallbackIsInQuietHours(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w, now := newWorld(t), time.Now().UTC()
 	w.setPolicy(notifyq.Policy{TimeZone: "UTC", QuietHours: []notifyq.QuietHours{
@@ -98,6 +101,7 @@ func TestPrimaryRetriesWhileItsFallbackIsInQuietHours(t *testing.T) {
 }
 
 func TestPrimaryAndFallbackCountOnceAgainstACategoryLimit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	var err error
@@ -113,6 +117,7 @@ func TestPrimaryAndFallbackCountOnceAgainstACategoryLimit(t *testing.T) {
 }
 
 func TestEstimatedEndIgnoresWaitingFallbacks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	id := w.schedule("a", inGroup("news"), smsAfter(0), func(n *notifyq.Notification) { n.Delay = time.Hour })
@@ -122,6 +127,7 @@ func TestEstimatedEndIgnoresWaitingFallbacks(t *testing.T) {
 }
 
 func TestJobCancelledInFlightIsNotDeadLetteredAfterACrash(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	id := w.schedule("a", inGroup("booking"), func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark })
@@ -139,6 +145,7 @@ func TestJobCancelledInFlightIsNotDeadLetteredAfterACrash(t *testing.T) {
 }
 
 func TestRunDueUsesAQuotasReserve(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	limits := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 2, Reserve: 1}}}
@@ -154,6 +161,7 @@ func TestRunDueUsesAQuotasReserve(t *testing.T) {
 }
 
 func TestRunDuePublishesRequestEvents(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w, events := newWorld(t), &notifyqtest.Publisher{}
 	w.cfg.RequestEvents, w.cfg.Publisher = true, events

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -38,6 +39,7 @@ func (w *world) requireReason(reason string, ids ...uuid.UUID) {
 }
 
 func TestItemsOfOneNightFormOneDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.setPolicy(w.withNight(oneADay(true)))
@@ -62,6 +64,7 @@ func TestItemsOfOneNightFormOneDigest(t *testing.T) {
 }
 
 func TestDropTakesTheWholeBucket(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.setPolicy(oneADay(true))
@@ -73,6 +76,7 @@ func TestDropTakesTheWholeBucket(t *testing.T) {
 }
 
 func TestEachBrowserGetsItsOwnDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	for _, item := range [][2]string{{"a", "phone"}, {"b", "laptop"}, {"c", "phone"}} {

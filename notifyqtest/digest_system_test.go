@@ -16,10 +16,12 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 func TestSystemFullDigestOverflows(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, c := range []struct{ fit, padding int }{{1000, 0}, {64, 65_000}} {
 		w := newWorld(t)
@@ -31,6 +33,7 @@ func TestSystemFullDigestOverflows(t *testing.T) {
 }
 
 func TestSystemItemsWaitForALimitWithoutSlots(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, limit := range map[string]func(w *world){
 		"category": func(w *world) { w.setPolicy(oneADay(false)) },
@@ -61,6 +64,7 @@ func failingWith(err *error) func(context.Context, *notifyq.Delivery) error {
 }
 
 func TestSystemDigestHoldsItsSlotUntilItEnds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.setPolicy(oneADay(true))
@@ -80,6 +84,7 @@ func TestSystemDigestHoldsItsSlotUntilItEnds(t *testing.T) {
 }
 
 func TestSystemDigestThatLostItsSlotIsNotDropped(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.setPolicy(oneADay(true))
@@ -95,6 +100,7 @@ func TestSystemDigestThatLostItsSlotIsNotDropped(t *testing.T) {
 }
 
 func TestSystemItemsWaitForTheQuietHoursOfTheirDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.setPolicy(w.withNight(oneADay(true)))
@@ -108,6 +114,7 @@ func TestSystemItemsWaitForTheQuietHoursOfTheirDigest(t *testing.T) {
 }
 
 func TestSystemItemsWaitForTheirTenantsQuota(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	acme := func(n *notifyq.Notification) { n.Tenant = "acme" }
@@ -141,6 +148,7 @@ func (w *world) runUntil(done func() bool) {
 }
 
 func TestSystemBuildersAndAdmissionsShareALimit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	const recipients, limit = 20, 3
@@ -182,6 +190,7 @@ func TestSystemBuildersAndAdmissionsShareALimit(t *testing.T) {
 }
 
 func TestSystemLockedItemDelaysOnlyItsOwnDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.scheduleItems(3, ownRecipient)

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func hourly(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "post-1", Window: time.Hour} }
@@ -105,6 +106,7 @@ func TestDigestWindowStartsWithItsFirstItem(t *testing.T) {
 }
 
 func TestDigestsAreSeparate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	var err error
@@ -121,6 +123,7 @@ func TestDigestsAreSeparate(t *testing.T) {
 }
 
 func TestLateCommitJoinsTheNextDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.schedule("a", hourly)
@@ -135,6 +138,7 @@ func TestLateCommitJoinsTheNextDigest(t *testing.T) {
 }
 
 func TestDigestOmitsStoppedItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	ctx, op := t.Context(), notifyq.Operation{}
@@ -160,6 +164,7 @@ func TestDigestOmitsStoppedItems(t *testing.T) {
 }
 
 func TestStaleClaimDoesNotCloseTheNextWindow(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.schedule("a", hourly)
@@ -175,6 +180,7 @@ func TestStaleClaimDoesNotCloseTheNextWindow(t *testing.T) {
 }
 
 func TestInterruptedDigestLosesNoItem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, lock := range map[string]string{
 		"an item is locked":             `select from %s.notification_queue where status = 0 for update`,
@@ -223,6 +229,7 @@ func (w *world) number(sql string) (n int) {
 func ownRecipient(n *notifyq.Notification) { n.Recipient = n.IdempotencyKey + "@example.com" }
 
 func TestDigestsShareATransactionAndPrecedeTheOtherItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.scheduleItems(80, func(n *notifyq.Notification) { ownRecipient(n); n.Group = n.IdempotencyKey[:1] })
@@ -237,6 +244,7 @@ func TestDigestsShareATransactionAndPrecedeTheOtherItems(t *testing.T) {
 }
 
 func TestOneRecipientsDigestsCountAgainstEachOther(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.scheduleItems(3, func(n *notifyq.Notification) { n.Digest.Key = n.IdempotencyKey })
@@ -247,6 +255,7 @@ func TestOneRecipientsDigestsCountAgainstEachOther(t *testing.T) {
 }
 
 func TestWorkersBuildOneDigestPerWindow(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	keys := w.scheduleItems(200, func(n *notifyq.Notification) { n.Digest.Key = n.IdempotencyKey[:1] })
@@ -271,6 +280,7 @@ func TestWorkersBuildOneDigestPerWindow(t *testing.T) {
 }
 
 func TestPrepareRendersTheSameItemsInEveryAttempt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
@@ -294,6 +304,7 @@ func TestPrepareRendersTheSameItemsInEveryAttempt(t *testing.T) {
 }
 
 func TestDigestPassesTheChecksAndIsErased(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	item := w.schedule("a", hourly, marketing, inGroup("news"))
@@ -311,6 +322,7 @@ func TestDigestPassesTheChecksAndIsErased(t *testing.T) {
 }
 
 func TestDigestValidation(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.schedule("a", hourly)

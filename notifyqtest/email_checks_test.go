@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/message"
 )
 
@@ -48,6 +49,7 @@ func emailService(useSenders bool, mistake emailMistake) HTTPService {
 }
 
 func TestBrokenEmailProvidersAreCaught(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	run := func(s HTTPService) error {
 		return providerCheck{try: checkEmail}.run(t.Context(), s.Open(t), defaultLimits())

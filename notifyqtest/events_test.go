@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
@@ -43,6 +44,7 @@ func steps(events []notifyq.Event) (all []string) {
 }
 
 func TestRunDuePublishesOrderedEvents(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	publisher := &notifyqtest.Publisher{Answer: func(e notifyq.Event) error {
@@ -69,6 +71,7 @@ func TestRunDuePublishesOrderedEvents(t *testing.T) {
 }
 
 func TestRunDueLeavesOtherTopics(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	publisher := &notifyqtest.Publisher{}
@@ -93,6 +96,7 @@ func TestRunDueLeavesOtherTopics(t *testing.T) {
 }
 
 func TestPublisherGetsItsTopicsWithoutTheEventsOfJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	w := newWorld(t)
 	sender, err := webhook.NewSender(webhook.SenderConfig{})

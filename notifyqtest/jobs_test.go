@@ -8,10 +8,12 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 func TestJobsShowsWhatATransactionHasScheduled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	ctx := t.Context()
 	db := dbtest.New(t)
@@ -60,6 +62,7 @@ func TestJobsShowsWhatATransactionHasScheduled(t *testing.T) {
 }
 
 func TestJobsFindsARecipientKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{

@@ -18,7 +18,6 @@ import (
 
 func TestMain(m *testing.M) {
 	dbtest.ExtendTimeouts()
-	level.Only(quick)
 	dbtest.Main(m)
 }
 
@@ -82,6 +81,7 @@ func TestRunDueCompletesAllJobsInOrder(t *testing.T) {
 
 // A provider that always fails does not count as an outage here, and a day of retries runs at once.
 func TestSystemRunDueDeadLettersJobThatAlwaysFails(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -139,6 +139,7 @@ func TestRunDuePublishesOutcomeEvents(t *testing.T) {
 }
 
 func TestRunDueStopsWhenContextEnds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // reference is a conforming provider with hooks to break it.
@@ -317,6 +318,7 @@ func brokenProviders() map[string]struct {
 }
 
 func TestBrokenProvidersAreCaught(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for what, c := range brokenProviders() {
 		t.Run(what, func(t *testing.T) {
@@ -332,6 +334,7 @@ func TestBrokenProvidersAreCaught(t *testing.T) {
 }
 
 func TestEveryProviderCheckCatchesSomething(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, check := range providerChecks() {
 		found := check.name == "EmailIsComposed" // see TestBrokenEmailProvidersAreCaught

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // memory is a minimal in-memory publisher and receiver that meets the contract.
@@ -115,6 +116,7 @@ func (p plainFunc) Publisher() notifyq.Publisher {
 }
 
 func TestPlainFunctionPasses(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, check := range publisherChecks() {
 		synctest.Test(t, func(t *testing.T) {
@@ -124,6 +126,7 @@ func TestPlainFunctionPasses(t *testing.T) {
 }
 
 func TestChangedHeadersAreCaught(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for want, change := range map[string]func(*memory, *notifyq.Event){
 		"the receiver got the header": func(_ *memory, e *notifyq.Event) { e.Headers = map[string]string{} },
@@ -458,6 +461,7 @@ func poisoned() *broken {
 }
 
 func TestBrokenPublishersAreCaught(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for what, c := range brokenPublishers() {
 		t.Run(what, func(t *testing.T) {
@@ -477,6 +481,7 @@ func TestBrokenPublishersAreCaught(t *testing.T) {
 }
 
 func TestEveryCheckCatchesSomething(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, check := range publisherChecks() {
 		found := false
@@ -491,6 +496,7 @@ func TestEveryCheckCatchesSomething(t *testing.T) {
 }
 
 func TestLeaksAreFound(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	stop := make(chan struct{})
 	left := leaksWithin(20*time.Millisecond, func() {

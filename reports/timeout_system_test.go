@@ -12,11 +12,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
 func TestSystemTimeoutIsBlamedOnlyOnADatabaseThatDoesNotRespond(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	late, cancel := context.WithTimeout(t.Context(), 0)

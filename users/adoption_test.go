@@ -14,11 +14,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
 
 func TestANoticeCanNarrowItsCategorysChannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push, Fallback: sms}, users.Via{Channel: email})
 	a.put(person("ann", "ann@example.com", "+14155550100"), person("ben"))
@@ -52,6 +54,7 @@ func TestANoticeCanNarrowItsCategorysChannels(t *testing.T) {
 }
 
 func TestExplainSaysWhyASelectedFallbackWasNotSent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push, Fallback: sms})
 	a.put(person("ann", "+14155550100"))
@@ -63,6 +66,7 @@ func TestExplainSaysWhyASelectedFallbackWasNotSent(t *testing.T) {
 }
 
 func TestAnUnselectedChannelNeedsNoVariables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
 	a.withFiles(map[string]string{"email": `{{define "subject"}}s{{end}}{{define "text"}}{{.Data.text}}{{end}}`, "sms": `{{.Data.short}}`})
@@ -74,6 +78,7 @@ func TestAnUnselectedChannelNeedsNoVariables(t *testing.T) {
 }
 
 func TestAnEditNotifiesOnlyTheNewlyMentionedUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
@@ -95,6 +100,7 @@ func TestAnEditNotifiesOnlyTheNewlyMentionedUser(t *testing.T) {
 }
 
 func TestALongInboxItemInExtraIsShortened(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, templated := range []bool{false, true} {
 		a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
@@ -125,6 +131,7 @@ func TestALongInboxItemInExtraIsShortened(t *testing.T) {
 }
 
 func TestOpenCanKeepRefusedMailboxesAndStillRemoveDeadDevices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for keep, want := range map[bool][]string{
 		false: {"ann@example.com", "ben@example.com", "phone", "tablet"},

@@ -9,10 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
 func TestAFullInboxCapDoesNotStopEssentialMail(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Delay: time.Minute, UnlessRead: true}), t.Context()
 	limit := func(items int64) {
@@ -53,6 +55,7 @@ func TestAFullInboxCapDoesNotStopEssentialMail(t *testing.T) {
 }
 
 func TestFullCapsDoNotStopALargeEssentialNotice(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: email}, users.Via{Channel: users.Inbox}), t.Context()
 	require.NoError(t, root.queue.Limits().Set(ctx, "acme", notifyq.TenantLimits{Caps: notifyq.Caps{InboxItems: 5, ContentBytes: 1}}, op))

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -56,6 +57,7 @@ func (a *app) unsuppress(address string) {
 }
 
 func TestACategoryStaysOffOnChannelsThatItGains(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", annsMail, annsNumber))
@@ -98,6 +100,7 @@ func TestACategoryStaysOffOnChannelsThatItGains(t *testing.T) {
 }
 
 func TestTurningACategoryOnGivesNoOtherConsent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	via := []users.Via{{Channel: email}, {Channel: sms, OptIn: true}, {Channel: push}}
 	a := newApp(t, via...)
@@ -125,6 +128,7 @@ func TestTurningACategoryOnGivesNoOtherConsent(t *testing.T) {
 }
 
 func TestACategoryStaysOffWhenAnEarlierReleaseTurnsOneChannelOn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", annsMail, annsNumber))
@@ -142,6 +146,7 @@ func TestACategoryStaysOffWhenAnEarlierReleaseTurnsOneChannelOn(t *testing.T) {
 }
 
 func TestRemovingASuppressionResetsOneChannelOfACategoryThatIsOff(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}).tenant("shop")
 	root := *a
@@ -179,6 +184,7 @@ func TestRemovingASuppressionResetsOneChannelOfACategoryThatIsOff(t *testing.T) 
 }
 
 func TestACategoryCanBeImportedAsOff(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ann := newApp(t, users.Via{Channel: email}), person("ann", annsMail)
 	put := func(channel notifyq.Channel, enabled bool) {
@@ -206,6 +212,7 @@ func TestACategoryCanBeImportedAsOff(t *testing.T) {
 }
 
 func TestReplayRestoresTheStateOfAWholeCategory(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(a *app)

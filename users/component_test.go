@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -36,6 +37,7 @@ func TestComponentIsOneModuleUnder10KB(t *testing.T) {
 }
 
 func TestComponentUsesThePagesLanguageAndThenTheUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: "de"}))
@@ -52,6 +54,7 @@ func TestComponentUsesThePagesLanguageAndThenTheUsers(t *testing.T) {
 }
 
 func TestPreferencePageNamesTheSender(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	require.NotContains(t, s.post(s.link(), ""), `class="sender"`)
@@ -66,6 +69,7 @@ func TestPreferencePageNamesTheSender(t *testing.T) {
 }
 
 func TestPreferencePageShowsTheTenantsBrand(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 
@@ -98,6 +102,7 @@ func TestPreferencePageShowsTheTenantsBrand(t *testing.T) {
 }
 
 func TestAChannelThatWaitsIsNotLabelledImmediately(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	for _, c := range []struct {

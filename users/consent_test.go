@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/unsubscribe"
 	"github.com/notifyq/notifyq/users"
 )
@@ -78,6 +79,7 @@ func (a *app) consentEvents() (added, removed int) {
 }
 
 func TestAnOptOutSurvivesItsUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, remove := range map[string]func(root, a *app){
 		"user": func(_, a *app) { a.eraseUser("ann") },
@@ -123,6 +125,7 @@ func TestAnOptOutSurvivesItsUser(t *testing.T) {
 }
 
 func TestAnUnsubscribeOfAPastAddressSurvivesItsUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, remove := range map[string]func(root, a *app){
 		"user": func(_, a *app) { a.eraseUser("ann"); a.eraseUser("bob") },
@@ -149,6 +152,7 @@ func TestAnUnsubscribeOfAPastAddressSurvivesItsUser(t *testing.T) {
 }
 
 func TestAnImportedEntryAppliesToTheUsersWhoHaveItsAddress(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	from, to := newApp(t, users.Via{Channel: email}), newApp(t, users.Via{Channel: email})
 	from.put(person("ann", home))
@@ -163,6 +167,7 @@ func TestAnImportedEntryAppliesToTheUsersWhoHaveItsAddress(t *testing.T) {
 }
 
 func TestARemovalByTimeKeepsAnErasedUsersOptOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", home))
@@ -177,6 +182,7 @@ func TestARemovalByTimeKeepsAnErasedUsersOptOut(t *testing.T) {
 }
 
 func TestAnOptOutAtASharedMailboxIsOneUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root := newApp(t, users.Via{Channel: email})
 	a := root.tenant("acme")
@@ -222,6 +228,7 @@ func TestAnOptOutAtASharedMailboxIsOneUsers(t *testing.T) {
 }
 
 func TestOperatorsFindAndRemoveUsersOptOuts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms}, users.Via{Channel: push})
 	a.put(person("ann", "old@example.com"))
@@ -264,6 +271,7 @@ func TestOperatorsFindAndRemoveUsersOptOuts(t *testing.T) {
 }
 
 func TestAWholeChannelCanBeTurnedOff(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	require.NoError(t, a.SetCategory(t.Context(), "ads", users.Category{Via: []users.Via{{Channel: email, OptIn: true}}}))
@@ -298,6 +306,7 @@ func TestAWholeChannelCanBeTurnedOff(t *testing.T) {
 }
 
 func TestAnImportNeverLiftsAnOptOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, OptIn: true})
 	ids := []string{"ann", "bob", "cat", "dan"}
@@ -323,6 +332,7 @@ func TestAnImportNeverLiftsAnOptOut(t *testing.T) {
 }
 
 func TestAnUnchangedPutLocksNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	ann, bob := person("ann", "Ann <ann@example.com>"), person("bob", "bob@example.com", "+1 415 555 0100")
@@ -354,6 +364,7 @@ func TestAnUnchangedPutLocksNothing(t *testing.T) {
 }
 
 func TestABatchNamesEveryBadUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	all := []users.User{person("good")}
@@ -381,6 +392,7 @@ func (a *app) finishPurge(tenant string) {
 }
 
 func TestUndoOnAnAddressLinkSaysThatAUsersOptOutRemains(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.worker.UnsubscribeURL = "https://example.com/unsubscribe"

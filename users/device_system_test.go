@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -26,6 +27,7 @@ func (a *app) tokens(id string) (all []string) {
 }
 
 func TestSystemANewOwnerGetsNoneOfTheWaitingJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push, Digest: time.Hour}), t.Context()
 	require.NoError(t, a.SetCategory(ctx, "later", users.Category{Via: []users.Via{{Channel: push, Delay: time.Hour}}}))
@@ -47,6 +49,7 @@ func TestSystemANewOwnerGetsNoneOfTheWaitingJobs(t *testing.T) {
 }
 
 func TestSystemANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
 	a.worker.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
@@ -74,6 +77,7 @@ func TestSystemANewOwnerInheritsNoLimitOrUnsubscribe(t *testing.T) {
 }
 
 func TestSystemAnUnsubscribeEndsWithItsOwnersUseOfTheToken(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: push}), t.Context()
 	for tenant, c := range map[string]struct {
@@ -113,6 +117,7 @@ func TestSystemAnUnsubscribeEndsWithItsOwnersUseOfTheToken(t *testing.T) {
 }
 
 func TestSystemATokenHasOneOwnerAfterARace(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	ctx := t.Context()
@@ -132,6 +137,7 @@ func TestSystemATokenHasOneOwnerAfterARace(t *testing.T) {
 }
 
 func TestSystemDeadTokensAreRemoved(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push})
 	acme := a.tenant("acme")
@@ -162,6 +168,7 @@ func TestSystemDeadTokensAreRemoved(t *testing.T) {
 }
 
 func TestSystemRemovingASuppressionRestoresItsDevice(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
 	a.put(person("ann"), person("ben"), person("cy"))
@@ -222,6 +229,7 @@ func (diedAt) Error() string             { return "unregistered" }
 func (d diedAt) InvalidSince() time.Time { return time.Time(d) }
 
 func TestSystemADeathCountsOnlyAfterTheLastRegistration(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push})
 	a.put(person("ann"))
@@ -241,6 +249,7 @@ func TestSystemADeathCountsOnlyAfterTheLastRegistration(t *testing.T) {
 }
 
 func TestSystemAnUnchangedDeviceWaitsForNobody(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -260,6 +269,7 @@ func TestSystemAnUnchangedDeviceWaitsForNobody(t *testing.T) {
 }
 
 func TestSystemTwentyDevicesShareOneFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push, Fallback: email}), t.Context()
 	a.put(person("ann", "ann@example.com"))
@@ -281,6 +291,7 @@ func TestSystemTwentyDevicesShareOneFallback(t *testing.T) {
 }
 
 func TestSystemABrowsersDigestKeepsItsSubscription(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push, Digest: time.Hour})
 	a.put(person("ann"))

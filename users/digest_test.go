@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/templates"
@@ -96,6 +97,7 @@ func (a *app) members(name string) (values []string) {
 }
 
 func TestAChosenDigestLosesNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const link = "https://example.com/KEY/"
 	const card = `"chatwebhook":{"embeds":[{"url":"` + link + `"}]}`
@@ -192,6 +194,7 @@ func TestAChosenDigestOfOneNoticeIsThatNotice(t *testing.T) {
 }
 
 func TestAChosenDigestUsesTheApplicationsOwnSummary(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, email, files{
 		"news/email.tmpl":   oneComment,
@@ -212,6 +215,7 @@ func TestAChosenDigestUsesTheApplicationsOwnSummary(t *testing.T) {
 }
 
 func TestAChosenDigestKeepsWhatAHookAddsToEveryMessage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, sms, nil)
 	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) (err error) {
@@ -235,6 +239,7 @@ func TestAChosenDigestKeepsWhatAHookAddsToEveryMessage(t *testing.T) {
 }
 
 func TestAHookThatRewritesLinksLosesNoneInAChosenDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, push, nil)
 	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
@@ -250,6 +255,7 @@ func TestAHookThatRewritesLinksLosesNoneInAChosenDigest(t *testing.T) {
 }
 
 func TestAHookThatRebuildsEveryPayloadGetsNoSummarySent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, sms, nil)
 	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
@@ -270,6 +276,7 @@ func TestAHookThatRebuildsEveryPayloadGetsNoSummarySent(t *testing.T) {
 }
 
 func TestAHookThatEncodesEveryPayloadGetsNoSummarySent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, push, nil)
 	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
@@ -291,6 +298,7 @@ func TestAHookThatEncodesEveryPayloadGetsNoSummarySent(t *testing.T) {
 }
 
 func TestAHookThatSendsALinkToTheStoredTextLosesNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, push, nil)
 
@@ -315,6 +323,7 @@ func TestAHookThatSendsALinkToTheStoredTextLosesNothing(t *testing.T) {
 }
 
 func TestAChosenDigestKeepsEachItemsEmoji(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const reaction = `{{if eq .Data.text "a"}}👍🏻{{else}}👍🏿{{end}}`
 	a := newDailyApp(t, sms, files{"news/sms.tmpl": `{{range .Items}}{{.Data.text}} {{end}}` + reaction})
@@ -325,6 +334,7 @@ func TestAChosenDigestKeepsEachItemsEmoji(t *testing.T) {
 }
 
 func TestALargeDigestIsSplitOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, email, nil)
 	long := strings.Repeat("word ", 8000) // two such items are stored as shared content
@@ -340,6 +350,7 @@ func TestALargeDigestIsSplitOnce(t *testing.T) {
 }
 
 func TestAChosenDigestIsSentIfOnlyTheHookHasTheTemplates(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, sms, files{"news/sms.tmpl": `{{len .Items}} new notifications: {{range .Items}}{{.Data.text}}{{end}}`})
 	a.notify(news("a", "ann"))
@@ -352,6 +363,7 @@ func TestAChosenDigestIsSentIfOnlyTheHookHasTheTemplates(t *testing.T) {
 }
 
 func TestAChosenDigestEscapesPlainTitlesForTelegram(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const post = `{"title":"v2.1","text":"*KEY*","telegram":{"parse_mode":"MarkdownV2"}}`
 	a := newDailyApp(t, sms, nil)
@@ -362,6 +374,7 @@ func TestAChosenDigestEscapesPlainTitlesForTelegram(t *testing.T) {
 }
 
 func TestAChosenDigestJoinsTheCardsOfEachTemplate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const card = `{{define "markup"}}markdown{{end}}` +
 		`{{define "json"}}{"chatwebhook":{"embeds":[{"title":"New：{{range .Items}}{{.Data.text}} {{end}}"}]}}{{end}}`
@@ -376,6 +389,7 @@ func TestAChosenDigestJoinsTheCardsOfEachTemplate(t *testing.T) {
 }
 
 func TestALargeChosenDigestIsSplitWithoutASearch(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	runs := 0
 	const mail = `{{define "subject"}}Hi{{end}}{{long}}{{define "json"}}{"replyTo":"{{.Data.by}}@example.com"}{{end}}`
@@ -404,6 +418,7 @@ func TestALargeChosenDigestIsSplitWithoutASearch(t *testing.T) {
 }
 
 func TestANoticeWithCopiesJoinsNoChosenDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, email, files{"news/email.tmpl": allComments})
 	a.notify(news("a", "ann"))
@@ -420,6 +435,7 @@ func TestANoticeWithCopiesJoinsNoChosenDigest(t *testing.T) {
 }
 
 func TestARequestedDigestKeepsOnlyCommonCopies(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const copies = `{{define "json"}}{"cc":["{{.Data.text}}@example.com","team@example.com"],"bcc":"{{.Data.text}}@example.org"}{{end}}`
 	for name, sources := range map[string]files{
@@ -444,6 +460,7 @@ func TestARequestedDigestKeepsOnlyCommonCopies(t *testing.T) {
 }
 
 func TestADigestKeepsNoHeaderWithOneItemsCopy(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
 	a.storeInTokyo()
@@ -459,6 +476,7 @@ func TestADigestKeepsNoHeaderWithOneItemsCopy(t *testing.T) {
 }
 
 func TestADigestKeepsItsTemplatesMentions(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const mentions = `{"allowed_mentions":{"roles":["1"]}}`
 	a := newDailyApp(t, "DISCORD", files{
@@ -477,6 +495,7 @@ func TestADigestKeepsItsTemplatesMentions(t *testing.T) {
 }
 
 func TestEachWebhookGetsItsOwnDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	a.restart(nil)
@@ -494,6 +513,7 @@ func TestEachWebhookGetsItsOwnDigest(t *testing.T) {
 }
 
 func TestItemsThatRenderDoNotWaitForTheOthers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, id := range []string{"ann", "bob"} { // only ann has chosen her digest
 		t.Run(id, func(t *testing.T) {
@@ -531,6 +551,7 @@ func TestItemsThatRenderDoNotWaitForTheOthers(t *testing.T) {
 }
 
 func TestADigestThatIsErasedWhileItRendersIsNotSplit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newDailyApp(t, push, nil)
 	a.worker.Prepare = func(ctx context.Context, _ *notifyq.Delivery) error {
@@ -547,6 +568,7 @@ func TestADigestThatIsErasedWhileItRendersIsNotSplit(t *testing.T) {
 }
 
 func TestAChosenDigestNamesItsCategory(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const plain = `{"subject":"Hi","text":"KEY"}`
 	for name, c := range map[string]struct {
@@ -576,6 +598,7 @@ func TestAChosenDigestNamesItsCategory(t *testing.T) {
 }
 
 func TestAPlainDigestIsInItsUsersLanguage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		channel notifyq.Channel
@@ -618,6 +641,7 @@ func TestAPlainDigestIsInItsUsersLanguage(t *testing.T) {
 }
 
 func TestTemplatesInAHookKeepTheirWordsForAPlainDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push, Digest: time.Hour})
 	a.restart(files{

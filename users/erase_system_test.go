@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -38,6 +39,7 @@ func (a *app) requireGone(texts ...string) {
 }
 
 func TestSystemErasingOnlyTheJobsOfAStoredUserWarns(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root := newApp(t, users.Via{Channel: email})
 	a := root.tenant("acme")
@@ -62,6 +64,7 @@ func TestSystemErasingOnlyTheJobsOfAStoredUserWarns(t *testing.T) {
 }
 
 func TestSystemEraseLeavesNothingOfTheUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour},
 		users.Via{Channel: push, Fallback: sms}), t.Context()
@@ -95,6 +98,7 @@ func TestSystemEraseLeavesNothingOfTheUser(t *testing.T) {
 }
 
 func TestSystemEraseSparesAddressesOfOtherUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	jobs := map[string]uuid.UUID{}
@@ -120,6 +124,7 @@ func TestSystemEraseSparesAddressesOfOtherUsers(t *testing.T) {
 }
 
 func TestSystemEraseWaitsForAnOpenNotify(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
@@ -137,6 +142,7 @@ func TestSystemEraseWaitsForAnOpenNotify(t *testing.T) {
 }
 
 func TestSystemNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
@@ -163,6 +169,7 @@ func TestSystemNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
 }
 
 func TestSystemEraseIsRepeatedAfterACallInFlight(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
@@ -187,6 +194,7 @@ func TestSystemEraseIsRepeatedAfterACallInFlight(t *testing.T) {
 }
 
 func TestSystemEraseRecipientRemovesTheContact(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	a.put(person("ann", "zoe-mail@example.com", "+14155550100"))
@@ -198,6 +206,7 @@ func TestSystemEraseRecipientRemovesTheContact(t *testing.T) {
 }
 
 func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, offersDigests)
 	gone, kept := a.tenant("gone-tenant"), a.tenant("kept")
@@ -231,6 +240,7 @@ func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
 }
 
 func TestSystemEraseNamesCopiesInOtherJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t), t.Context()
 	a := root.tenant("acme")
@@ -272,6 +282,7 @@ func TestSystemEraseNamesCopiesInOtherJobs(t *testing.T) {
 }
 
 func TestSystemEraseSaysThatItsSearchForCopiesStopped(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t), t.Context()
 	for range 11 {
@@ -289,6 +300,7 @@ func TestSystemEraseSaysThatItsSearchForCopiesStopped(t *testing.T) {
 
 // A search for an address without jobs would otherwise read the tenant's history.
 func TestSystemEraseAndExportScanNoProviderIDs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	ctx := t.Context()
 	db := dbtest.New(t)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -83,6 +84,7 @@ func TestExplainSaysWhyAUserGotNothing(t *testing.T) {
 }
 
 func TestAUserWithARefusedAddressIsTriedAgain(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
 	a.put(person("ann", home, "+14155550100"))
@@ -106,6 +108,7 @@ func TestAUserWithARefusedAddressIsTriedAgain(t *testing.T) {
 }
 
 func TestExplainFollowsInboxItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox})
 	a.put(person("ann"))
@@ -125,6 +128,7 @@ func TestExplainFollowsInboxItems(t *testing.T) {
 }
 
 func TestExplainPagesThroughNoticesAndOtherJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", home))
@@ -150,6 +154,7 @@ func TestExplainPagesThroughNoticesAndOtherJobs(t *testing.T) {
 }
 
 func TestExplainSaysHowEachPreferenceChanged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, op))
@@ -188,6 +193,7 @@ func TestExplainSaysHowEachPreferenceChanged(t *testing.T) {
 }
 
 func TestListFindsUsersByIDOrAddress(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root := newApp(t)
 	acme := root.tenant("acme")
@@ -225,6 +231,7 @@ func TestListFindsUsersByIDOrAddress(t *testing.T) {
 }
 
 func TestExportHasEverythingAboutOneUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, everyChannel...)
 	a.put(person("ann", "old@example.com"), person("ben", home))
@@ -274,6 +281,7 @@ func TestExportHasEverythingAboutOneUser(t *testing.T) {
 }
 
 func TestExplainFollowsAnItemIntoItsDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true})
 	a.put(person("ann", home))
@@ -300,6 +308,7 @@ func TestExplainFollowsAnItemIntoItsDigest(t *testing.T) {
 }
 
 func TestScheduledItemsDoNotHideWhatHappened(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox})
 	a.put(person("ann"))
@@ -322,6 +331,7 @@ func TestScheduledItemsDoNotHideWhatHappened(t *testing.T) {
 }
 
 func TestARepeatRecordsItsOwnReason(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, OptIn: true})
 	a.put(person("ann"))
@@ -334,6 +344,7 @@ func TestARepeatRecordsItsOwnReason(t *testing.T) {
 }
 
 func TestExportMatchesAddressesByOwnerAndChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	a.put(person("ann", home, "+447400123456"))
@@ -358,6 +369,7 @@ func TestExportMatchesAddressesByOwnerAndChannel(t *testing.T) {
 }
 
 func TestExplainShowsBouncesAndDeadDevices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
 	a.put(person("ann", home))
@@ -382,6 +394,7 @@ func TestExplainShowsBouncesAndDeadDevices(t *testing.T) {
 
 // These types are aliases, so only their comments can show the fields.
 func TestGoDocShowsTheFieldsOfEveryAlias(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	all, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
 	require.NoError(t, err)

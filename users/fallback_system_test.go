@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -49,6 +50,7 @@ func (a *app) explain(id uuid.UUID) string {
 }
 
 func TestSystemAFallbackIsSentOnlyIfEveryDeviceFails(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for tokens, want := range map[string]struct{ atOnce, atDeadline bool }{
 		"dead ok dead2":           {},
@@ -79,6 +81,7 @@ func TestSystemAFallbackIsSentOnlyIfEveryDeviceFails(t *testing.T) {
 }
 
 func TestSystemAFallbackWaitsForADeviceThatIsHeld(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	ctx := t.Context()
 	for name, c := range map[string]struct {
@@ -123,6 +126,7 @@ func TestSystemAFallbackWaitsForADeviceThatIsHeld(t *testing.T) {
 
 // The two transactions end their jobs as two workers would.
 func TestSystemDevicesThatFailAtOnceStartTheFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, first := range []int{0, 1} {
 		a, ctx := withDevices(t, users.Via{Channel: push, Fallback: sms}, "one", "two"), t.Context()
@@ -154,6 +158,7 @@ func TestSystemDevicesThatFailAtOnceStartTheFallback(t *testing.T) {
 }
 
 func TestSystemAFallbackGoesToEveryDevice(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := withDevices(t, users.Via{Channel: email, Fallback: push, FallbackAfter: 10 * time.Minute}, "dead", "ok", "ok2"), t.Context()
 	jobs := a.notify(news("a", "ann")).Jobs
@@ -176,6 +181,7 @@ func TestSystemAFallbackGoesToEveryDevice(t *testing.T) {
 }
 
 func TestSystemARefusedDeviceLeavesItsPlaceToTheNext(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for via, want := range map[users.Via][]string{
 		{Channel: push, Fallback: sms}:   {"dead [a]", "ok [a]"},
@@ -202,6 +208,7 @@ func TestSystemARefusedDeviceLeavesItsPlaceToTheNext(t *testing.T) {
 }
 
 func TestSystemNoDeviceIsRedrivenAfterTheFallbackHasStarted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := withDevices(t, users.Via{Channel: push, Fallback: sms}, "dead", "dead2"), t.Context()
 	jobs := a.notify(news("a", "ann")).Jobs
@@ -214,6 +221,7 @@ func TestSystemNoDeviceIsRedrivenAfterTheFallbackHasStarted(t *testing.T) {
 }
 
 func TestSystemRetentionKeepsThePrimaryOfEveryDevicesFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := withDevices(t, users.Via{Channel: email, Fallback: push}, "ok2")
 	a.worker.RateLimits = []notifyq.RateLimit{{Max: 1, Window: 24 * time.Hour, Channel: push}}
@@ -233,6 +241,7 @@ func TestSystemRetentionKeepsThePrimaryOfEveryDevicesFallback(t *testing.T) {
 }
 
 func TestSystemFallbackOfADeletedDeviceJobFails(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := withDevices(t, users.Via{Channel: push, Fallback: sms, FallbackAfter: 10 * time.Minute}, "ok", "dead")
 	first := a.job(a.notify(news("a", "ann")).Jobs[0])

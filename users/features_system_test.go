@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/fcm"
 	"github.com/notifyq/notifyq/providers/slack"
@@ -34,6 +35,7 @@ func (a *app) unsubscribe(address, category string) {
 }
 
 func TestSystemAnOptOutOutlivesItsAddress(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	a := root.tenant("acme")
@@ -86,6 +88,7 @@ func TestSystemAnOptOutOutlivesItsAddress(t *testing.T) {
 }
 
 func TestSystemAnOptInSparesAnotherPastOwnersOptOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", "desk@example.com"))
@@ -98,6 +101,7 @@ func TestSystemAnOptInSparesAnotherPastOwnersOptOut(t *testing.T) {
 }
 
 func TestSystemARepeatedUnsubscribeOutlastsAnEarlierOptIn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	ids := []string{"past", "erased", "taken", "not-hers"}
@@ -120,6 +124,7 @@ func TestSystemARepeatedUnsubscribeOutlastsAnEarlierOptIn(t *testing.T) {
 }
 
 func TestSystemWorkersApplyAKeptOptOutOfAllCategories(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Delay: time.Minute})
 	a.put(person("ann", "old@example.com"))
@@ -133,6 +138,7 @@ func TestSystemWorkersApplyAKeptOptOutOfAllCategories(t *testing.T) {
 }
 
 func TestSystemEraseDoesNotTrustAReplica(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	a.put(person("ann", "ann@example.com"))
@@ -147,6 +153,7 @@ func TestSystemEraseDoesNotTrustAReplica(t *testing.T) {
 }
 
 func TestSystemADeletedCategoryKeepsChoicesAndReplays(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email, Delay: time.Hour, OptIn: true}), t.Context()
 	a.put(person("in", "in@example.com"), person("out", "out@example.com"), person("never", "never@example.com"))
@@ -169,6 +176,7 @@ func TestSystemADeletedCategoryKeepsChoicesAndReplays(t *testing.T) {
 }
 
 func TestSystemCapsLimitUsersAndInboxItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	limit := func(caps notifyq.Caps) {
@@ -201,6 +209,7 @@ func TestSystemCapsLimitUsersAndInboxItems(t *testing.T) {
 }
 
 func TestSystemTheInboxCapNeitherBlocksNorCountsEachNotice(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root := newApp(t, users.Via{Channel: users.Inbox})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -241,6 +250,7 @@ func TestSystemTheInboxCapNeitherBlocksNorCountsEachNotice(t *testing.T) {
 }
 
 func TestSystemEssentialMailNeedsNoUnsubscribeLink(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: sms, Fallback: email}), t.Context()
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
@@ -262,6 +272,7 @@ func TestSystemEssentialMailNeedsNoUnsubscribeLink(t *testing.T) {
 }
 
 func TestSystemANoticesOptionsWorkWithEveryKindOfChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Minute, Delay: time.Minute}, users.Via{Channel: push, Fallback: sms}).tenant("acme")
 	var all []string
@@ -297,6 +308,7 @@ func TestSystemANoticesOptionsWorkWithEveryKindOfChannel(t *testing.T) {
 }
 
 func TestSystemRealProvidersAcceptWhatNotifyBuilds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t), t.Context()
 	checks := map[notifyq.Channel]func(json.RawMessage) error{

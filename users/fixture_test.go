@@ -19,7 +19,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -34,7 +33,6 @@ func TestMain(m *testing.M) {
 		"a node takes its snapshot when the transaction first reaches it": {"TestRetractAndNotifyTakeTurns"},
 	})
 	dbtest.ExtendTimeouts()
-	level.Only(quick)
 	dbtest.Main(m)
 }
 

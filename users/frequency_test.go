@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // The zones skip or repeat 00:00, 02:00 or half an hour, and Samoa skipped 30 December 2011.
 func TestEveryDateHasOneDigestWhenClocksChange(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, name := range []string{"Europe/Berlin", "America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe", "Pacific/Apia"} {
 		for _, clock := range []string{"00:00", "01:30", "02:15", "08:00", "23:30"} {
@@ -46,6 +49,7 @@ func FuzzParseDigestTime(f *testing.F) {
 }
 
 func TestThePageSavesOnlyTheTimingThatChanged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email, OfferDigestAt: "Friday 17:00"}, Via{Channel: sms, OfferQuietHours: true})
 	stored := func() string {
@@ -75,6 +79,7 @@ func TestThePageSavesOnlyTheTimingThatChanged(t *testing.T) {
 }
 
 func TestABrowserChangesItsUsersTiming(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email, OfferDigestAt: "08:00", OfferQuietHours: true})
 	token := s.token("ann")

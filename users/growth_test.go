@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // newGrowingSite is newSite for a test that counts what the server reads.
@@ -42,6 +43,7 @@ select (pg_stat_get_xact_blocks_fetched(indrelid) + sum(pg_stat_get_xact_blocks_
 }
 
 func TestMarkingReadsOnlyTheMarkedItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newGrowingSite(t, Via{Channel: Inbox})
 	s.fill(5000, time.Now().Add(-time.Hour))
@@ -78,6 +80,7 @@ func TestMarkingReadsOnlyTheMarkedItems(t *testing.T) {
 }
 
 func TestARefusalAtTheInboxCapIsRepeatedWithoutACount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newGrowingSite(t, Via{Channel: Inbox})
 	s.move("bob", "bob@example.com")
@@ -122,6 +125,7 @@ func (s *site) prolongRefusal() {
 }
 
 func TestItemsThatWereRolledBackRefuseNobody(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	s.fill(300, time.Now().Add(-time.Hour))
@@ -145,6 +149,7 @@ func TestItemsThatWereRolledBackRefuseNobody(t *testing.T) {
 }
 
 func TestAnEssentialNoticeFindsRoomThatAnotherProcessHasFreed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
 	s.fill(300, time.Now().Add(-time.Hour))
@@ -168,6 +173,7 @@ func TestAnEssentialNoticeFindsRoomThatAnotherProcessHasFreed(t *testing.T) {
 }
 
 func TestARefusalAtTheInboxCapEnds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var caps inboxCaps
@@ -185,6 +191,7 @@ func TestARefusalAtTheInboxCapEnds(t *testing.T) {
 }
 
 func TestASmallInboxCapHasRoomAsSoonAsAnItemIsGone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	require.NoError(t, s.root.Limits().Set(s.ctx, "acme", notifyq.TenantLimits{Caps: notifyq.Caps{InboxItems: 1}}, byTest))
@@ -200,6 +207,7 @@ func TestASmallInboxCapHasRoomAsSoonAsAnItemIsGone(t *testing.T) {
 }
 
 func TestSetTimingSkipsFinishedJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, tenant := range []string{"", "acme"} {
 		t.Run("tenant="+tenant, func(t *testing.T) {
@@ -269,6 +277,7 @@ func (s *site) finishJobs(n int) {
 }
 
 func TestMarkingLocksItemsInTheOrderOfARetraction(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if dbtest.OnCitus(t) {
 		t.Skip("the nodes hold the locks")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestATokenOpensOnlyItsUsersInbox(t *testing.T) {
@@ -46,6 +47,7 @@ func TestATokenOpensOnlyItsUsersInbox(t *testing.T) {
 }
 
 func TestTokenKeysSeparateCopiesAndSpareLinks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	link, unkeyed := s.link(), s.token("ann")
@@ -82,6 +84,7 @@ func TestTokenKeysSeparateCopiesAndSpareLinks(t *testing.T) {
 }
 
 func TestInvalidCredentialsAreRefusedAndNeverLogged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	token, link := s.token("ann"), strings.TrimPrefix(s.link(), siteURL+pagePath)
@@ -124,6 +127,7 @@ func TestInvalidCredentialsAreRefusedAndNeverLogged(t *testing.T) {
 }
 
 func TestATokenExpiresAfterItsLifetime(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	for given, want := range map[time.Duration]time.Duration{0: time.Hour, time.Second: time.Second, day: day} {
@@ -172,6 +176,7 @@ func FuzzCredential(f *testing.F) {
 }
 
 func TestBadRequestsNameTheirField(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	const mark, patch, id = "POST /me/inbox/mark", "PATCH /me/preferences", `"01890000-0000-7000-8000-000000000001"`
@@ -218,6 +223,7 @@ func TestBadRequestsNameTheirField(t *testing.T) {
 }
 
 func TestOnlyListedOriginsMayReadResponses(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	const allow = "Access-Control-Allow-Origin"
@@ -239,6 +245,7 @@ func TestOnlyListedOriginsMayReadResponses(t *testing.T) {
 }
 
 func TestAnOutageIsNotAnInvalidCredential(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	token, link := s.token("ann"), s.link()

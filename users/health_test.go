@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -47,6 +48,7 @@ func (a *app) explainFailure() string {
 }
 
 func TestAnExpiryInQuietHoursIsNoIncident(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	nights := []notifyq.QuietHours{{From: night.From, Until: night.Until}}
 	for name, c := range map[string]struct {
@@ -95,6 +97,7 @@ func TestAnExpiryInQuietHoursIsNoIncident(t *testing.T) {
 }
 
 func TestOneFailingWebhookIsNoIncidentButManyAre(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat})
 	acme := c.tenant("acme")
@@ -117,6 +120,7 @@ func TestOneFailingWebhookIsNoIncidentButManyAre(t *testing.T) {
 }
 
 func TestASharedProviderThatFailsForTwoUsersIsAnIncident(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.answer(email, func() error { return notifyq.Permanent(errors.New("unknown sender")) })
@@ -135,6 +139,7 @@ func TestASharedProviderThatFailsForTwoUsersIsAnIncident(t *testing.T) {
 }
 
 func TestOneWebhooksExpiriesInAnOutageAreAnIncident(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat})
 	c.setPolicy(notifyq.Policy{ExpireAfter: time.Hour})
@@ -165,6 +170,7 @@ func (a *app) startWorker() *notifyq.Worker {
 }
 
 func TestJobsThatWaitForOneWebhookAreNoIncident(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, behavior := range []string{"revoked", "missing", "broken", "throttled"} {
 		t.Run(behavior, func(t *testing.T) {
@@ -191,6 +197,7 @@ func TestJobsThatWaitForOneWebhookAreNoIncident(t *testing.T) {
 }
 
 func TestAWorkerCountsIsolatedFailures(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat, OfferQuietHours: true})
 	c.setPolicy(notifyq.Policy{TimeZone: tokyo, ExpireAfter: time.Hour})

@@ -14,12 +14,14 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
 
 func TestHooksThatAreSetAfterAttachRunInOrder(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, callsEarlier := range map[string]bool{"replaced": false, "wrapped": true} {
 		t.Run(name, func(t *testing.T) {
@@ -62,6 +64,7 @@ func TestHooksThatAreSetAfterAttachRunInOrder(t *testing.T) {
 }
 
 func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	stages := core.Of(&a.worker).Users
@@ -82,6 +85,7 @@ func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
 }
 
 func TestAProgramCanCallTheHooksThatAttachSets(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
 		"news/email.tmpl": {Data: []byte(`{{define "subject"}}{{.Data.text}}{{end}}{{define "text"}}t{{end}}`)},
@@ -124,6 +128,7 @@ func TestAProgramCanCallTheHooksThatAttachSets(t *testing.T) {
 }
 
 func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
@@ -165,6 +170,7 @@ func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {
 }
 
 func TestAClientWithoutTemplatesBlamesTheWholePayload(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	payload, err := templates.Payload("news", "", json.RawMessage(`{}`))
@@ -189,6 +195,7 @@ func TestAClientWithoutTemplatesBlamesTheWholePayload(t *testing.T) {
 }
 
 func TestOptInAppliesAfterAnUnknownUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, OptIn: true})
 	a.put(person("ann", "ann@example.com"))

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 var inboxOnly = Via{Channel: Inbox}
@@ -49,6 +50,7 @@ func TestAnItemAppearsWhenItsTransactionCommits(t *testing.T) {
 }
 
 func TestInboxAndPreferencesWorkWithEveryDriver(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly, Via{Channel: email})
 	s.tell("a", "b")
@@ -113,6 +115,7 @@ func TestEachStateImpliesTheEarlierOnes(t *testing.T) {
 }
 
 func TestPagesListEachItemOnceAndCountsStopAt100(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	s.fill(250, time.Now().Add(-time.Hour))
@@ -137,6 +140,7 @@ func TestPagesListEachItemOnceAndCountsStopAt100(t *testing.T) {
 }
 
 func TestMarkingAllSparesAnOlderItemThatCommitsLate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	s.tell("first")
@@ -156,6 +160,7 @@ func TestMarkingAllSparesAnOlderItemThatCommitsLate(t *testing.T) {
 }
 
 func TestOthersCannotMarkAnItem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	s.fill(101, time.Now())
@@ -176,6 +181,7 @@ func TestOthersCannotMarkAnItem(t *testing.T) {
 }
 
 func TestReadingAnItemStopsItsEmailAndFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly, Via{Channel: email, Fallback: sms, Delay: time.Minute, UnlessRead: true})
 	jobs := s.tell("read", "archived", "unread again", "seen")
@@ -197,6 +203,7 @@ func TestReadingAnItemStopsItsEmailAndFallback(t *testing.T) {
 }
 
 func TestOnlyAChannelWithUnlessReadIsStopped(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly, Via{Channel: email, UnlessRead: true}, Via{Channel: sms})
 	s.tell("read")
@@ -228,6 +235,7 @@ func (s *site) failOnce(err error, read ...string) {
 }
 
 func TestReadingAnItemStopsARetryOrAStartedFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly, Via{Channel: email, Fallback: sms, UnlessRead: true})
 	retried := s.tell("retried")[0]
@@ -242,6 +250,7 @@ func TestReadingAnItemStopsARetryOrAStartedFallback(t *testing.T) {
 }
 
 func TestADigestOmitsReadItemsAndItsRetryIsTheSame(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, early := range map[string]bool{"after an early read": true, "without one": false} {
 		t.Run(name, func(t *testing.T) {
@@ -263,6 +272,7 @@ func TestADigestOmitsReadItemsAndItsRetryIsTheSame(t *testing.T) {
 }
 
 func TestADigestOfReadItemsIsCancelled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly, Via{Channel: email, Digest: time.Hour, UnlessRead: true})
 	jobs := s.tell("a", "b")
@@ -272,6 +282,7 @@ func TestADigestOfReadItemsIsCancelled(t *testing.T) {
 }
 
 func TestRunDeletesItemsAfterTheirLastJobsRetention(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly, Via{Channel: email, Delay: 10 * day})
 	s.tell("delayed")

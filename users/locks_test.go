@@ -42,6 +42,7 @@ func grouped(group, key string, to ...string) users.Notice {
 }
 
 func TestUnrelatedNoticesNeverWait(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	for _, tenant := range []string{"acme", "globex"} {
@@ -70,6 +71,7 @@ func TestUnrelatedNoticesNeverWait(t *testing.T) {
 }
 
 func TestRelatedNoticesWaitInABulkTransaction(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}), t.Context()
 	a.put(person("ann"), person("ben"))
@@ -101,6 +103,7 @@ func TestRelatedNoticesWaitInABulkTransaction(t *testing.T) {
 }
 
 func TestFurtherPagesCannotStarveARetraction(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}), t.Context()
 	a.put(person("ann"), person("ben"), person("cy"))
@@ -125,6 +128,7 @@ func TestFurtherPagesCannotStarveARetraction(t *testing.T) {
 
 // The server's lock table has room for about 10,000 locks of all transactions.
 func TestSystemOneTransactionTakesManyNotices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}), t.Context()
 	a.put(person("ann"))

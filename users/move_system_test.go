@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/unsubscribe"
 	"github.com/notifyq/notifyq/users"
@@ -105,6 +106,7 @@ func (m *move) divideAgain(t *testing.T) {
 }
 
 func TestSystemOldDatabaseRefusesAMovedTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	ctx := t.Context()
 	m := newMove(t)
@@ -148,6 +150,7 @@ func TestSystemOldDatabaseRefusesAMovedTenant(t *testing.T) {
 }
 
 func TestSystemLateComplaintOfAMovedTenantStopsNoOther(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	m := newMove(t)
 
@@ -165,6 +168,7 @@ func TestSystemLateComplaintOfAMovedTenantStopsNoOther(t *testing.T) {
 }
 
 func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	m := newMove(t)
 	old := servePublic(m.from)
@@ -228,6 +232,7 @@ func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 }
 
 func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	m := newMove(t)
 	old := servePublic(m.from)

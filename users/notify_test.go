@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -157,6 +158,7 @@ func TestAReplayIgnoresWhatHasChanged(t *testing.T) {
 }
 
 func TestConcurrentRepeatsNotifyOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
@@ -192,6 +194,7 @@ func TestConcurrentRepeatsNotifyOnce(t *testing.T) {
 }
 
 func TestLocalTimesFollowEachUsersZone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	sunday := func(month time.Month) time.Time { // the month's next last Sunday, when Europe changes its clocks
@@ -227,6 +230,7 @@ func TestLocalTimesFollowEachUsersZone(t *testing.T) {
 }
 
 func TestReplaceCancelsOnlyEarlierNotices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms, Fallback: email})
 	a.put(person("ann", "ann@example.com", "+14155550100"), person("ben", "ben@example.com"), person("cy"))
@@ -240,6 +244,7 @@ func TestReplaceCancelsOnlyEarlierNotices(t *testing.T) {
 }
 
 func TestAnInboxItemCannotShowStoredContent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
 	a.put(person("ann", "ann@example.com"))
@@ -256,6 +261,7 @@ func TestAnInboxItemCannotShowStoredContent(t *testing.T) {
 }
 
 func TestALongTextReachesEveryChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms}, users.Via{Channel: push}, users.Via{Channel: users.Inbox})
 	a.put(person("ann", "ann@example.com"), person("ben", "+12025550123"), person("li"))

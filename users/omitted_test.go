@@ -12,10 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
 func TestAnItemThatItsDigestOmitsIsCancelled(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true}), t.Context()
 	a.worker.RequestEvents = true
@@ -62,6 +64,7 @@ func TestAnItemThatItsDigestOmitsIsCancelled(t *testing.T) {
 }
 
 func TestAnOmittedItemStaysCancelledAfterARestore(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true})
 	a.put(person("ann", home))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/providers/apns"
@@ -116,6 +117,7 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 }
 
 func TestOpenGivesEveryProcessItsValidators(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	fake, mail := notifyq.ProviderConfig{Name: "fake", Provider: new(notifyqtest.Provider)}, tracing.Provider(new(smtp.Provider), tracing.Config{})
@@ -189,6 +191,7 @@ func TestAnAppSendsWorkingLinksAndIsMeasured(t *testing.T) {
 }
 
 func TestAnAppSendsOnlyToAllowedRecipients(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	app := openApp(t, dbtest.New(t), func(s *users.Setup, _ *users.Declaration) { s.Worker.AllowedRecipients = []string{"@example.com"} })
 	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com"), person("ben", "ben@example.com")))
@@ -207,6 +210,7 @@ func TestAnAppSendsOnlyToAllowedRecipients(t *testing.T) {
 }
 
 func TestOpenKeepsTheApplicationsHooks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	var validated, resolved string
@@ -241,6 +245,7 @@ func mustMember(t *testing.T, object []byte, name string) json.RawMessage {
 }
 
 func TestARestartKeepsAnOperatorsChange(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, ctx := dbtest.New(t), t.Context()
 	var app *users.App
@@ -285,6 +290,7 @@ func TestARestartKeepsAnOperatorsChange(t *testing.T) {
 }
 
 func TestDeclaredExpiryIsStoredOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	for _, after := range []time.Duration{0, time.Hour, time.Hour, 0} {
@@ -297,6 +303,7 @@ func TestDeclaredExpiryIsStoredOnce(t *testing.T) {
 }
 
 func TestCategoryChangesAreAuditedOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, ctx := dbtest.New(t), t.Context()
 	var starts errgroup.Group
@@ -323,6 +330,7 @@ func TestCategoryChangesAreAuditedOnce(t *testing.T) {
 }
 
 func TestMisspelledNamesGetAWarning(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
 	a.put(person("ann", "ann@example.com"))
@@ -388,6 +396,7 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 }
 
 func TestOpenNamesTheValuesThatItLoses(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	type edit = func(*users.Declaration)
 	same := func(*users.Declaration) {}
@@ -444,6 +453,7 @@ func TestOpenNamesTheValuesThatItLoses(t *testing.T) {
 }
 
 func TestReplacingACategoryOrUserNamesWhatItRemoved(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	app := openApp(t, dbtest.New(t))
 	ctx, warnings := app.Queue.WithWarnings(t.Context())
@@ -458,6 +468,7 @@ func TestReplacingACategoryOrUserNamesWhatItRemoved(t *testing.T) {
 }
 
 func TestMountWorksBesideTheApplicationsRoutes(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	app := openApp(t, dbtest.New(t))
 	own := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })

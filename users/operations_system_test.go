@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -54,6 +55,7 @@ func (a *app) unreachable() map[string]string {
 }
 
 func TestSystemARedriveFollowsWhatHasChanged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, window := range map[string]time.Duration{"jobs": 0, "digests": time.Minute} {
 		t.Run(name, func(t *testing.T) {
@@ -105,6 +107,7 @@ func TestSystemARedriveFollowsWhatHasChanged(t *testing.T) {
 }
 
 func TestSystemAnArchiveHasTheUserAndTheVariables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	ids := names("zoe-", 10) // enough to share large data
@@ -154,6 +157,7 @@ type endpoints map[string]*notifyqtest.Publisher
 func (e endpoints) Publisher(url string, _ []string) (notifyq.Publisher, error) { return e[url], nil }
 
 func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	sent, outbox := endpoints{"https://acme.example": {}, "https://bolt.example": {}}, &notifyqtest.Publisher{}
@@ -222,6 +226,7 @@ func (b *batcher) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []
 }
 
 func TestSystemBatchesThatFailOverKeepEachUsersMessage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	require.NoError(t, a.queue.Policies().Set(ctx, "news", notifyq.Policy{Unsubscribe: true}, op))
@@ -264,6 +269,7 @@ func TestSystemBatchesThatFailOverKeepEachUsersMessage(t *testing.T) {
 }
 
 func TestSystemAJobFromSQLFollowsItsUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root := newApp(t, users.Via{Channel: sms, Fallback: email})
 	a := root.tenant("acme")
@@ -285,6 +291,7 @@ func TestSystemAJobFromSQLFollowsItsUser(t *testing.T) {
 }
 
 func TestSystemPausesHoldTheJobsOfNotices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Minute}, users.Via{Channel: push, Fallback: sms}), t.Context()
 	a, all := root.tenant("acme"), []string{"ann", "ben"}
@@ -320,6 +327,7 @@ func TestSystemPausesHoldTheJobsOfNotices(t *testing.T) {
 }
 
 func TestSystemSplittingAShardKeepsOnlyItsTenantsUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Minute}, users.Via{Channel: push}), t.Context()
 	for _, name := range []string{"kept", "zoe-"} {

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -307,6 +308,7 @@ func (in *interleaving) end() error {
 }
 
 func TestSystemTheSameTwoCallsNeverDeadlock(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	retractsWhatBothNotified := []string{
@@ -347,6 +349,7 @@ func TestSystemTheSameTwoCallsNeverDeadlock(t *testing.T) {
 
 // A wait would be a deadlock for transactions that change several users in opposite orders.
 func TestDifferentChoicesAndItemsOfAUserDoNotWait(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	open, other := s.caller(0), s.caller(1)
@@ -361,6 +364,7 @@ func TestDifferentChoicesAndItemsOfAUserDoNotWait(t *testing.T) {
 }
 
 func TestBothReadTheInboxAndThenRetractAGroupOfSeveralUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	require.NoError(t, s.Put(s.ctx, User{ID: "ben"}))
@@ -380,6 +384,7 @@ func TestBothReadTheInboxAndThenRetractAGroupOfSeveralUsers(t *testing.T) {
 }
 
 func TestAFailedCheckForWarningsLeavesTheTransactionUsable(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	s.caller(0).run(s.qualify(`lock table @tenant_limits`))
@@ -391,6 +396,7 @@ func TestAFailedCheckForWarningsLeavesTheTransactionUsable(t *testing.T) {
 }
 
 func TestSystemANoticeWaitsOnlyForItsKeyOrGroup(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	code := headlineFor("code", "ann")
@@ -421,6 +427,7 @@ func (s *site) submit(request, body string, header ...string) error {
 const optOutForm = "action=save&was=news+EMAIL&wasFrequency=news+EMAIL+weekly"
 
 func TestAnOptOutWaitsForNeitherTimingNorNotices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	page := "POST " + s.link()
@@ -452,6 +459,7 @@ func TestAnOptOutWaitsForNeitherTimingNorNotices(t *testing.T) {
 }
 
 func TestThePageStoresAnOptOutWhileItsTimingWaits(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	page := "POST " + s.link()
@@ -473,6 +481,7 @@ func TestThePageStoresAnOptOutWhileItsTimingWaits(t *testing.T) {
 }
 
 func TestErasureWaitsForAnOpenChangeOfTiming(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newBusySite(t)
 	open := s.caller(0)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/ses"
 	"github.com/notifyq/notifyq/providers/twilio"
 	"github.com/notifyq/notifyq/templates"
@@ -45,6 +46,7 @@ func (a *app) withFiles(files map[string]string) *bytes.Buffer {
 }
 
 func TestAMissingFileHoldsBackOnlyItsChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push})
 	log := a.withFiles(map[string]string{"sms": "{{.Data.text}}"})
@@ -78,6 +80,7 @@ func TestAMissingFileHoldsBackOnlyItsChannel(t *testing.T) {
 }
 
 func TestAStaleTranslationGivesWayToTheDefaultLanguage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: users.Inbox})
 	log := a.withFiles(map[string]string{"sms": "{{.Data.text}}", "sms.de": "{{.Data.old}}", "inbox": "{{.Data.text}}", "inbox.de": "{{.Data.old}}"})
@@ -95,6 +98,7 @@ func TestAStaleTranslationGivesWayToTheDefaultLanguage(t *testing.T) {
 }
 
 func TestTheDefaultLanguageKeepsItsReadersLocale(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const source = `{{money "USD" 4900}} on {{.Date "short date" "2030-03-05"}}`
 	const want = "US$49.00 on March 5, 2030"
@@ -111,6 +115,7 @@ func TestTheDefaultLanguageKeepsItsReadersLocale(t *testing.T) {
 }
 
 func TestAVariableThatTheDefaultLanguageNeedsIsRefusedForEveryAudience(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms, Fallback: push})
 	a.put(person("ann", "+12025550123"), users.User{ID: "ben", Locale: "de"})
@@ -127,6 +132,7 @@ func TestAVariableThatTheDefaultLanguageNeedsIsRefusedForEveryAudience(t *testin
 }
 
 func TestOneUsersDataHoldsBackNobodyElse(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: users.Inbox})
 	const own = `https://a.example/{{index .Data.links .User.ID}}`
@@ -140,6 +146,7 @@ func TestOneUsersDataHoldsBackNobodyElse(t *testing.T) {
 }
 
 func TestOneUsersInvalidItemHoldsBackNobodyElse(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox})
 	a.withFiles(map[string]string{"inbox": `{{define "title"}}{{.User.Name}}{{end}}{{define "url"}}{{.Data.text}}{{end}}`})
@@ -150,6 +157,7 @@ func TestOneUsersInvalidItemHoldsBackNobodyElse(t *testing.T) {
 }
 
 func TestOneUsersInvalidMessageHoldsBackNobodyElse(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.withFiles(map[string]string{"email": `{{define "subject"}}{{.User.Name}}{{end}}{{define "text"}}t{{end}}`})
@@ -166,6 +174,7 @@ func TestOneUsersInvalidMessageHoldsBackNobodyElse(t *testing.T) {
 }
 
 func TestASensitiveNoticeSurvivesAStaleTranslationAndAMissingFile(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push})
 	a.withFiles(map[string]string{"sms": "{{.Data.text}}", "sms.de": "{{.Data.old}}"})
@@ -180,6 +189,7 @@ func TestASensitiveNoticeSurvivesAStaleTranslationAndAMissingFile(t *testing.T) 
 }
 
 func TestAPlainNoticeSkipsAChannelWithoutAPayload(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push})
 	var err error
@@ -197,6 +207,7 @@ func TestAPlainNoticeSkipsAChannelWithoutAPayload(t *testing.T) {
 }
 
 func TestNotifyWarnsOfAMessageThatCannotFit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push}, users.Via{Channel: sms}, users.Via{Channel: "BROWSER"})
 	ben := person("ben", "+12025550124")
@@ -230,6 +241,7 @@ func TestNotifyWarnsOfAMessageThatCannotFit(t *testing.T) {
 }
 
 func TestNotifyWarnsOfTheChannelsThatItLeftOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push}, users.Via{Channel: email, Delay: time.Hour})
 	a.put(person("ann", home, "+12025550123"))

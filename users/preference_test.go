@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -73,6 +74,7 @@ func TestAChoiceOverridesTheDefaultUnlessTheCategoryIsEssential(t *testing.T) {
 }
 
 func TestRefusedPreferencesChangeNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email}, Via{Channel: notifyq.ChannelPush})
 	off := Preference{Category: "NEWS", Channel: email}
@@ -135,6 +137,7 @@ func TestTheAPIThePageAndOneClickChangeOneRecord(t *testing.T) {
 }
 
 func TestAnOldLinkStopsMailToTheNewAddress(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email, Fallback: sms})
 	s.policy(notifyq.Policy{Unsubscribe: true})
@@ -152,6 +155,7 @@ func TestAnOldLinkStopsMailToTheNewAddress(t *testing.T) {
 }
 
 func TestAnAddressLinkFollowsTheUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	s.policy(notifyq.Policy{Unsubscribe: true})
@@ -183,6 +187,7 @@ func TestAnAddressLinkFollowsTheUser(t *testing.T) {
 }
 
 func TestOptingInLiftsOnlyTheCategorysUnsubscribe(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const unsubscribe = notifyq.SuppressionUnsubscribe
 	s := newSite(t, Via{Channel: email})
@@ -217,6 +222,7 @@ func TestOptingInLiftsOnlyTheCategorysUnsubscribe(t *testing.T) {
 }
 
 func TestAFallbackNeedsItsOwnPreference(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email, Fallback: sms, Delay: time.Minute})
 	require.Equal(t, email, s.preference(sms).FallbackFor)
@@ -227,6 +233,7 @@ func TestAFallbackNeedsItsOwnPreference(t *testing.T) {
 }
 
 func TestAStalePageKeepsALaterOptOut(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email}, Via{Channel: sms})
 	s.choose(email, false)
@@ -236,6 +243,7 @@ func TestAStalePageKeepsALaterOptOut(t *testing.T) {
 }
 
 func TestALinkOutlivesItsChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: sms})
 	require.NoError(t, s.all.SetCategory(s.ctx, "other", Category{Via: []Via{{Channel: sms}}}))
@@ -245,6 +253,7 @@ func TestALinkOutlivesItsChannel(t *testing.T) {
 }
 
 func TestThePageShowsTextAsTextAndNothingPersonal(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	require.NoError(t, s.all.SetCategory(s.ctx, "news", Category{Title: `"><script>alert(1)</script>`, Via: []Via{{Channel: email}}}))
@@ -271,6 +280,7 @@ func TestThePageShowsTextAsTextAndNothingPersonal(t *testing.T) {
 }
 
 func TestThePageIsInTheUsersLanguage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email, Fallback: notifyq.ChannelSMS}, Via{Channel: "TEAM_CHAT"})
 	inFrench := func(request, body string) string { return s.do(request, body, "Accept-Language", "fr").Body.String() }
@@ -298,6 +308,7 @@ func TestThePageIsInTheUsersLanguage(t *testing.T) {
 }
 
 func TestThePageTurnsAChannelOff(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email}, Via{Channel: sms})
 	page := s.post(s.link(), "action=save&was=*+EMAIL&was=*+SMS&on=*+SMS&was=news+EMAIL&on=news+EMAIL")
@@ -313,6 +324,7 @@ func TestThePageTurnsAChannelOff(t *testing.T) {
 }
 
 func TestTurningOffTheLastChannelTurnsOffTheCategory(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	bell := func(s *site, channel string) {
 		w := s.call(s.token("ann"), "PATCH /me/preferences", `{"preferences": [{"category": "NEWS", "channel": "`+channel+`", "enabled": false}]}`)

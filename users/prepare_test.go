@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -20,6 +21,7 @@ var unreadFiles = map[string]string{
 }
 
 func TestJobsThatShareStatementsGetTheirOwnUsersResults(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, UnlessRead: true})
 	a.withFiles(unreadFiles)
@@ -48,6 +50,7 @@ func TestJobsThatShareStatementsGetTheirOwnUsersResults(t *testing.T) {
 }
 
 func TestALockedJobDoesNotDelayTheUnreadCountsOfOthers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
 	a.withFiles(unreadFiles)

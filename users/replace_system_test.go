@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -26,6 +27,7 @@ func replacement(key string, to ...string) users.Notice {
 }
 
 func TestSystemALateCallOfAReplacedNoticeAddsOnlyInboxItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, firstPage := range []string{"unknown", "no-address", "ben"} {
 		t.Run(firstPage, func(t *testing.T) {
@@ -44,6 +46,7 @@ func TestSystemALateCallOfAReplacedNoticeAddsOnlyInboxItems(t *testing.T) {
 }
 
 func TestSystemReplacementsOfAGroupTakeTurns(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newBooking(t, users.Via{Channel: email}), t.Context()
 	a.notify(replacement("v1", "ann"))
@@ -70,6 +73,7 @@ func TestSystemReplacementsOfAGroupTakeTurns(t *testing.T) {
 }
 
 func TestSystemAnOldSnapshotCannotAddToAReplacedNotice(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newBooking(t, users.Via{Channel: email}), t.Context()
 	a.notify(replacement("v1", "ann"))
@@ -84,6 +88,7 @@ func TestSystemAnOldSnapshotCannotAddToAReplacedNotice(t *testing.T) {
 }
 
 func TestSystemRetentionKeepsTheOrderOfReplacements(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const day = 24 * time.Hour
 	a := newBooking(t, users.Via{Channel: email, Delay: 10 * day})
@@ -105,6 +110,7 @@ func TestSystemRetentionKeepsTheOrderOfReplacements(t *testing.T) {
 }
 
 func TestSystemARefusedReplacementCancelsNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newBooking(t, users.Via{Channel: email})
 	a.notify(replacement("v1", "ann"))

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -91,6 +92,7 @@ func (a *app) queueMail(name, text string, n notifyq.Notification) notifyq.Job {
 }
 
 func TestReplayBillsJobsOnTheDayTheyWereSent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	fallback := &notifyq.Fallback{Channel: sms, Recipient: "+15550100100", Payload: json.RawMessage(`{"text":"fallback"}`)}
@@ -122,6 +124,7 @@ func TestReplayBillsJobsOnTheDayTheyWereSent(t *testing.T) {
 }
 
 func TestReplayReadsOnlyTheStatusOfAVendorsLog(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	log := "Reference,Subject,Status\n"
@@ -139,6 +142,7 @@ func TestReplayReadsOnlyTheStatusOfAVendorsLog(t *testing.T) {
 }
 
 func TestReplayDoesNotRepeatAnUnknownOutcome(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, requestEvents := range []bool{true, false} {
 		a, root := newRestorable(t)
@@ -172,6 +176,7 @@ func TestReplayDoesNotRepeatAnUnknownOutcome(t *testing.T) {
 }
 
 func TestReplayFindsTheItemsOfADigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	item := notifyq.Notification{Digest: &notifyq.Digest{Window: time.Minute}}
@@ -199,6 +204,7 @@ func TestReplayFindsTheItemsOfADigest(t *testing.T) {
 }
 
 func TestLateDigestIsListedAtItsCreationTime(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, _ := newRestorable(t)
 	item := notifyq.Notification{Digest: &notifyq.Digest{Window: time.Minute}}
@@ -212,6 +218,7 @@ func TestLateDigestIsListedAtItsCreationTime(t *testing.T) {
 }
 
 func TestReplayKeepsImportedOptOuts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	out, back := person("out", "out@x.test"), person("back", "back@x.test")
@@ -232,6 +239,7 @@ func TestReplayKeepsImportedOptOuts(t *testing.T) {
 }
 
 func TestReplayKeepsTheLatestChoice(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, restoreEvents := range []bool{true, false} {
 		a, root := newRestorable(t)
@@ -267,6 +275,7 @@ func TestReplayKeepsTheLatestChoice(t *testing.T) {
 }
 
 func TestReplayErasesOnlyOlderData(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	erase := func(id string) {
@@ -304,6 +313,7 @@ func TestReplayErasesOnlyOlderData(t *testing.T) {
 }
 
 func TestReplayPurgesNoTenantThatHasReturned(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	schedule := func(tenant string) {
@@ -329,6 +339,7 @@ func TestReplayPurgesNoTenantThatHasReturned(t *testing.T) {
 }
 
 func TestReplayUsesOnlyTodaysSendsOfABudget(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	require.NoError(t, root.SetBudget(t.Context(), email, notifyq.Budget{Daily: 3}, op))
@@ -347,6 +358,7 @@ func TestReplayUsesOnlyTodaysSendsOfABudget(t *testing.T) {
 }
 
 func TestReplayLeavesExpiredItemsOutOfADigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	require.NoError(t, root.Policies().Set(t.Context(), "code", notifyq.Policy{ExpireAfter: time.Minute}, op))
@@ -368,6 +380,7 @@ func TestReplayLeavesExpiredItemsOutOfADigest(t *testing.T) {
 }
 
 func TestReplayOfOlderEventsStoresNoErasedName(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)
 	a.put(person("gone-1", "gone-1@x.test"), person("gone-2", "gone-2@x.test"))
@@ -429,6 +442,7 @@ func groupNews(key, group string, delay time.Duration, to ...string) users.Notic
 }
 
 func TestReplayKeepsRetractedNoticesGone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, rival, root := newRestorableInbox(t)
 	a.worker.RequestEvents = false
@@ -465,6 +479,7 @@ func TestReplayKeepsRetractedNoticesGone(t *testing.T) {
 }
 
 func TestReplayKeepsCancelledItemsGone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableInbox(t)
 	a.notify(groupNews("shown", "sale", 0, "ann"))
@@ -485,6 +500,7 @@ func TestReplayKeepsCancelledItemsGone(t *testing.T) {
 }
 
 func TestReplayKeepsRemovedContactsGone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, rival, root := newRestorableTenants(t, users.Via{Channel: email}, users.Via{Channel: push})
 	a.put(person("ann", "ann-old@x.test"), person("bob", "bob@x.test"), person("cy", "shared@x.test"), person("di", "shared@x.test"))
@@ -524,6 +540,7 @@ func TestReplayKeepsRemovedContactsGone(t *testing.T) {
 }
 
 func TestRemovalsWriteNoEventsByDefault(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	a.write(a.Client)

@@ -14,11 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
 
 func TestSystemWaitingJobsUseTheCurrentAddressAndPreference(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com"))
@@ -36,6 +38,7 @@ func TestSystemWaitingJobsUseTheCurrentAddressAndPreference(t *testing.T) {
 }
 
 func TestSystemQuietHoursUseTheCurrentZone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
 	now, err := notifyqtest.Now(ctx, a.pool, a.db.Schema)
@@ -59,6 +62,7 @@ func TestSystemQuietHoursUseTheCurrentZone(t *testing.T) {
 }
 
 func TestSystemEveryKindOfJobLosesAClearedZone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Hour}, users.Via{Channel: push, Fallback: sms})
 	ann := person("ann", "ann@example.com", "+14155550100")
@@ -86,6 +90,7 @@ func TestSystemEveryKindOfJobLosesAClearedZone(t *testing.T) {
 }
 
 func TestSystemAWorkerRefusesASecondAttach(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	a.Attach(&a.worker)
@@ -94,6 +99,7 @@ func TestSystemAWorkerRefusesASecondAttach(t *testing.T) {
 }
 
 func TestSystemADigestSurvivesAnAddressChange(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
 	a.put(person("ann", "shared@example.com"), person("ben", "shared@example.com"))
@@ -106,6 +112,7 @@ func TestSystemADigestSurvivesAnAddressChange(t *testing.T) {
 }
 
 func TestSystemSensitiveAndUnknownJobsNeverMove(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
@@ -123,6 +130,7 @@ func TestSystemSensitiveAndUnknownJobsNeverMove(t *testing.T) {
 }
 
 func TestSystemOnlyAMissingContactStartsTheFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms, Fallback: email, FallbackAfter: time.Hour})
 	ids := []string{"erased", "kept", "off", "removed"}
@@ -142,6 +150,7 @@ func TestSystemOnlyAMissingContactStartsTheFallback(t *testing.T) {
 }
 
 func TestSystemAPrepareHookSetAfterAttachSeesEveryJob(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.worker.Prepare = func(context.Context, *notifyq.Delivery) error { return notifyq.Skip("muted") }
@@ -172,6 +181,7 @@ func (b batching) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []
 }
 
 func TestSystemABatchMixesRenderedAndPlainJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	provider := batching{a.provider, new(atomic.Int32)}
@@ -204,6 +214,7 @@ func TestSystemABatchMixesRenderedAndPlainJobs(t *testing.T) {
 }
 
 func TestSystemALoginCodeDoesNotWaitForCategories(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", "ann@example.com"))
@@ -217,6 +228,7 @@ func TestSystemALoginCodeDoesNotWaitForCategories(t *testing.T) {
 }
 
 func TestSystemAnotherSpellingOfACategoryKeepsItsDefault(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, OptIn: true})
 	a.put(person("ann", "ann@example.com"))
@@ -230,6 +242,7 @@ func TestSystemAnotherSpellingOfACategoryKeepsItsDefault(t *testing.T) {
 }
 
 func TestSystemAttachKeepsTheApplicationsHooks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers}
@@ -258,6 +271,7 @@ func TestSystemAttachKeepsTheApplicationsHooks(t *testing.T) {
 }
 
 func TestSystemAPolicyCoversAUsersSubchannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
 	now, err := notifyqtest.Now(ctx, a.pool, a.db.Schema)
@@ -280,6 +294,7 @@ func TestSystemAPolicyCoversAUsersSubchannels(t *testing.T) {
 }
 
 func TestSystemALimitDropsNoPartOfASplitDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Hour})
 	limit := notifyq.CategoryLimit{Max: 1, Window: 24 * time.Hour, Drop: true}
@@ -305,6 +320,7 @@ func TestSystemALimitDropsNoPartOfASplitDigest(t *testing.T) {
 }
 
 func TestSystemAnAddressChangeMakesOneDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	// A step with an at sign is Ann's new address, and any other is a notice.
 	for name, c := range map[string]struct {
@@ -356,6 +372,7 @@ func TestSystemAnAddressChangeMakesOneDigest(t *testing.T) {
 }
 
 func TestSystemDigestsOfDevicesKeysAndTenantsStayApart(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push, Digest: time.Hour}, users.Via{Channel: email, Digest: time.Hour})
 	other := a.tenant("other")

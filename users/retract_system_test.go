@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -38,6 +39,7 @@ func (a *app) answer(channel notifyq.Channel, result func() error) {
 }
 
 func TestSystemAnUnsentDigestOmitsRetractedItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
 	a.put(person("ann", "ann@example.com"))
@@ -55,6 +57,7 @@ func TestSystemAnUnsentDigestOmitsRetractedItems(t *testing.T) {
 }
 
 func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email, Digest: time.Minute}), t.Context()
 	stops := map[string]func(name string) (int, error){
@@ -127,6 +130,7 @@ func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
 }
 
 func TestSystemAnOpenRetractionCountsADueDigestWithoutLockingIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
 	a.put(person("ann", annMail))
@@ -149,6 +153,7 @@ func TestSystemAnOpenRetractionCountsADueDigestWithoutLockingIt(t *testing.T) {
 }
 
 func TestSystemARetractedJobGetsNoFurtherAttempt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push, Fallback: sms}, users.Via{Channel: email})
 	a.put(person("ann", "+14155550100"), person("ben", "ben@example.com"))
@@ -177,6 +182,7 @@ func TestSystemARetractedJobGetsNoFurtherAttempt(t *testing.T) {
 }
 
 func TestSystemTheBadgeIsCountedAtTheFirstAttempt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push, Delay: time.Minute})
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
@@ -211,6 +217,7 @@ func TestSystemTheBadgeIsCountedAtTheFirstAttempt(t *testing.T) {
 }
 
 func TestSystemARetractionCountsNoFallbacks(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := withDevices(t, users.Via{Channel: email, Fallback: push}, "one", "two", "three")
 	a.notify(news("a", "ann"))
@@ -219,6 +226,7 @@ func TestSystemARetractionCountsNoFallbacks(t *testing.T) {
 }
 
 func TestSystemARetractionWorksWithAPoolOfOne(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, ctx := dbtest.New(t), t.Context()
 	cfg := db.Pool.Config()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func (s *site) send(n Notice) Result {
@@ -85,6 +86,7 @@ func TestRetractTakesANoticeBackForGood(t *testing.T) {
 }
 
 func TestRetractByGroup(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
 	s.move("ben", "ben@example.com")
@@ -112,6 +114,7 @@ func TestRetractByGroup(t *testing.T) {
 }
 
 func TestRetractAndNotifyTakeTurns(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
 	s.move("ben", "ben@example.com")
@@ -165,6 +168,7 @@ func TestRetractAndNotifyTakeTurns(t *testing.T) {
 }
 
 func TestItemsAreSelectedByKeyGroupAndCategory(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	require.NoError(t, s.all.SetCategory(s.ctx, "chat", Category{Via: []Via{{Channel: Inbox}}}))
@@ -214,6 +218,7 @@ func TestItemsAreSelectedByKeyGroupAndCategory(t *testing.T) {
 }
 
 func TestANoticeMayHaveNoUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})
 	job := s.send(inGroup("g", "a", "ann")).Jobs[0]
@@ -229,6 +234,7 @@ func TestANoticeMayHaveNoUsers(t *testing.T) {
 }
 
 func TestASensitiveNoticeIsComparedByAKeyedHash(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: sms})
 	s.move("ben", "ben@example.com")
@@ -249,6 +255,7 @@ func TestASensitiveNoticeIsComparedByAKeyedHash(t *testing.T) {
 }
 
 func TestTheStreamReportsARetractedItemThatWasRead(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	s.tell("read", "archived", "newest")

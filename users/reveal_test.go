@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -86,6 +87,7 @@ func (a *app) alter(sql string, args ...any) {
 }
 
 func TestRevealShowsWhatWasSentAfterTheUserHasChanged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email}, users.Via{Channel: sms}, users.Via{Channel: push})
 	a.addDevice("ann", "token")
@@ -117,6 +119,7 @@ func TestRevealShowsWhatWasSentAfterTheUserHasChanged(t *testing.T) {
 }
 
 func TestTimesUseThePolicysZoneInEveryMessageAndItsReveal(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const at = `{{.Date "15:04 MST" .Data.text}}`
 	for name, c := range map[string]struct {
@@ -173,6 +176,7 @@ func TestTimesUseThePolicysZoneInEveryMessageAndItsReveal(t *testing.T) {
 }
 
 func TestAFallbackUsesThePolicysZone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: push, Fallback: sms, FallbackAfter: time.Minute})
 	a.deploy(map[string]string{"news/sms.tmpl": `{{.Date "15:04 MST" .Data.text}}`})
@@ -188,6 +192,7 @@ func TestAFallbackUsesThePolicysZone(t *testing.T) {
 }
 
 func TestRevealSaysWhetherTheTemplateChangedSinceSending(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
 	a.deploy(map[string]string{"news/sms.tmpl": "at scheduling"})
@@ -224,6 +229,7 @@ func TestRevealSaysWhetherTheTemplateChangedSinceSending(t *testing.T) {
 }
 
 func TestRevealShowsADigestAsItWasSent(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true})
 	var items []uuid.UUID
@@ -264,6 +270,7 @@ func TestRevealShowsADigestAsItWasSent(t *testing.T) {
 }
 
 func TestRevealOfAPendingJobIsAPreviewAndStoresNoUnreadCount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email})
 	shown, notes := a.reveal(a.notify(news("a", "ann")).Jobs[0])
@@ -279,6 +286,7 @@ func TestRevealOfAPendingJobIsAPreviewAndStoresNoUnreadCount(t *testing.T) {
 }
 
 func TestRevealNoticesAHooksChange(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email})
 	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
@@ -292,6 +300,7 @@ func TestRevealNoticesAHooksChange(t *testing.T) {
 }
 
 func TestRevealRecordsNothingForPlainSensitiveOrErasedJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email})
 	a.worker.Prepare = func(context.Context, *notifyq.Delivery) error { return nil }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -60,6 +61,7 @@ func TestAScheduledItemAppearsWhenItIsDue(t *testing.T) {
 }
 
 func TestTheStreamFollowsScheduledAndRetractedItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu"})) // ten hours behind UTC
@@ -77,6 +79,7 @@ func TestTheStreamFollowsScheduledAndRetractedItems(t *testing.T) {
 }
 
 func TestAScheduledItemCanStillBeStopped(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	s.choose(Inbox, false)
@@ -131,6 +134,7 @@ func (s *site) cancelBy(filter notifyq.ListParams, dryRun bool) (notifyq.Cancell
 const itemsRemain = "inbox items remain"
 
 func TestAFilterForAWholeGroupRemovesItsItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, via := range map[string][]Via{"with jobs": {{Channel: Inbox}, {Channel: email}}, "only items": {{Channel: Inbox}}} {
 		t.Run(name, func(t *testing.T) {
@@ -158,6 +162,7 @@ func TestAFilterForAWholeGroupRemovesItsItems(t *testing.T) {
 }
 
 func TestAFilterRemovesMoreItemsThanOneBatch(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	s.fill(1001, time.Now())
@@ -176,6 +181,7 @@ func TestAFilterRemovesMoreItemsThanOneBatch(t *testing.T) {
 }
 
 func TestActionsThatLeaveScheduledItemsWarn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
 	job := s.announce("stays", time.Hour).Jobs[0]
@@ -206,6 +212,7 @@ func TestActionsThatLeaveScheduledItemsWarn(t *testing.T) {
 }
 
 func TestPausedItemsAppearOnResuming(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, everywhere := range []bool{false, true} {
 		t.Run(fmt.Sprint("all tenants: ", everywhere), func(t *testing.T) {
@@ -246,6 +253,7 @@ func TestPausedItemsAppearOnResuming(t *testing.T) {
 }
 
 func TestRetentionStartsWhenAPauseEnds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	pruneAfter := func(d time.Duration) {
@@ -281,6 +289,7 @@ func (s *site) outcomes(key string) (codes []string) {
 }
 
 func TestCancellingAPausedGroupRemovesItsOverdueItems(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, how := range []string{"group", "all tenants", "filter", "replace"} {
 		t.Run(how, func(t *testing.T) {
@@ -330,6 +339,7 @@ func (s *site) offer(key string, in, expiresIn time.Duration) {
 }
 
 func TestItemsExpireIfTheirCategorySaysSo(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	s.offer("without the option", 0, time.Hour)
@@ -372,6 +382,7 @@ func TestItemsExpireIfTheirCategorySaysSo(t *testing.T) {
 }
 
 func TestItemsExpireByPolicyAndInLocalTime(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox, Expire: true})
 	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu"})) // ten hours behind UTC

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/users"
 )
@@ -119,6 +120,7 @@ func restricted(t *testing.T, db *dbtest.DB) string {
 }
 
 func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, mode := range []pgx.QueryExecMode{
 		pgx.QueryExecModeCacheStatement, pgx.QueryExecModeDescribeExec, pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol,
@@ -146,6 +148,7 @@ func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
 }
 
 func TestSystemUsersWorkWithLibPQ(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	core.Of(a.queue).Store.RestoreEvents = true
@@ -164,6 +167,7 @@ func TestSystemUsersWorkWithLibPQ(t *testing.T) {
 }
 
 func TestSystemNotifyIsAtomicAcrossBatches(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ids := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}, users.Via{Channel: sms, Delay: time.Hour}), names("u", 1000)
 	var all []users.User
@@ -191,6 +195,7 @@ func statements(t *testing.T, schema string) map[string]string {
 
 // A session keeps the plan that it chose while a table was small, so each scan must name an index's first columns.
 func TestSystemStatementsUseIndexesOnSmallTables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if dbtest.OnCitus(t) {
 		t.Skip("Citus has other plans")
@@ -245,6 +250,7 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 }
 
 func TestSystemLargeDataIsStoredOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ids := newApp(t, users.Via{Channel: email}), names("u", 10)
 	var all []users.User

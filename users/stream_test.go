@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // withOutage gives the handler its own pool, which fails while the result is true.
@@ -126,6 +127,7 @@ func TestAStreamFollowsItsInboxUntilTheUserIsErased(t *testing.T) {
 }
 
 func TestAStreamReportsALateCommitBehindAFullCount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	s.fill(maxCount, time.Now().Add(-time.Hour))
@@ -142,6 +144,7 @@ func TestAStreamReportsALateCommitBehindAFullCount(t *testing.T) {
 }
 
 func TestAStreamSurvivesAnOutage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	down, server := s.withOutage(), s.serve()
@@ -156,6 +159,7 @@ func TestAStreamSurvivesAnOutage(t *testing.T) {
 }
 
 func TestAStreamEndsWhenItsTokenExpires(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(s.ctx, http.MethodGet, "/me/stream", nil)
@@ -167,6 +171,7 @@ func TestAStreamEndsWhenItsTokenExpires(t *testing.T) {
 }
 
 func TestStreamsUseTheirOwnContextsUnderRowLevelSecurity(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	require.NoError(t, s.all.ForTenant("other").Put(s.ctx, User{ID: "bob"}))
@@ -196,6 +201,7 @@ func TestStreamsUseTheirOwnContextsUnderRowLevelSecurity(t *testing.T) {
 }
 
 func TestOpenStreamsAreLimited(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	s.streams.pollEvery = time.Hour
@@ -239,6 +245,7 @@ func (w *stalledWriter) FlushError() error {
 }
 
 func TestASlowClientDelaysNobodyAndIsDropped(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	token := s.token("ann")
@@ -263,6 +270,7 @@ func TestASlowClientDelaysNobodyAndIsDropped(t *testing.T) {
 }
 
 func TestAStreamOutlastsTheServersTimeoutsButNotItsShutdown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, inboxOnly)
 	const timeout = 5 * time.Second // the requests must arrive within it, even after a stall

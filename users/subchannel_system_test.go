@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -72,6 +73,7 @@ func (a *app) problems(code notifyq.ProblemCode) map[notifyq.Channel]string {
 }
 
 func TestSystemAPauseCoversSubchannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newSubchannelApp(t), t.Context()
 	resume := func(channel notifyq.Channel) string {
@@ -120,6 +122,7 @@ func (a *app) quotaUsed() map[notifyq.Channel]int64 {
 }
 
 func TestSystemSubchannelsShareAQuota(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newSubchannelApp(t), t.Context()
 	_, err := a.queue.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) { l.Quotas[push] = notifyq.Quota{Monthly: 10, Reserve: 1} }, op)
@@ -156,6 +159,7 @@ func TestSystemSubchannelsShareAQuota(t *testing.T) {
 }
 
 func TestSystemNestedQuotasCountCopiesAndUnknownOutcomesOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newSubchannelApp(t)
 	a.setQuotas(true, map[notifyq.Channel]notifyq.Quota{push: {Monthly: 5}, ios: {Monthly: 5}})
@@ -183,6 +187,7 @@ func TestSystemNestedQuotasCountCopiesAndUnknownOutcomesOnce(t *testing.T) {
 }
 
 func TestSystemARecipientLimitCoversSubchannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newSubchannelApp(t)
 	a.worker.RateLimits = []notifyq.RateLimit{{Channel: push, Max: 1, Window: time.Hour}}
@@ -196,6 +201,7 @@ func TestSystemARecipientLimitCoversSubchannels(t *testing.T) {
 }
 
 func TestSystemValidatorsOfAGeneralChannelAreNotIgnored(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	var log bytes.Buffer

@@ -34,6 +34,7 @@ func (p *codesAmongDigests) Deliver(_ context.Context, d notifyq.Delivery) (noti
 
 // Only a release asserts the time, because its tests have the machine to themselves.
 func TestSystemALoginCodeOvertakesEverybodysDigests(t *testing.T) {
+	level.Slow(t)
 	audience := level.Size(3000, 100_000)
 	a := newTimedApp(t, offersDigests)
 	require.NoError(t, a.SetCategory(t.Context(), "login", users.Category{Via: []users.Via{{Channel: email}}}))

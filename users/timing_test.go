@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -97,6 +98,7 @@ func TestADailyDigestComesAtTheCategorysHour(t *testing.T) {
 }
 
 func TestAWeeklyDigestReplacesTheCategorysOwn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, users.Via{Channel: email, Digest: 15 * time.Minute, OfferDigestAt: "Friday 08:00"})
 	a.choose("ann", email, users.Weekly)
@@ -112,6 +114,7 @@ func TestAWeeklyDigestReplacesTheCategorysOwn(t *testing.T) {
 }
 
 func TestANoticeThatCannotWaitIsSentNormally(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	extra := func(members string) func(*app, *users.Notice) {
 		return func(_ *app, n *users.Notice) { n.Extra = map[notifyq.Channel]json.RawMessage{email: []byte(members)} }
@@ -163,6 +166,7 @@ func TestANoticeThatCannotWaitIsSentNormally(t *testing.T) {
 }
 
 func TestANewFrequencySendsWhatWaitsOnceAndNoLater(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, c := range []struct {
 		from, to       users.Frequency
@@ -194,6 +198,7 @@ func TestANewFrequencySendsWhatWaitsOnceAndNoLater(t *testing.T) {
 }
 
 func TestANoticeThatRacesAChangeOfFrequencyIsSentOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newTimedApp(t, offersDigests), t.Context()
 	a.choose("bob", email, users.Weekly)
@@ -225,6 +230,7 @@ func TestANoticeThatRacesAChangeOfFrequencyIsSentOnce(t *testing.T) {
 }
 
 func TestADigestFollowsReadsRetractionsAndOptOuts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, OfferDigestAt: "08:00", UnlessRead: true})
 	a.choose("ann", email, users.Daily)
@@ -242,6 +248,7 @@ func TestADigestFollowsReadsRetractionsAndOptOuts(t *testing.T) {
 }
 
 func TestDigestsLeaveHalfOfATenantsBacklog(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root := newTimedApp(t, offersDigests)
 	a := root.tenant("shop")
@@ -258,6 +265,7 @@ func TestDigestsLeaveHalfOfATenantsBacklog(t *testing.T) {
 }
 
 func TestQuietHoursHoldOnlyTheirUsersOfferedChannels(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, users.Via{Channel: email}, offersQuiet)
 	a.chooseQuiet("ann", night)
@@ -274,6 +282,7 @@ func TestQuietHoursHoldOnlyTheirUsersOfferedChannels(t *testing.T) {
 }
 
 func TestQuietHoursCombineWithTheCategorys(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		category       notifyq.QuietHours
@@ -298,6 +307,7 @@ func TestQuietHoursCombineWithTheCategorys(t *testing.T) {
 }
 
 func TestALoginCodeIgnoresQuietHours(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersQuiet)
 	a.chooseQuiet("ann", users.QuietHours{From: "11:00", Until: "10:00"})
@@ -313,6 +323,7 @@ func TestALoginCodeIgnoresQuietHours(t *testing.T) {
 }
 
 func TestANightsItemsFormOneDigest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, users.Via{Channel: email, Digest: 15 * time.Minute, OfferQuietHours: true})
 	a.chooseQuiet("ann", night)
@@ -325,6 +336,7 @@ func TestANightsItemsFormOneDigest(t *testing.T) {
 
 // Each recipient's jobs leave quiet hours up to 30 s late, so a deadline can pass in between.
 func TestQuietHoursStartNoFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, after := range []time.Duration{time.Minute, 10*time.Minute + time.Second} {
 		a := newTimedApp(t, users.Via{Channel: email, Fallback: sms, FallbackAfter: after, OfferQuietHours: true})
@@ -342,6 +354,7 @@ func TestQuietHoursStartNoFallback(t *testing.T) {
 }
 
 func TestAFallbackStillFollowsAFailureAfterQuietHours(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, users.Via{Channel: email, Fallback: sms, FallbackAfter: 5 * time.Minute, OfferQuietHours: true})
 	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -378,6 +391,7 @@ func newBusyApp(t *testing.T, clock string) (a *app, fallback uuid.UUID) {
 }
 
 func TestAFallbacksDeadlineCountsFromTheEndOfQuietHours(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, _ := newBusyApp(t, "Tue 06:50")
 	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 07:01"))
@@ -387,6 +401,7 @@ func TestAFallbacksDeadlineCountsFromTheEndOfQuietHours(t *testing.T) {
 }
 
 func TestSendNowEndsAFallbacksWaitAfterQuietHours(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, fallback := newBusyApp(t, "Tue 06:50")
 	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 07:01"))
@@ -397,6 +412,7 @@ func TestSendNowEndsAFallbacksWaitAfterQuietHours(t *testing.T) {
 }
 
 func TestRemovingQuietHoursAdvancesTheFallback(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, _ := newBusyApp(t, "Mon 23:00")
 	require.Empty(t, a.runAt("Mon 23:30"))
@@ -407,6 +423,7 @@ func TestRemovingQuietHoursAdvancesTheFallback(t *testing.T) {
 }
 
 func TestShorterQuietHoursReleaseWaitingJobs(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersQuiet)
 	a.chooseQuiet("ann", night)
@@ -421,6 +438,7 @@ func TestShorterQuietHoursReleaseWaitingJobs(t *testing.T) {
 }
 
 func TestTimingUsesThePolicysZoneOrUTC(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for zone, clocks := range map[string][2]string{tokyo: {"Tue 07:59", "Tue 08:01"}, "": {"Mon 16:59", "Mon 17:01"}} {
 		a := newTimedApp(t, offersDigests)
@@ -434,6 +452,7 @@ func TestTimingUsesThePolicysZoneOrUTC(t *testing.T) {
 }
 
 func TestSupportSeesTheChoiceAndItsEnd(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersDigests, offersQuiet)
 	a.choose("ann", email, users.Daily)
@@ -454,6 +473,7 @@ func TestSupportSeesTheChoiceAndItsEnd(t *testing.T) {
 }
 
 func TestSupportIsNotToldOfADigestThatTheUserHasGivenUp(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersDigests)
 	a.choose("ann", email, users.Weekly)
@@ -466,6 +486,7 @@ func TestSupportIsNotToldOfADigestThatTheUserHasGivenUp(t *testing.T) {
 }
 
 func TestTimingOutlivesPutAndEndsWithErasure(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersDigests, offersQuiet)
 	a.choose("ann", email, users.Weekly)
@@ -499,6 +520,7 @@ func TestTimingOutlivesPutAndEndsWithErasure(t *testing.T) {
 }
 
 func TestReplayRestoresTiming(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, offersDigests, offersQuiet)
 	a.storeInTokyo()
@@ -525,6 +547,7 @@ func TestReplayRestoresTiming(t *testing.T) {
 }
 
 func TestInvalidTimingChangesNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersDigests, offersQuiet)
 	daily := users.FrequencyChoice{Category: "NEWS", Channel: email, Frequency: users.Daily}
@@ -568,6 +591,7 @@ func TestInvalidTimingChangesNothing(t *testing.T) {
 }
 
 func TestACategoryLimitDelaysAChosenDigestInsteadOfDroppingIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newTimedApp(t, offersDigests)
 	a.setPolicy(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: 24 * time.Hour, Drop: true}}})

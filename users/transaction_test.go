@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -45,6 +46,7 @@ func (a *app) countedPool() (*pgxpool.Pool, *atomic.Int32) {
 }
 
 func TestNotifyTakesFewRoundTrips(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if dbtest.OnCitus(t) {
 		t.Skip("Citus has other inserts")
@@ -98,6 +100,7 @@ func TestNotifyTakesFewRoundTrips(t *testing.T) {
 }
 
 func TestAChosenDigestTakesFewRoundTrips(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	if dbtest.OnCitus(t) {
 		t.Skip("Citus has other inserts")
@@ -164,6 +167,7 @@ func (w watchedSQLTx) QueryContext(ctx context.Context, text string, args ...any
 }
 
 func TestNotifyKeepsTheTransactionIntactWheneverItsContextEnds(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const unusual = `set local enable_hashjoin = off; set local plan_cache_mode = force_custom_plan; set local bytea_output = escape`
 	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}).tenant("acme")
@@ -217,6 +221,7 @@ func TestNotifyKeepsTheTransactionIntactWheneverItsContextEnds(t *testing.T) {
 
 // A statement fails either when it is prepared or when it runs, depending on what the connection has cached.
 func TestALockTimeoutLeavesTheTransactionUsable(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("ann", "ann@example.com"))
@@ -246,6 +251,7 @@ func TestALockTimeoutLeavesTheTransactionUsable(t *testing.T) {
 }
 
 func TestTheInboxCapFollowsTheDefaultLimits(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}), t.Context()
 	_, err := root.queue.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) { l.Caps.InboxItems = 1 }, op)
@@ -261,6 +267,7 @@ func TestTheInboxCapFollowsTheDefaultLimits(t *testing.T) {
 }
 
 func TestNotifyScansNoSmallTableInTheCallersTransaction(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}).tenant("acme"), t.Context()
 	a.put(person("ann", "ann@example.com"))
@@ -278,6 +285,7 @@ func TestNotifyScansNoSmallTableInTheCallersTransaction(t *testing.T) {
 }
 
 func TestNotifyDoesNotWatchItsOwnCommit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, checks := dbtest.New(t), &commitChecks{}
 	a := newAppOn(t, db, connect(t, db, func(cfg *pgx.ConnConfig) { cfg.Tracer = checks }), users.Via{Channel: email})

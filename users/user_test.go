@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -38,6 +39,7 @@ func TestPutReplacesAUser(t *testing.T) {
 }
 
 func TestPutWarnsIfOmittedAddressesAreRemoved(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	put := func(u users.User) string {
@@ -171,6 +173,7 @@ func TestInvalidUsersAndDevicesAreRefused(t *testing.T) {
 }
 
 func TestInvalidCategoriesAreRefused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	ctx := t.Context()
@@ -205,6 +208,7 @@ func TestInvalidCategoriesAreRefused(t *testing.T) {
 }
 
 func TestTenantsHaveSeparateUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: email}, users.Via{Channel: push}), t.Context()
 	acme, other := a.tenant("acme"), a.tenant("other")
@@ -232,6 +236,7 @@ func TestTenantsHaveSeparateUsers(t *testing.T) {
 func errorOf[T any](_ T, err error) error { return err }
 
 func TestAnUnknownUserIsExactlyErrNotFound(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, offersQuiet)
 	ctx := t.Context()

@@ -13,12 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/suppressioncsv"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
 
 func TestNotifyWarnsOfDevicesThatPushDoesNotCover(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: push})
 	require.NoError(t, a.Put(t.Context(), users.User{ID: "ann"}))
@@ -34,6 +36,7 @@ func TestNotifyWarnsOfDevicesThatPushDoesNotCover(t *testing.T) {
 }
 
 func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	mail := &fstest.MapFile{Data: []byte(`{{define "subject"}}Hi{{end}}<a href="{{.Data.url}}">Open</a>`)}
@@ -111,6 +114,7 @@ func (a *app) warningsOfOpen(via users.Via, p notifyq.Policy) string {
 }
 
 func TestQuietHoursBesideABacklogLimitAskForAReserve(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const advice = "-backlog-reserve"
 	a := newApp(t)
@@ -148,6 +152,7 @@ func TestQuietHoursBesideABacklogLimitAskForAReserve(t *testing.T) {
 }
 
 func TestAReserveAdmitsACodeWhileQuietHoursFillTheBacklog(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, offersQuiet)
 	acme := a.tenant("acme")
@@ -168,6 +173,7 @@ func TestAReserveAdmitsACodeWhileQuietHoursFillTheBacklog(t *testing.T) {
 }
 
 func TestAnExpiryThatDefeatsAnOfferedDigestGetsAWarning(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const day = 24 * time.Hour
 	a := newApp(t)
@@ -198,6 +204,7 @@ func TestAnExpiryThatDefeatsAnOfferedDigestGetsAWarning(t *testing.T) {
 }
 
 func TestASuppressionOfAnUnknownCategoryGetsAWarning(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	acme := a.tenant("acme")

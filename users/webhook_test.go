@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/chatwebhook"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -138,6 +139,7 @@ func TestAWebhookIsADeviceWithADerivedName(t *testing.T) {
 }
 
 func TestAWebhooksURLStaysInItsDeviceAndPayloads(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat})
 	ids := []string{"gone", "missing", "throttled", "broken", "works"}
@@ -172,6 +174,7 @@ func TestAWebhooksURLStaysInItsDeviceAndPayloads(t *testing.T) {
 }
 
 func TestADigestReachesEachWebhook(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat, Digest: time.Minute})
 	c.connect("", "ann", "one")
@@ -186,6 +189,7 @@ func TestADigestReachesEachWebhook(t *testing.T) {
 
 // The hanging calls do not time out, so the others are sent while they hold their slots.
 func TestATenantsWebhookThatFailsOrHangsHoldsBackNoOther(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat})
 	const each = 20
@@ -216,6 +220,7 @@ func TestATenantsWebhookThatFailsOrHangsHoldsBackNoOther(t *testing.T) {
 
 // The hanging calls do not time out, so the other server's message is sent while they hold their slots.
 func TestAHangingChatServerHoldsBackNoOther(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	c := newChatApp(t, users.Via{Channel: chat})
 	other := httptest.NewServer(c)

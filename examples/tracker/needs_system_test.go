@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
@@ -81,6 +82,7 @@ func (f fixture) jobs(p notifyq.ListParams) []notifyq.Job {
 }
 
 func TestSystemFormsRefuseBadInput(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 1)
 	for _, c := range []struct {
 		target, body string
@@ -99,6 +101,7 @@ func TestSystemFormsRefuseBadInput(t *testing.T) {
 }
 
 func TestSystemMentionReachesFiftyWatchersOnEveryChannel(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 0)
 	require.NoError(t, f.seed(t.Context()))
 	f.submit("/issues", "title="+url.QueryEscape("<!channel> & <b>"))
@@ -117,6 +120,7 @@ func TestSystemMentionReachesFiftyWatchersOnEveryChannel(t *testing.T) {
 }
 
 func TestSystemWaitingJobsAndOldLinksFollowANewAddress(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 1)
 	f.submit("/issues", "title=First")
 	oldLink := f.after(wait).To("ann@example.com")[0].UnsubscribeURL
@@ -134,6 +138,7 @@ func TestSystemWaitingJobsAndOldLinksFollowANewAddress(t *testing.T) {
 }
 
 func TestSystemPreferencePageAndUnsubscribeChangeOneRecord(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 1)
 	const checked = `value="mention EMAIL" checked`
 	link := f.request(http.MethodGet, "/preferences", "").Header().Get("Location")
@@ -151,6 +156,7 @@ func TestSystemPreferencePageAndUnsubscribeChangeOneRecord(t *testing.T) {
 }
 
 func TestSystemOnlyAnUnreadMentionIsEmailed(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 2)
 	f.submit("/issues", "title=First")
 	r, w := httptest.NewRequest(http.MethodGet, "/me/inbox", nil), httptest.NewRecorder()
@@ -169,6 +175,7 @@ func TestSystemOnlyAnUnreadMentionIsEmailed(t *testing.T) {
 }
 
 func TestSystemDeletingAUserCoversPastAddresses(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 2)
 	require.NoError(t, f.addDevice(t.Context(), signedIn, "phone"))
 	f.submit("/issues", "title=First")
@@ -192,6 +199,7 @@ func TestSystemDeletingAUserCoversPastAddresses(t *testing.T) {
 }
 
 func TestSystemSummaryIsDueAtEightInEachZoneAndCanBeRepeated(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 3)
 	day, everyone := time.Now().UTC().AddDate(0, 0, 2), []string{"u1", "u2", "u3"}
 	require.NoError(t, f.scheduleSummary(t.Context(), day, everyone))
@@ -209,6 +217,7 @@ func TestSystemSummaryIsDueAtEightInEachZoneAndCanBeRepeated(t *testing.T) {
 }
 
 func TestSystemCommentsAreOneDigestAndAnInvoiceKeepsItsHTML(t *testing.T) {
+	level.Slow(t)
 	f := start(t, 1)
 	f.submit("/issues", "title=First")
 	f.after(wait)

@@ -95,6 +95,7 @@ func (s *simFleet) texts(at time.Duration, n int) {
 }
 
 func TestSystemSilentAccountsDelayNoSharedMail(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	end := level.Size(45*time.Second, simSilence+time.Minute)
 	for _, silent := range []int{1, 3, 20} {
@@ -133,6 +134,7 @@ func TestSystemSilentAccountsDelayNoSharedMail(t *testing.T) {
 }
 
 func TestSystemALoneAccountLeavesTwoSlots(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	route := accountRoutes([]string{"healthy"})["fixed"]
 	for name, c := range map[string]struct {
@@ -158,6 +160,7 @@ func TestSystemALoneAccountLeavesTwoSlots(t *testing.T) {
 
 // With three slots for each broken account, and a few more, the healthy ones do not wait.
 func TestSystemBrokenAccountsDelayNoOtherAccount(t *testing.T) {
+	level.Slow(t)
 	broken := slices.Concat(tenantNames("silent", 20), tenantNames("refused", 20))
 	healthy := tenantNames("healthy", 20)
 	cfg := simConfig{workers: 2, concurrency: 70, route: accountRoutes(slices.Concat(broken, healthy))["looked up"]}
@@ -184,6 +187,7 @@ func TestSystemBrokenAccountsDelayNoOtherAccount(t *testing.T) {
 }
 
 func TestSystemSharedMailDoesNotWaitForARoundOfAccounts(t *testing.T) {
+	level.Slow(t)
 	fast := tenantNames("fast", 400)
 	simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(fast)["looked up"]}, func(t *testing.T, s *simFleet) {
 		for _, tenant := range fast {
@@ -198,6 +202,7 @@ func TestSystemSharedMailDoesNotWaitForARoundOfAccounts(t *testing.T) {
 
 // Each slot that comes free is filled at once from the backlog, so an account's job must be claimed while none is free.
 func TestSystemABacklogDelaysNoAccount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	busy := tenantNames("busy", 12)
 	for name, c := range map[string]struct {
@@ -230,6 +235,7 @@ func TestSystemABacklogDelaysNoAccount(t *testing.T) {
 
 // Calls that hang keep their places in the batch, of which other channels reserve a part.
 func TestSystemSilentAccountsLeaveRoomInTheBatch(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	silent := tenantNames("silent", 40)
 	route := accountRoutes(silent)["looked up"]
@@ -258,6 +264,7 @@ func TestSystemSilentAccountsLeaveRoomInTheBatch(t *testing.T) {
 
 // The account has its channel's only slot, and the other channel never runs out of jobs.
 func TestSystemSharedMailGetsASlotOfASmallWorker(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for kind, route := range accountRoutes([]string{"silent"}) {
 		t.Run(kind, func(t *testing.T) {
@@ -278,6 +285,7 @@ func TestSystemSharedMailGetsASlotOfASmallWorker(t *testing.T) {
 
 // Lookups take 40 ms on a pool of four connections.
 func TestSystemManyLookupsDoNotOverloadASmallPool(t *testing.T) {
+	level.Slow(t)
 	tenants := tenantNames("fast", level.Size(1000, 3000))
 	simulateAccounts(t, simConfig{workers: 1, concurrency: 10, route: accountRoutes(tenants)["looked up"]}, func(t *testing.T, s *simFleet) {
 		var longest time.Duration
@@ -306,6 +314,7 @@ func TestSystemManyLookupsDoNotOverloadASmallPool(t *testing.T) {
 }
 
 func TestSystemHangingLookupsDelayOtherTenantsBriefly(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for priority, hanging := range map[int16]int{normal: 50, high: 300} {
 		t.Run(fmt.Sprint(hanging), func(t *testing.T) {
@@ -335,6 +344,7 @@ func TestSystemHangingLookupsDelayOtherTenantsBriefly(t *testing.T) {
 
 // The tenant's server asks for a delay of 50 minutes, until the tenant replaces it.
 func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	switched := level.Size(6*time.Minute, 40*time.Minute)
 
@@ -400,6 +410,7 @@ func TestSystemAHighJobProbesAPausedAccount(t *testing.T) {
 
 // The account defers only some recipients, and its replies do not say so.
 func TestSystemDeferredCodesDoNotPauseAWorkingAccount(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	end := level.Size(140*time.Second, 10*time.Minute)
 
@@ -435,6 +446,7 @@ func TestSystemDeferredCodesDoNotPauseAWorkingAccount(t *testing.T) {
 
 // The server asks for five minutes each time, and accepts the job just before its last attempt would be due.
 func TestSystemProbesDoNotUseUpADeferredJobsAttempts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, scope := range map[string]store.ScopeKind{"no scope": 0, "recipient": store.ScopeRecipient} {
 		deferral := simDeferred

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // fastCall is the duration of a healthy call in onFleets.
@@ -76,6 +77,7 @@ func (s *simFleet) callsAhead(j *simJob) int {
 }
 
 func TestSystemHeldBacklogIsOnlyProbed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const backlog = 2000
 	tenant := func(j *simJob) { j.Tenant = "a" }
@@ -114,6 +116,7 @@ func TestSystemHeldBacklogIsOnlyProbed(t *testing.T) {
 }
 
 func TestSystemHealthyJobsFinishBeforeThrottledOnesAreTried(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	domain := func(s *simFleet) {
 		for i, j := range s.mails(0, 1000, 3) {
@@ -150,6 +153,7 @@ func TestSystemHealthyJobsFinishBeforeThrottledOnesAreTried(t *testing.T) {
 }
 
 func TestSystemSingleRecipientsDoNotStopTheChannel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	full := Result{Class: ClassTransient, Error: "452", Scope: store.ScopeRecipient}
 	for name, c := range map[string]struct {
@@ -201,6 +205,7 @@ func (s *simFleet) runUntilSlow() {
 }
 
 func TestSystemCodePassesPrefetchedJobs(t *testing.T) {
+	level.Slow(t)
 	onFleets(t, simConfig{}, slowsDown, func(t *testing.T, s *simFleet) {
 		s.runUntilSlow()
 		at := s.now() + time.Second
@@ -212,6 +217,7 @@ func TestSystemCodePassesPrefetchedJobs(t *testing.T) {
 
 // A job that is back in the queue can be paused, cancelled or claimed by another worker.
 func TestSystemPrefetchedJobsAreReleasedWhenCallsSlowDown(t *testing.T) {
+	level.Slow(t)
 	onFleets(t, simConfig{}, slowsDown, func(t *testing.T, s *simFleet) {
 		s.runUntilSlow()
 		for end := s.now() + 5*time.Second; s.now() < end; s.run(s.now() + 10*time.Millisecond) {
@@ -226,6 +232,7 @@ func TestSystemPrefetchedJobsAreReleasedWhenCallsSlowDown(t *testing.T) {
 }
 
 func TestSystemCodePassesHangingCalls(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, edit := range map[string]func(*simJob){
 		"LOW":            func(j *simJob) { j.Priority = low },
@@ -248,6 +255,7 @@ func TestSystemCodePassesHangingCalls(t *testing.T) {
 }
 
 func TestSystemCodePassesAnotherTenantsHighBacklog(t *testing.T) {
+	level.Slow(t)
 	onFleets(t, simConfig{rate: 14}, brokenJobsTake(simSent, fastCall), func(_ *testing.T, s *simFleet) {
 		for _, j := range s.mails(0, 20_000, 1) {
 			j.Tenant, j.Priority = "a", high
@@ -257,6 +265,7 @@ func TestSystemCodePassesAnotherTenantsHighBacklog(t *testing.T) {
 }
 
 func TestSystemTenantWaitsOneRound(t *testing.T) {
+	level.Slow(t)
 	const tenants = 2000
 	simulate(t, 1, failsUntil(0, simSent), func(t *testing.T, s *simFleet) {
 		for i, j := range s.mails(0, 13*tenants, 1) {
@@ -275,6 +284,7 @@ func TestSystemTenantWaitsOneRound(t *testing.T) {
 
 // Together they open the tenant's circuit, and a probe to a healthy destination closes it.
 func TestSystemHangingDestinationsStaySlowWhenTheirTenantsCircuitCloses(t *testing.T) {
+	level.Slow(t)
 	simulate(t, 1, brokenJobsGet(simHang, 1), func(t *testing.T, s *simFleet) {
 		for i, j := range s.mails(0, 4000, 6) {
 			j.broken = i%6 < 3
@@ -285,6 +295,7 @@ func TestSystemHangingDestinationsStaySlowWhenTheirTenantsCircuitCloses(t *testi
 }
 
 func TestSystemProbesTakeLittleOfAConfiguredRate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for rate, domains := range map[float64]int{1: 1, 14: 20} {
 		t.Run(fmt.Sprint(rate), func(t *testing.T) {
@@ -300,6 +311,7 @@ func TestSystemProbesTakeLittleOfAConfiguredRate(t *testing.T) {
 }
 
 func TestSystemNewCodeIsProbedFirstAmongHeldTenants(t *testing.T) {
+	level.Slow(t)
 	simulate(t, 1, brokenJobsGet(Result{Class: ClassMisconfigured, Error: "sender", Scope: store.ScopeTenant, NotAccepted: true}, 1), func(t *testing.T, s *simFleet) {
 		for i, j := range s.broken(3000, 1, low) {
 			j.Tenant = strconv.Itoa(i % 100)
@@ -314,6 +326,7 @@ func TestSystemNewCodeIsProbedFirstAmongHeldTenants(t *testing.T) {
 }
 
 func TestSystemManyThrottledDestinationsDoNotSlowOthers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, domains := range []int{3, 10, 25} {
 		t.Run(fmt.Sprint(domains), func(t *testing.T) {
@@ -342,6 +355,7 @@ func TestSystemManyThrottledDestinationsDoNotSlowOthers(t *testing.T) {
 
 // Each failing job has its own recipient, so only the age of the healthy job sets it apart.
 func TestSystemNewestJobIsTriedBehindFailuresWithNothingInCommon(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	throttled := Result{Class: ClassTransient, Error: "429", Throttled: true}
 	later := Result{Class: ClassTransient, Error: "later", RetryAfter: time.Hour}
@@ -365,6 +379,7 @@ func TestSystemNewestJobIsTriedBehindFailuresWithNothingInCommon(t *testing.T) {
 }
 
 func TestSystemSlowChannelGetsAnEqualShareOrItsPriority(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for priority, slots := range map[int16]float64{low: 1, normal: 5, high: 8} {
 		synctest.Test(t, func(t *testing.T) {
@@ -408,6 +423,7 @@ func simSetups() map[string]simConfig {
 }
 
 func TestSystemCodesPassACampaignInEverySetup(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	throttled := Result{Class: ClassTransient, Error: "429", Throttled: true}
 	for name, cfg := range simSetups() {
@@ -447,6 +463,7 @@ func simulateAs(t *testing.T, name string, cfg simConfig, respond func(*simFleet
 
 // Like chatwebhook, the provider makes four calls to a hanging server and postpones the rest.
 func TestSystemPostponedCallsHoldBackNoOtherWebhook(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var s *simFleet

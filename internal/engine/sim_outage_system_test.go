@@ -14,6 +14,7 @@ import (
 )
 
 func TestSystemLongOutageLosesNothing(t *testing.T) {
+	level.Slow(t)
 	length, sizes := level.Size(2*time.Hour, 14*time.Hour), []int{3}
 	if *simFull {
 		length, sizes = 14*time.Hour, []int{1, 3, 100, 10_000}
@@ -21,9 +22,13 @@ func TestSystemLongOutageLosesNothing(t *testing.T) {
 	checkOutages(t, length, sizes...)
 }
 
-func TestSystemLargeBacklogSurvivesAnOutage(t *testing.T) { checkOutages(t, 20*time.Minute, 10_000) }
+func TestSystemLargeBacklogSurvivesAnOutage(t *testing.T) {
+	level.Slow(t)
+	checkOutages(t, 20*time.Minute, 10_000)
+}
 
 func TestSystemRecoveryRampsUp(t *testing.T) {
+	level.Slow(t)
 	simulate(t, 3, failsUntil(time.Minute, simError), func(t *testing.T, s *simFleet) {
 		s.mails(0, 3000, 20)
 		s.run(time.Hour)
@@ -35,6 +40,7 @@ func TestSystemRecoveryRampsUp(t *testing.T) {
 }
 
 func TestSystemProviderThatNeverRespondsDeliversFiveCopies(t *testing.T) {
+	level.Slow(t)
 	simulate(t, 1, func(*simFleet, *simJob) Result { return simHang }, func(t *testing.T, s *simFleet) {
 		jobs := s.mails(0, 2, 1)
 		jobs[1].code, jobs[1].Priority = true, high
@@ -48,6 +54,7 @@ func TestSystemProviderThatNeverRespondsDeliversFiveCopies(t *testing.T) {
 }
 
 func TestSystemStatedWaitIsRespected(t *testing.T) {
+	level.Slow(t)
 	wait := Result{Class: ClassTransient, Error: "429", Throttled: true, RetryAfter: time.Minute, Scope: store.ScopeProvider}
 	simulate(t, 5, failsUntil(time.Minute, wait), func(t *testing.T, s *simFleet) {
 		s.mails(0, 2000, 20)
@@ -59,6 +66,7 @@ func TestSystemStatedWaitIsRespected(t *testing.T) {
 }
 
 func TestSystemRefusedLoginIsRepeatedOncePerCooldown(t *testing.T) {
+	level.Slow(t)
 	login := Result{Class: ClassMisconfigured, Error: "535", Scope: store.ScopeProvider, NotAccepted: true}
 	simulate(t, 5, failsUntil(5*time.Minute, login), func(t *testing.T, s *simFleet) {
 		s.mails(0, 2000, 20)
@@ -69,6 +77,7 @@ func TestSystemRefusedLoginIsRepeatedOncePerCooldown(t *testing.T) {
 }
 
 func TestSystemGreylistingDoesNotStallACampaign(t *testing.T) {
+	level.Slow(t)
 	greylist := func(_ *simFleet, j *simJob) Result {
 		return map[bool]Result{true: simError, false: simSent}[j.calls == 1]
 	}
@@ -80,6 +89,7 @@ func TestSystemGreylistingDoesNotStallACampaign(t *testing.T) {
 }
 
 func TestSystemAccountRateIsLearnedAndLeavesRoomForCodes(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, c := range []struct{ workers, domains int }{{1, 1}, {1, 5}, {1, 60}, {5, 1}, {5, 60}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
@@ -101,6 +111,7 @@ func TestSystemAccountRateIsLearnedAndLeavesRoomForCodes(t *testing.T) {
 }
 
 func TestSystemLearnedRateDoesNotOutliveABlackout(t *testing.T) {
+	level.Slow(t)
 	simulate(t, 1, failsUntil(time.Minute, Result{Class: ClassTransient, Error: "429", Throttled: true}), func(t *testing.T, s *simFleet) {
 		s.mails(0, 3000, 1)
 		codes := s.trickle(61*time.Second, 70*time.Second, 300*time.Millisecond, high)
@@ -111,6 +122,7 @@ func TestSystemLearnedRateDoesNotOutliveABlackout(t *testing.T) {
 }
 
 func TestSystemSuccessElsewhereDoesNotUseTheLastCall(t *testing.T) {
+	level.Slow(t)
 	simulate(t, 3, brokenJobsGet(simHang, 1), func(t *testing.T, s *simFleet) {
 		hanging := s.broken(30, 3, normal)
 		s.trickle(time.Minute, 3*time.Hour, 10*time.Minute, normal)
@@ -122,6 +134,7 @@ func TestSystemSuccessElsewhereDoesNotUseTheLastCall(t *testing.T) {
 }
 
 func TestSystemUnavailableDestinationUsesAttemptsWhileOthersSucceed(t *testing.T) {
+	level.Slow(t)
 	dead := Result{Class: ClassUnavailable, Error: "refused", Scope: store.ScopeDestination}
 	simulate(t, 1, brokenJobsGet(dead, 1), func(t *testing.T, s *simFleet) {
 		jobs := s.broken(5, 1, normal)
@@ -137,6 +150,7 @@ func TestSystemUnavailableDestinationUsesAttemptsWhileOthersSucceed(t *testing.T
 }
 
 func TestSystemRefusedTokensBackOffAndEnd(t *testing.T) {
+	level.Slow(t)
 	refused := Result{Class: ClassMisconfigured, Error: "BadDeviceToken", Scope: store.ScopeRecipient, NotAccepted: true}
 	simulate(t, 1, brokenJobsGet(refused, 1), func(t *testing.T, s *simFleet) {
 		s.broken(30, 1, normal)

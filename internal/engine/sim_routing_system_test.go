@@ -12,9 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemWhicheverProviderRecoversFirstTakesTheBacklog(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for first, second := range map[string]string{"a": "b", "b": "a"} {
 		t.Run(first, func(t *testing.T) {
@@ -30,6 +32,7 @@ func TestSystemWhicheverProviderRecoversFirstTakesTheBacklog(t *testing.T) {
 }
 
 func TestSystemTenantThatCannotFailOverGetsAHold(t *testing.T) {
+	level.Slow(t)
 	route := &Route{Failover: named("a", "b"), ForTenant: func(tenant string) string { return map[string]string{"bound": "a"}[tenant] }}
 	simulateWith(t, simConfig{workers: 2, route: route}, downUntil(map[string]time.Duration{"a": time.Minute}, simRefused), func(t *testing.T, s *simFleet) {
 		for i, j := range s.mails(2*time.Second, 300, 50) {
@@ -54,6 +57,7 @@ func TestSystemTenantThatCannotFailOverGetsAHold(t *testing.T) {
 }
 
 func TestSystemEachProviderKeepsItsOwnRate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, workers := range []int{1, 3} {
 		t.Run(strconv.Itoa(workers), func(t *testing.T) {
@@ -79,6 +83,7 @@ func TestSystemEachProviderKeepsItsOwnRate(t *testing.T) {
 }
 
 func TestSystemBatchesFillEachCallOfARate(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	batching := Batching{Max: 100, Accepts: func(*Job) bool { return true }}
 	routed := named("a", "b")
@@ -112,6 +117,7 @@ func TestSystemBatchesFillEachCallOfARate(t *testing.T) {
 }
 
 func TestSystemJobsThatEveryProviderDefersBackOff(t *testing.T) {
+	level.Slow(t)
 	simulateWith(t, simConfig{workers: 1, route: &Route{Failover: named("a", "b")}}, func(_ *simFleet, j *simJob) Result {
 		if j.Priority == high {
 			return simDeferred
@@ -129,6 +135,7 @@ func TestSystemJobsThatEveryProviderDefersBackOff(t *testing.T) {
 
 // The secondary's circuit covers only the one destination, and the primary's covers the tenant.
 func TestSystemJobsWaitInTheQueueWhileCircuitsOfDifferentScopesAreOpen(t *testing.T) {
+	level.Slow(t)
 	simulateWith(t, simConfig{workers: 1, route: &Route{Failover: named("a", "b")}}, func(s *simFleet, j *simJob) Result {
 		switch {
 		case j.provider == "b":
@@ -146,6 +153,7 @@ func TestSystemJobsWaitInTheQueueWhileCircuitsOfDifferentScopesAreOpen(t *testin
 }
 
 func TestSystemJobsCalledBeforeTheRouteExistedDoNotProbeTheSecondary(t *testing.T) {
+	level.Slow(t)
 	ends := map[string]time.Duration{"a": time.Hour, "b": time.Hour}
 	simulateWith(t, simConfig{workers: 1, route: &Route{Failover: named("a", "b")}}, downUntil(ends, simRefused), func(t *testing.T, s *simFleet) {
 		s.mails(0, 200, 50)
@@ -157,13 +165,18 @@ func TestSystemJobsCalledBeforeTheRouteExistedDoNotProbeTheSecondary(t *testing.
 	})
 }
 
-func TestSystemJobsWithoutEvidenceSpendNoProbe(t *testing.T) { checkObstacles(t, obstacles, 1, 5) }
+func TestSystemJobsWithoutEvidenceSpendNoProbe(t *testing.T) {
+	level.Slow(t)
+	checkObstacles(t, obstacles, 1, 5)
+}
 
 func TestSystemOpenCircuitSparesPrimaries(t *testing.T) {
+	level.Slow(t)
 	checkFallbackOutage(t, 15*time.Minute, 1, 10)
 }
 
 func TestSystemCodesAvoidAProviderThatLeavesCallsUnanswered(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, workers := range []int{1, 3} {
 		for _, share := range []float64{0.01, 0.2, 0.5, 0.7} {

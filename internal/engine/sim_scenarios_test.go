@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // The quick tests have one scenario of each kind. The variations are in the sim_*_system_test.go files.
@@ -201,6 +202,7 @@ func TestLowPriorityShareIsKeptAndDelaysNoCode(t *testing.T) {
 }
 
 func TestSystemJobsFailOverAndReturn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, fault := range []Result{simRefused, simLogin, simQuota} {
 		for _, size := range []struct{ workers, campaign int }{{1, 0}, {1, 3000}, {3, 3000}} {
@@ -221,6 +223,7 @@ func TestSystemJobsFailOverAndReturn(t *testing.T) {
 }
 
 func TestSystemJobsThatMayHaveBeenAcceptedStayWithTheirProvider(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, fault := range []Result{simUnclear, simHang, simError} {
 		t.Run(fault.Error, func(t *testing.T) {

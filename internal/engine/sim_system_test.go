@@ -11,12 +11,8 @@ import (
 
 var simFull = flag.Bool("sim.full", false, "simulate the 14-hour outage at every size, which takes minutes")
 
-func TestMain(m *testing.M) {
-	level.Select()
-	m.Run()
-}
-
 func TestSystemGeneratedDays(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	simulateDays(t, 1, level.Size(60, 300))
 }
@@ -25,6 +21,7 @@ func TestSystemGeneratedDays(t *testing.T) {
 // RetryAfter for a whole scope, a tenant that hangs on only some calls, slow calls with one or two slots, and a new job
 // next to its tenant's recovered destination.
 func TestSystemDifficultDays(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, seed := range []uint64{5190, 4731, 2029, 2667, 1935, 2575, 6666, 1728, 4892, 5992, 6300, 202, 262, 881, 1030} {
 		simulateDays(t, seed, 1)

@@ -10,10 +10,13 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // A session caches a plan after five executions, and keeps it until the next ANALYZE.
 func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const rows = 2000
 	p := newPlanTables(t)
@@ -78,6 +81,7 @@ func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
 
 // PostgreSQL plans every execution if the generic plan looks more expensive. For Schedule, that adds half to the latency.
 func TestSystemInsertsAreNotPlannedEachTime(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	cfg := p.pool.Config()

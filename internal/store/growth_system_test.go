@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // rowsRead returns how many rows of the tables do reads, in a transaction that is rolled back. Unlike EXPLAIN, it sees
@@ -32,6 +34,7 @@ func (p *planTables) rowsRead(t *testing.T, tables []string, do func(q Querier) 
 }
 
 func TestSystemErasureReadsOnlyTheReasonsThatNameTheRecipient(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)
@@ -62,6 +65,7 @@ func TestSystemErasureReadsOnlyTheReasonsThatNameTheRecipient(t *testing.T) {
 
 // Each failure can be on a page of its own, and a page of jobs ends only between statements.
 func TestSystemListStatementsReadFewScatteredRows(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.exec(t, `insert into @notification_outcomes (id, tenant, status, finished_at, first_attempt_at, attempt_count, max_attempts, reason)
@@ -80,6 +84,7 @@ func TestSystemListStatementsReadFewScatteredRows(t *testing.T) {
 }
 
 func TestSystemOnlyArchivingCommitsDurably(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.fill(t, 20)
@@ -99,6 +104,7 @@ func TestSystemOnlyArchivingCommitsDurably(t *testing.T) {
 }
 
 func TestSystemCursorsSkipDeadRows(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const rows, ago = 10_000, `now() - interval '1 day' + i * interval '1 ms'`
 	p := newPlanTables(t)
@@ -133,6 +139,7 @@ func TestSystemCursorsSkipDeadRows(t *testing.T) {
 }
 
 func TestSystemReplacementLooksUpAFinishedJobOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const history = 2000
 	p := newPlanTables(t)
@@ -158,6 +165,7 @@ func TestSystemReplacementLooksUpAFinishedJobOnce(t *testing.T) {
 }
 
 func TestSystemCallsSkipTheHistory(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const finished = 2000
 

@@ -1,8 +1,13 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/notifyq/notifyq/internal/test/level"
+)
 
 func TestSystemPartitionScanFindsDuePartitionsAcrossPages(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	checkPartitionScan(t, maxScannedPartitions, 2)
 }

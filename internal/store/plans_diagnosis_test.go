@@ -1,8 +1,13 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/notifyq/notifyq/internal/test/level"
+)
 
 func TestSystemDiagnosisPlans(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.little = true

@@ -127,6 +127,7 @@ func (p *planTables) samplePlans() map[string]planned {
 
 // The statistics are those of an empty table, and then of one in which nearly all events have the same topic or key.
 func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)
@@ -184,6 +185,7 @@ func TestSystemPlansBehindABlockedTopicAndKey(t *testing.T) {
 }
 
 func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)
@@ -226,6 +228,7 @@ func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
 
 // A small topic must not cost more beside large ones, whether they are healthy, failing or parked.
 func TestSystemPlansOfAFailingTopic(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)
@@ -268,6 +271,7 @@ func TestSystemPlansOfAFailingTopic(t *testing.T) {
 
 // These statements run with free plans, because the tables of processes are small. The outbox is not.
 func TestSystemPlansOfRecentRelays(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)
@@ -304,6 +308,7 @@ func TestSystemPlansOfRecentRelays(t *testing.T) {
 }
 
 func TestSystemPlansOfForwardedRequests(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)

@@ -7,9 +7,12 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemPlansOfPurges(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.fillEmpty(t, smallRows)

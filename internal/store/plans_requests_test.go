@@ -6,10 +6,13 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // finished_jobs is usually empty when it is analyzed, so the plans must also hold with such statistics.
 func TestSystemPlansOfRequests(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.analyze(t)

@@ -7,9 +7,12 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemPlansOnEmptyTables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.little = true
@@ -20,6 +23,7 @@ func TestSystemPlansOnEmptyTables(t *testing.T) {
 }
 
 func TestSystemPlansOnFullTables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	newPlanTables(t).checkFilled(t, 1_000_000)
 }
@@ -27,6 +31,7 @@ func TestSystemPlansOnFullTables(t *testing.T) {
 // A burst after a drain must not scan the queue for each row: a claim of 1,000 took 39 s that way. The statistics show
 // only the remaining rows, if any, which all belong to one endpoint.
 func TestSystemPlansOnDrainedTables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, left := range map[string]int{"nothing left": 0, "one left": 1, "20 left": 20} {
 		t.Run(name, func(t *testing.T) {
@@ -50,6 +55,7 @@ func checkDrained(t *testing.T, rows, left int) {
 
 // Dead rows stay in the indexes as long as any snapshot can see them.
 func TestSystemPlansUnderAHeldSnapshot(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const dead, live = 300_000, 2_000
 	p := newPlanTables(t)
@@ -65,6 +71,7 @@ func TestSystemPlansUnderAHeldSnapshot(t *testing.T) {
 }
 
 func TestSystemPlansOfDeliveries(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.fakeClaims()

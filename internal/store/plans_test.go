@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // planned is a statement and the requirements on its plan.
@@ -184,6 +185,7 @@ func (p *planTables) checkAll(t *testing.T, stage string) {
 
 // The system tests have the other states of the tables: empty, full, drained, and under a held snapshot.
 func TestSystemPlansOnSmallTables(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := newPlanTables(t)
 	p.little = true

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const deadRows = 3000
@@ -56,6 +57,7 @@ func (b *testStore) statementReads(st statement, args ...any) int {
 }
 
 func TestSystemLowerBoundSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := underSnapshot(t)
 	lowerBound := func() time.Time {
@@ -83,6 +85,7 @@ func TestSystemLowerBoundSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 }
 
 func TestSystemQuotaSkipsTheDeadRowsOfASnapshot(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := underSnapshot(t)
 	key, progress := QuotaKey{"a", "EMAIL"}, new(UsageCompaction)
@@ -121,6 +124,7 @@ func TestSystemQuotaSkipsTheDeadRowsOfASnapshot(t *testing.T) {
 }
 
 func TestSystemBacklogCountSkipsTheDeadRowsOfASnapshot(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := underSnapshot(t)
 	b.exec(`insert into @tenant_limits (tenant, backlog, updated_at) values ('a', 5, now() - interval '1 hour')`)

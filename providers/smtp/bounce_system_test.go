@@ -13,11 +13,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/reports"
 )
 
 func TestSystemPostfixBounceSuppressesTheAddress(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const token = "0123456789abcdef"
 	s := newPostfix(t, "300s")

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/reports"
 )
 
@@ -122,6 +123,7 @@ func (s *eximServer) mail(t *testing.T, n int) []string {
 }
 
 func TestSystemEximDeliversEveryMailAtOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newExim(t)
 	p := newProvider(t, s.cfg)
@@ -135,6 +137,7 @@ func TestSystemEximDeliversEveryMailAtOnce(t *testing.T) {
 }
 
 func TestSystemEximBounceIsRead(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newExim(t)
 	d := delivery(t, "subject", "s", "text", "t", "cc", "full@example.test", "bcc", "team@example.test")

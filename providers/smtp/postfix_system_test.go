@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const postfixMaster = "/usr/lib/postfix/sbin/master"
@@ -159,6 +160,7 @@ func (s *postfixServer) requireMail(t *testing.T, mailbox string, n int) {
 }
 
 func TestSystemPostfixDisconnectsIdleClient(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newPostfix(t, "2s")
 	p := newProvider(t, s.cfg)
@@ -171,6 +173,7 @@ func TestSystemPostfixDisconnectsIdleClient(t *testing.T) {
 }
 
 func TestSystemPostfixRestarts(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newPostfix(t, "300s")
 	p := newProvider(t, s.cfg)
@@ -196,6 +199,7 @@ func TestSystemPostfixRestarts(t *testing.T) {
 }
 
 func TestSystemPostfixRefusesRecipients(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newPostfix(t, "300s")
 	p := newProvider(t, s.cfg)

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/contract"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -106,12 +107,14 @@ func TestConformance(t *testing.T) {
 }
 
 func TestSystemOutboxContract(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	contract.Run(t, func(t *testing.T) notifyqtest.PublisherHarness { return newHarness(t) })
 }
 
 // The relay's timeout is an hour, so an event that kept its slot would stop the others.
 func TestSystemMissingAndForbiddenTopicsDoNotDelayOthers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/contract"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -72,6 +73,7 @@ func TestContract(t *testing.T) {
 }
 
 func TestSystemRelayContract(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	contract.Run(t, openHarness)
 }

@@ -11,9 +11,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemFailingSubjectsDoNotPauseTheRelay(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := startBroker(t, func(o *server.Options) {
 		denied := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{"test.denied"}}}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/rabbittest"
 )
 
@@ -81,6 +82,7 @@ func ackUnlessSilent(m *fakeMessage) {
 }
 
 func TestSystemSilentTopicsLeaveChannelsForOthers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for channels, topics := range map[int]int{20: 1, 50: 15, 100: 3} {
 		t.Run(fmt.Sprint(channels), func(t *testing.T) {
@@ -100,6 +102,7 @@ func TestSystemSilentTopicsLeaveChannelsForOthers(t *testing.T) {
 }
 
 func TestSystemSilentBacklogFailsAlone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	broker := newFake(t, 20)
 	broker.answerAll(t, ackUnlessSilent)
@@ -116,6 +119,7 @@ func TestSystemSilentBacklogFailsAlone(t *testing.T) {
 
 // The channels need more than the timeout for the events that the relay starts at once.
 func TestSystemWaitingForAChannelIsNoFailure(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	broker := newFake(t, 20)
 	broker.answerAll(t, func(m *fakeMessage) { time.AfterFunc(400*time.Millisecond, m.ack) })
@@ -132,6 +136,7 @@ func TestSystemWaitingForAChannelIsNoFailure(t *testing.T) {
 }
 
 func TestSystemIdleChannelsCloseUnderLightTraffic(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	broker := newFake(t, maxChannels)
 	p, log := connect(t, broker.url)
@@ -156,6 +161,7 @@ func TestSystemIdleChannelsCloseUnderLightTraffic(t *testing.T) {
 }
 
 func TestSystemCappedQueueUnblocksOrderedKeys(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	exchange := rabbittest.NewExchange(t)
 	setBound(t, exchange, "#", false)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/contract"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/rabbittest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -105,12 +106,14 @@ func (h *harness) Received() []notifyq.Event {
 }
 
 func TestSystemConformance(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	rabbittest.Shared(t)
 	notifyqtest.TestPublisher(t, func(t *testing.T) notifyqtest.PublisherHarness { return newHarness(t) })
 }
 
 func TestSystemContract(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	rabbittest.Shared(t)
 	contract.Run(t, func(t *testing.T) notifyqtest.PublisherHarness {
@@ -123,6 +126,7 @@ func TestSystemContract(t *testing.T) {
 }
 
 func TestSystemMessageHasTheEventsFields(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	exchange := rabbittest.NewExchange(t)
@@ -165,6 +169,7 @@ func TestSystemMessageHasTheEventsFields(t *testing.T) {
 }
 
 func TestSystemLogins(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	exchange := rabbittest.NewExchange(t)
 	server := exchange.Server
@@ -235,6 +240,7 @@ func TestSystemLogins(t *testing.T) {
 }
 
 func TestSystemOversizedEventFailsAlone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	exchange := rabbittest.NewExchange(t)
 	p, _ := connect(t, exchange.URL())
@@ -250,6 +256,7 @@ func TestSystemOversizedEventFailsAlone(t *testing.T) {
 }
 
 func TestSystemRejectedEventArrivesAfterTheRemedy(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	exchange := rabbittest.NewExchange(t)
 	p, _ := connect(t, exchange.URL())
@@ -281,6 +288,7 @@ func TestSystemRejectedEventArrivesAfterTheRemedy(t *testing.T) {
 }
 
 func TestSystemForbiddenTopicFailsAlone(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	exchange := rabbittest.NewExchange(t)
 	exchange.Server.Do(t, func(ch *amqp.Channel) error { return ch.QueueBind(exchange.Name, "#", "amq.topic", false, nil) })
@@ -306,6 +314,7 @@ func TestSystemForbiddenTopicFailsAlone(t *testing.T) {
 }
 
 func TestSystemTimeoutsMultiplyNothing(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	h := newHarness(t)
 	events := newEvents(1)
@@ -329,6 +338,7 @@ func TestSystemTimeoutsMultiplyNothing(t *testing.T) {
 }
 
 func TestSystemDefaultConcurrency(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, kind := range []string{amqp.QueueTypeClassic, amqp.QueueTypeQuorum} {
 		for _, limit := range []string{"", "&channel_max=20"} {
@@ -347,6 +357,7 @@ func TestSystemDefaultConcurrency(t *testing.T) {
 }
 
 func TestSystemUsersChannelLimitIsLearned(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	exchange := rabbittest.NewExchange(t)
 	exchange.Server.Control(t, "set_user_limits", rabbittest.FewChannelsUser, `{"max-channels": 20}`)
@@ -360,6 +371,7 @@ func TestSystemUsersChannelLimitIsLearned(t *testing.T) {
 
 // This test is not parallel, because an alarm affects the whole server.
 func TestSystemResourceAlarmMultipliesNothing(t *testing.T) {
+	level.Slow(t)
 	exchange := rabbittest.NewExchange(t)
 	p, log := connect(t, exchange.URL())
 	events := newEvents(200)
@@ -401,6 +413,7 @@ func TestSystemResourceAlarmMultipliesNothing(t *testing.T) {
 
 // This test is not parallel, because it kills the server.
 func TestSystemKilledBrokerLosesNothing(t *testing.T) {
+	level.Slow(t)
 	server := rabbittest.Shared(t)
 	loads := []*load{newLoad(t, amqp.QueueTypeClassic), newLoad(t, amqp.QueueTypeQuorum)}
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/contract"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -151,6 +152,7 @@ func TestContractOverHTTP2(t *testing.T) {
 }
 
 func TestSystemRelayContract(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	contract.Run(t, func(t *testing.T) notifyqtest.PublisherHarness { return openHarness(t, false) })
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users/api"
 )
 
@@ -165,6 +166,7 @@ func TestExamplesAndResponsesMatchTheDocument(t *testing.T) {
 }
 
 func TestATenantsLimitsRefuseUsersAndNotices(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	s.ok(backend, "PUT /tenants/acme/limits", `{"users": 1, "inboxItems": 1}`)
@@ -182,6 +184,7 @@ func TestATenantsLimitsRefuseUsersAndNotices(t *testing.T) {
 }
 
 func TestBrowsersOfAnAllowedOriginPassThePreflight(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	for _, pattern := range append(ownRoutes, "GET /me/stream", "GET /me/inbox/view") {
@@ -193,6 +196,7 @@ func TestBrowsersOfAnAllowedOriginPassThePreflight(t *testing.T) {
 }
 
 func TestDisabledRoutesSayHowToEnableThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	handler, err := api.New(api.Config{Config: httpapi.Config{Client: new(notifyq.Client), Authenticate: authenticate}})
 	require.NoError(t, err)

@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestCategoryChangesAreAuditedWithTheirActor(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "INBOX"}, {"channel": "EMAIL", "offerDigestAt": "08:00", "offerQuietHours": true}]}`) // unchanged
@@ -17,6 +20,7 @@ func TestCategoryChangesAreAuditedWithTheirActor(t *testing.T) {
 }
 
 func TestAnUnusedExtraGetsAWarning(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	body := `{"idempotencyKey": "a", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"}, "extra": {"SMS": {}}}`

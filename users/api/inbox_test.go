@@ -16,11 +16,13 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 	"github.com/notifyq/notifyq/users/api"
 )
 
 func TestItemsAreSelectedAndRetracted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s, inbox := serve(t), "/users/"+ann+"/inbox"
 	const notice = `{"idempotencyKey": "k", "category": "mention", "group": "g", "data": {"issue": "x"}, "extra": {"INBOX": {"data": {"id": 7}}}, "to": `
@@ -53,6 +55,7 @@ func TestItemsAreSelectedAndRetracted(t *testing.T) {
 }
 
 func TestARetractionOutlastsTheUsualTimeout(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	var deadline atomic.Pointer[time.Time]

@@ -7,9 +7,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestAResponseIsAValidRequest(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	s.ok(root, "PUT /users/bare", `{}`)
@@ -118,6 +121,7 @@ func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
 }
 
 func TestAWholeCategoryIsTurnedOffAndOn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	s.ok(acme, "PUT /users/a", `{}`)
@@ -130,6 +134,7 @@ func TestAWholeCategoryIsTurnedOffAndOn(t *testing.T) {
 }
 
 func TestABatchImportsPreferencesAndNamesEveryBadUser(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	bad := strings.Repeat(`, {"id": "x", "timeZone": "Mars"}`, 99)
@@ -150,6 +155,7 @@ func TestABatchImportsPreferencesAndNamesEveryBadUser(t *testing.T) {
 }
 
 func TestAnUnknownUserGetsA404WithTheRemedy(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	for _, request := range []string{"GET /users/bob", "GET /users/bob/preferences", "GET /users/bob/inbox"} {
@@ -163,6 +169,7 @@ func TestAnUnknownUserGetsA404WithTheRemedy(t *testing.T) {
 }
 
 func TestANoticeIsNarrowedToAUsersWebhook(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	const hook = "https://discord.com/api/webhooks/1/s3cret"
@@ -181,6 +188,7 @@ func TestANoticeIsNarrowedToAUsersWebhook(t *testing.T) {
 }
 
 func TestTimingIsSetAndItsMistakesAreNamed(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	const path = "/users/" + ann + "/timing"

@@ -7,6 +7,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // profileRoutes need several scopes.
@@ -16,6 +18,7 @@ var profileRoutes = map[string]string{
 }
 
 func TestProfilesNeedEveryScopeAndStayInTheirTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	_, request, body := s.example("POST /notices")
@@ -42,6 +45,7 @@ func TestProfilesNeedEveryScopeAndStayInTheirTenant(t *testing.T) {
 }
 
 func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
 	s.ok("acme:users+read+reveal", "POST /users/"+ann+"/export", `{"reason":"r"}`)

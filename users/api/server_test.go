@@ -17,14 +17,12 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 	"github.com/notifyq/notifyq/users/api"
 )
 
 func TestMain(m *testing.M) {
-	level.Only(quick)
 	dbtest.Main(m)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func archived(t *testing.T, dir string) (files []string) {
@@ -26,6 +27,7 @@ func archived(t *testing.T, dir string) (files []string) {
 }
 
 func TestWorkerArchivesJobsBeforeDeletingThem(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db, dir := dbtest.New(t), filepath.Join(t.TempDir(), "old jobs")
 	client := newClient(t, db)
@@ -46,6 +48,7 @@ func TestWorkerArchivesJobsBeforeDeletingThem(t *testing.T) {
 }
 
 func TestArchiveStartsAFileEachDay(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	now := time.Unix(0, 0)

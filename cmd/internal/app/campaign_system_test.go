@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // limitedResend is a fake Resend that accepts two calls per second, each with up to 100 emails.
@@ -57,6 +58,7 @@ func (v *limitedResend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestSystemCampaignAtTheVendorsRateLimit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const size = 600
 	for name, environ := range map[string][]string{

@@ -12,9 +12,11 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTwoProvidersServeTwoChannelsInOneWorker(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	vendor := func(response string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, response) }))

@@ -11,10 +11,12 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // Behind a balancer each request may reach another process.
 func TestConsoleCookieWorksAcrossProcesses(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	process := func(more ...string) http.Handler {

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func writeSecret(t *testing.T, path, text string) {
@@ -104,6 +105,7 @@ func TestNewConnectionsTakeOnlyGoodCredentials(t *testing.T) {
 }
 
 func TestMissingCredentialsFileIsLoggedOncePerOutage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const text = "postgres://ann:canary@db/shop"
 	file, next, log := loginsFromFile(t, text)
@@ -122,6 +124,7 @@ func TestMissingCredentialsFileIsLoggedOncePerOutage(t *testing.T) {
 }
 
 func TestHalfWrittenFileNeverGivesPartOfAPassword(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, text := range []string{
 		"postgres://bob:1234canary@db:5432/shop?sslmode=require",
@@ -137,6 +140,7 @@ func TestHalfWrittenFileNeverGivesPartOfAPassword(t *testing.T) {
 }
 
 func TestUserCannotChangeIfItNamesTheDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	file, next, log := loginsFromFile(t, "postgres://ann:one@db?dbname=")
 
@@ -146,6 +150,7 @@ func TestUserCannotChangeIfItNamesTheDatabase(t *testing.T) {
 }
 
 func TestNewConnectionsReadThePassfileAgain(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	passfile := filepath.Join(t.TempDir(), "pgpass")
 	writeSecret(t, passfile, "db:5432:shop:ann:one\n")
@@ -177,6 +182,7 @@ func mountSecret(t *testing.T, dir, text string) (path string) {
 }
 
 func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t) // it requires passwords
 	db := server.New(t)
@@ -298,6 +304,7 @@ func TestSystemProcessesFollowRotatedCredentials(t *testing.T) {
 }
 
 func TestSystemProcessesContinueAfterTheirUserIsDropped(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	execute := func(sql string) {
@@ -361,6 +368,7 @@ func TestSystemProcessesContinueAfterTheirUserIsDropped(t *testing.T) {
 }
 
 func TestSystemPoolSwitchesEarlyOnlyToAUserThatCanWork(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	bob := "bob_" + db.Schema

@@ -18,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
@@ -100,6 +101,7 @@ func (p paths) check(t *testing.T, base, method, path, body string, header ...st
 
 // Routes mounted alongside the API also match the document, and every route is counted under its own name.
 func TestOpenAPIDocumentCoversTheWholeProcess(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	base := openNode(t, fast(db)...)
@@ -152,6 +154,7 @@ func TestReferenceMatchesRoutes(t *testing.T) {
 }
 
 func TestResponsesMatchOpenAPIWhenDatabaseIsDown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	base := openNode(t, "DATABASE_URL=postgres://nobody@127.0.0.1:1/x")
 	document := documented(t, base)

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -80,6 +81,7 @@ func TestKeysCreateRotateRevokeAndList(t *testing.T) {
 }
 
 func TestKeysCreateWarnsAboutAMisspelledTenant(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
@@ -102,6 +104,7 @@ func TestKeysCreateWarnsAboutAMisspelledTenant(t *testing.T) {
 }
 
 func TestKeysCommandReportsInvalidArguments(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for line, want := range map[string]string{
 		"": "expected keys create, list, rotate, revoke or grant", "drop": "expected keys", "-x": "expected keys",
@@ -130,6 +133,7 @@ func TestKeysCommandReportsInvalidArguments(t *testing.T) {
 
 // The runtime role can read keys but not create them.
 func TestCreatingKeysRequiresMigrationRole(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	environ := []string{"DATABASE_URL=" + url}
@@ -202,6 +206,7 @@ func TestPublicListenerRequiresAKey(t *testing.T) {
 }
 
 func TestAPIOnLoopbackKeepsRequiringAKeyAfterAllAreDeleted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema}

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // buffer is safe for concurrent writes.
@@ -85,6 +86,7 @@ func TestCommandLines(t *testing.T) {
 }
 
 func TestHelpStartsWithTheCommonSettings(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for role, names := range map[settings.Role][]string{
 		settings.RoleAPI:    {"DATABASE_URL", "HOST", "PORT", "API_KEYS"},
@@ -104,6 +106,7 @@ func TestHelpStartsWithTheCommonSettings(t *testing.T) {
 }
 
 func TestMisspelledCommandsAndFlagsGetASuggestion(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for role, lines := range map[settings.Role]map[string]string{
 		settings.RoleAPI: {
@@ -123,6 +126,7 @@ func TestMisspelledCommandsAndFlagsGetASuggestion(t *testing.T) {
 
 // -dev writes to the database in the environment, which may be meant for something else.
 func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	var out strings.Builder
 	Process{Role: settings.RoleAPI, Dev: func(context.Context, Development) error { return nil }}.usage(&out)
@@ -153,6 +157,7 @@ func TestHelpListsEachSettingOnceWithItsDefault(t *testing.T) {
 
 // Waiting would not help.
 func TestWorkerExitsIfDatabaseRejectsIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	url = url[:strings.LastIndex(url, "/")] + "/nowhere"

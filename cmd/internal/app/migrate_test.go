@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // migrateInBackground runs migrate up until ctx ends. It returns the output and a function that waits for the exit code.
@@ -34,6 +35,7 @@ func waits(out *buffer) func() bool {
 }
 
 func TestMigrateUpCanBeInterruptedWhileWaiting(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -45,6 +47,7 @@ func TestMigrateUpCanBeInterruptedWhileWaiting(t *testing.T) {
 
 // This must work on the first try, because an unready pod is a poor way to learn about missing grants.
 func TestSeparateRuntimeRoleIsReadyAfterMigrateUp(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	owner := dbtest.NewDatabase(t)
 	admin, err := pgxpool.New(t.Context(), owner)
@@ -79,6 +82,7 @@ func TestSeparateRuntimeRoleIsReadyAfterMigrateUp(t *testing.T) {
 
 // Neon and Supavisor report an outage as XX000, at the login or in place of a statement's response.
 func TestMigrateUpWaitsForAProxyWithoutABackend(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	var logins, statements atomic.Int32
 	gateway := dbtest.Gateway{
@@ -104,6 +108,7 @@ func TestMigrateUpWaitsForAProxyWithoutABackend(t *testing.T) {
 }
 
 func TestMigrateThroughATransactionPooler(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	pooler := "DATABASE_URL=" + dbtest.NewPooler(t, db.URL, 1)

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // All components in one process, as with -dev: the worker posts events to the node's own receiver.
@@ -73,6 +74,7 @@ func post(t *testing.T, base string, header ...string) uuid.UUID {
 }
 
 func TestRecipientKeysFollowSettings(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for environ, want := range map[string]string{
 		"": "", "RECIPIENT_FORMS=apart": "", "RECIPIENT_FORMS=together": "ann+x@h.example 0171 1234567",
@@ -91,6 +93,7 @@ func TestRecipientKeysFollowSettings(t *testing.T) {
 
 // A failed HTTP server stops the worker too.
 func TestNodeStopsWhenListenerFails(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	s, err := settings.Load(append(fast(db), "PORT=0", "PROVIDER=mock"), settings.Options{Role: settings.RoleWorker})
@@ -116,6 +119,7 @@ func (l *slowStoppingLog) Write(p []byte) (int, error) {
 }
 
 func TestIdleNodeLogsThatItStopsBeforeRunReturns(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s, err := settings.Load(append(fast(dbtest.New(t)), "PORT=0"), settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
@@ -131,6 +135,7 @@ func TestIdleNodeLogsThatItStopsBeforeRunReturns(t *testing.T) {
 }
 
 func TestPortInUseIsReported(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	taken, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -144,6 +149,7 @@ func TestPortInUseIsReported(t *testing.T) {
 }
 
 func TestHealthcheckProbesLocalProcess(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, "DATABASE_URL=postgres://nobody@127.0.0.1:1/x", "HOST=0.0.0.0")
 	_, port, err := net.SplitHostPort(p.address)
@@ -159,6 +165,7 @@ func TestHealthcheckProbesLocalProcess(t *testing.T) {
 }
 
 func TestLogOmitsDatabaseAndNotificationData(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	out := &buffer{}
 	log := NewLogger(out, slog.LevelInfo)
@@ -174,6 +181,7 @@ func TestLogOmitsDatabaseAndNotificationData(t *testing.T) {
 }
 
 func TestDatabaseErrorsAreExplained(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for code, want := range map[string]string{
 		"28P01": "DATABASE_URL: the server rejected the user name or password (28P01)",

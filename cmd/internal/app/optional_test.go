@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestBrokenTemplateStopsStartup(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, fstest.MapFS{"code/sms.tmpl": {Data: []byte("\n{{.Data")}}))

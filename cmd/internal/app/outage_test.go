@@ -13,10 +13,12 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // Started before the migration, as in a deployment that starts everything at once.
 func TestWorkerWaitsForItsSchema(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	environ := []string{"DATABASE_URL=" + url, "WORKER_POLL_INTERVAL_MS=20"}
@@ -47,6 +49,7 @@ func TestWorkerWaitsForItsSchema(t *testing.T) {
 
 // An unavailable database must not block shutdown.
 func TestWorkerStopsWhileDatabaseIsDown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, "DATABASE_URL=postgres://canary:canary@127.0.0.1:1/canary")
 	code, body := p.get("/readyz")
@@ -58,6 +61,7 @@ func TestWorkerStopsWhileDatabaseIsDown(t *testing.T) {
 
 // The proxy refuses all settings at the login, except the application's name. At first, it cannot wake the database.
 func TestWorkerWaitsForAProxyAndWorksThroughIt(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	var awake atomic.Bool

@@ -20,7 +20,6 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // patience is the timeout for other processes. Only failing tests reach it.
@@ -35,7 +34,6 @@ func TestMain(m *testing.M) {
 			Role: settings.Role(role), Args: os.Args[1:], Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr,
 		}))
 	}
-	level.Only(quick)
 	dbtest.Main(m)
 }
 

@@ -11,9 +11,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestReportRoutesWorkBehindAProxy(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const token, public = "0123456789abcdef", "https://shop.example/queue"
 	db := dbtest.New(t)
@@ -40,6 +42,7 @@ func TestReportRoutesWorkBehindAProxy(t *testing.T) {
 }
 
 func TestGenericReportMustNameAChannelOfTheAPI(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const token = "0123456789abcdef"
 	db := dbtest.New(t)

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/dev"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/metrics"
 )
 
@@ -100,6 +101,7 @@ func ask(ctx context.Context, address string) {
 
 // Covers every password format, valid and invalid, in every process and command that connects.
 func TestSystemNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := strings.Replace(dbtest.NewDatabase(t), "postgres://", "", 1)
 	_, place, _ := strings.Cut(server, "@")
@@ -154,6 +156,7 @@ func (refused) Stats(context.Context) (notifyq.Stats, error) {
 
 // The logger can redact PostgreSQL's message only if it is given the error, not a string.
 func TestFailedSampleIsLoggedWithoutServerMessage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	out := &screen{}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // accepting has each provider's response to a message that it accepts.
@@ -136,6 +137,7 @@ func settingMistakes() []settingMistake {
 const browserKey = "BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4"
 
 func TestSendTestUnderstandsAMistakeOrNamesTheSetting(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	secure := httptest.NewUnstartedServer(http.NotFoundHandler())
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)

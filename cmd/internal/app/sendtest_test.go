@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSendTestPrintsTheResponseWithoutADatabase(t *testing.T) {
@@ -59,6 +60,7 @@ func TestSendTestPrintsTheResponseWithoutADatabase(t *testing.T) {
 }
 
 func TestSendTestUsesTheNamedProvider(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, `{"id":"`+r.URL.Path+`"}`)

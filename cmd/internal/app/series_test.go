@@ -12,9 +12,11 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=false"), settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
@@ -35,6 +37,7 @@ func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
 
 // Prometheus stores each series for weeks, so unauthenticated callers must not be able to create many.
 func TestSystemRequestsCannotInflateMetricCardinality(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=true", "API_KEYS=stranger-01234567:*:read"),
 		settings.Options{Role: settings.RoleAPI})

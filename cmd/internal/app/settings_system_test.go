@@ -10,9 +10,11 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemMisplacedSettingsAreReported(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	api := launch(t, settings.RoleAPI, "DATABASE_URL="+db.URL, "DATABASE_SCHEMA="+db.Schema, "RETENTION_DAYS=7", "PROVIDER=",
@@ -38,6 +40,7 @@ func TestSystemMisplacedSettingsAreReported(t *testing.T) {
 }
 
 func TestSystemMetricsMoveToTheirOwnPort(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	for _, role := range []settings.Role{settings.RoleAPI, settings.RoleWorker} {

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // gateway starts an endpoint for the http provider that blocks deliveries until respond is called.
@@ -45,6 +46,7 @@ func gateway(t *testing.T) (url string, arrived <-chan string, respond func()) {
 }
 
 func TestWorkerServesProbesWhileDraining(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	url, arrived, respond := gateway(t)
@@ -71,6 +73,7 @@ func TestWorkerServesProbesWhileDraining(t *testing.T) {
 }
 
 func TestSecondSignalForcesExit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	url, arrived, _ := gateway(t)
@@ -90,6 +93,7 @@ func TestSecondSignalForcesExit(t *testing.T) {
 }
 
 func TestWorkerThatDoesNotDrainInTimeFails(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	url, arrived, _ := gateway(t)
@@ -103,6 +107,7 @@ func TestWorkerThatDoesNotDrainInTimeFails(t *testing.T) {
 
 // Simulates a load balancer that has opened a connection but sent nothing on it.
 func TestIdleConnectionDoesNotFailShutdown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := launch(t, settings.RoleWorker, fast(dbtest.New(t))...)
 	dialer := &net.Dialer{}
@@ -118,6 +123,7 @@ func TestIdleConnectionDoesNotFailShutdown(t *testing.T) {
 
 // An API has no jobs to drain and closes its port first. A load balancer that relies on probes needs a preStop delay.
 func TestAPIRefusesConnectionsDuringShutdown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	p := launch(t, settings.RoleAPI, fast(dbtest.New(t))...)
 	dialer := &net.Dialer{}

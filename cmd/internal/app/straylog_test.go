@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // echo responds to every request with a 204, which allows no body, and then writes the request body anyway.
@@ -52,6 +53,7 @@ func echo(t *testing.T) (url string) {
 
 // net/http logs unsolicited data on an idle connection, which must not expose the recipient or payload.
 func TestSystemDataAfterAResponseIsNotPrinted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for name, environ := range map[string]func(url string) []string{
 		"by a provider": func(url string) []string { return []string{"PROVIDER=http", "PROVIDER_URL=" + url} },
@@ -76,6 +78,7 @@ func TestSystemDataAfterAResponseIsNotPrinted(t *testing.T) {
 }
 
 func TestStrayOutputIsCountedAndLoggedOnceAMinute(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer

@@ -12,10 +12,12 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // Started before its database, as after a power cut.
 func TestSystemAPIWaitsForDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -35,6 +37,7 @@ func TestSystemAPIWaitsForDatabase(t *testing.T) {
 
 // The process also waits, with backoff, for a server with no free connections.
 func TestSystemProcessesWaitForAFreeConnection(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t, "max_connections", "25")
 	db := server.New(t)
@@ -57,6 +60,7 @@ func TestSystemProcessesWaitForAFreeConnection(t *testing.T) {
 }
 
 func TestSystemAPIReadsFromReplicaWhilePrimaryIsDown(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -102,6 +106,7 @@ func TestSystemAPIReadsFromReplicaWhilePrimaryIsDown(t *testing.T) {
 }
 
 func TestSystemWorkerSurvivesDatabaseOutage(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -133,6 +138,7 @@ func TestSystemWorkerSurvivesDatabaseOutage(t *testing.T) {
 
 // A Kubernetes Job started with its database must not use up its retries.
 func TestSystemMigrateUpWaitsForDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)

@@ -11,10 +11,12 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/metrics"
 )
 
 func TestIsolationSettingsReachTheWorker(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
@@ -45,6 +47,7 @@ func TestIsolationSettingsReachTheWorker(t *testing.T) {
 }
 
 func TestReserveAndRequestEventsReachTheWorker(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	cfg := workerConfig(settings.Settings{RateLimitMax: 5, RateLimitReserve: 2, RateLimitWindow: time.Hour, RequestEvents: true})
 	require.Equal(t, []notifyq.RateLimit{{Max: 5, Window: time.Hour, Reserve: 2}}, cfg.RateLimits)
@@ -52,6 +55,7 @@ func TestReserveAndRequestEventsReachTheWorker(t *testing.T) {
 }
 
 func TestJobBackoffNeverReplacesTheWebhookScheduleSilently(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const webhook = " WEBHOOK_URL=https://hooks.example WEBHOOK_SECRET=whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="
 	for fields, want := range map[string]struct{ replaced, warned bool }{

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/dev/demo"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const (
@@ -114,6 +115,7 @@ func TestWorkerDeliversWithMockSendsWebhookAndExitsCleanly(t *testing.T) {
 
 // The trace of a POST arrives at the provider's endpoint.
 func TestTracePropagatesThroughTheQueue(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	traces := make(chan string, 2)
@@ -129,6 +131,7 @@ func TestTracePropagatesThroughTheQueue(t *testing.T) {
 }
 
 func TestAPIRunsAlongsideWorkers(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 	api := launch(t, settings.RoleAPI, append(fast(db), "DEMO=true")...)

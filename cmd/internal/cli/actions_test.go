@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestBulkCancelCountsAllPagesAndKeepsTheCutoff(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const route = "POST /notifications/cancel"
 	api := newFake(t, nil).then(route, `{"count":2,"until":"first","nextCursor":"c"}`).then(route, `{"count":1,"until":"second"}`).then(route, `{"count":3}`)
@@ -48,6 +50,7 @@ func TestUnconfirmedOrUnclearCommandsChangeNothing(t *testing.T) {
 }
 
 func TestEraseReportsJobsInFlight(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /recipients/erase": `{"erased":2,"cancelled":1,"inFlight":1}`})
 	got := api.interactive(t, "request 17\ny\n", "erase", "ann@example.com")
@@ -56,6 +59,7 @@ func TestEraseReportsJobsInFlight(t *testing.T) {
 }
 
 func TestKeyPrefixDoesNotIdentifyAJob(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const search = "POST /notifications/search"
 	api := newFake(t, nil).then(search, page(aJob(jobID, "SENT", `"idempotencyKey":"order-17"`))).then(search, page()).then(search, page())
@@ -64,6 +68,7 @@ func TestKeyPrefixDoesNotIdentifyAJob(t *testing.T) {
 }
 
 func TestANoticesKeyIdentifiesItsJobs(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	schedule := func(key string) string {
@@ -117,6 +122,7 @@ func TestSupportCaseFromSearchToErasure(t *testing.T) {
 }
 
 func TestBulkCancelRemovesAGroupThatHasOnlyInboxItems(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /notifications/cancel": `{"count":0,"inboxItems":2,"until":"first"}`})
 	got := api.interactive(t, "y\n", "cancel", "-group", "sale", "-reason", "mistake")

@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestAuditAndTenantsCommands(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	require.Contains(t, l.ok(t, "tenants"), "No active tenants found.")
@@ -22,6 +25,7 @@ func TestAuditAndTenantsCommands(t *testing.T) {
 }
 
 func TestAuditCommandContinuesAfterAnEmptyPage(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /audit-log": `{"items":[],"nextCursor":"c"}`}).
 		then("GET /audit-log", `{"items":[{"at":"2028-02-01T00:00:00Z","action":"future_action","affected":1200}]}`)

@@ -5,9 +5,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestBounceExitCodesKeepMailThatWasNotRecorded(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const mail = "From: a@example.com\n\nText"
 	for response, want := range map[string]struct {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
@@ -38,6 +39,7 @@ func TestReferenceMatchesCommands(t *testing.T) {
 }
 
 func TestHelpGroupsCommandsByTask(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	out := newFake(t, nil).run(t, "-help").out
 	require.Regexp(t, `\nInvestigate:\n  status +show .*\n  explain `, out)
@@ -49,6 +51,7 @@ func TestHelpGroupsCommandsByTask(t *testing.T) {
 }
 
 func TestHelpOfEveryCommandNamesItsScopes(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, nil)
 	for _, c := range commands() {
@@ -57,6 +60,7 @@ func TestHelpOfEveryCommandNamesItsScopes(t *testing.T) {
 }
 
 func TestMisspellingsGetASuggestionAndRunNothing(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, nil)
 	for line, meant := range map[string]string{

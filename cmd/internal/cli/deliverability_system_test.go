@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 // bounce sends 63 jobs, of which 14 bounce, and leaves one more pending.
@@ -38,6 +39,7 @@ func (l *live) bounce(t *testing.T, tenant, group string) {
 }
 
 func TestSystemAlarmPausesItsCampaign(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	for tenant, group := range map[string]string{"": "/a//b?c#d %2F;*", "--": "-help", `it's "$(a)" & b`: "--"} {
 		t.Run(tenant, func(t *testing.T) {
@@ -53,6 +55,7 @@ func TestSystemAlarmPausesItsCampaign(t *testing.T) {
 }
 
 func TestSystemAlarmListsItsJobs(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.bounce(t, "it's", "..") // no URL can name this group
@@ -73,6 +76,7 @@ func TestSystemAlarmListsItsJobs(t *testing.T) {
 }
 
 func TestSystemDeliverabilityAddsUpPages(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	sums, err := sumDeliveries([]json.RawMessage{
 		[]byte(`{"tenant":"a","sent":9}`), []byte(`{"tenant":"b","sent":3}`), []byte(`{"tenant":"b","sent":1,"hardBounced":1}`),

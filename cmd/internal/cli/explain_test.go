@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 const (
@@ -109,6 +111,7 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 }
 
 func TestExplainListsOtherCausesWithTheirJobsError(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := explained(t, aJob(jobID, "PENDING"),
 		`{"code":"no_known_worker","text":"No known worker serves the channel SMS.","do":"Start one."},
@@ -122,6 +125,7 @@ func TestExplainListsOtherCausesWithTheirJobsError(t *testing.T) {
 }
 
 func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	for _, given := range []string{"ann@example.com", " ann@example.com "} {
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
@@ -162,6 +166,7 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 }
 
 func TestSearchTriesOtherSpellings(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	search := "POST /notifications/search"
 	for _, command := range []string{"explain", "show"} {
@@ -180,6 +185,7 @@ func TestSearchTriesOtherSpellings(t *testing.T) {
 }
 
 func TestArgumentWithSpacesNeedsQuotes(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	got := newFake(t, nil).run(t, "explain", "Ann", "Lee,", "4", "Main", "Street")
 	require.Equal(t, exitUsage, got.code)

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 const testKey = "canary-0123456789abcdef"
@@ -137,7 +136,6 @@ func (f *fake) call(t *testing.T, p Program) output {
 }
 
 func TestMain(m *testing.M) {
-	testlevel.Only(quick)
 	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }

@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestGroupIsPausedResumedAndCancelled(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for _, name := range []string{"news", "a/b c?%", "gid://shop/1", "-x"} {
@@ -36,6 +38,7 @@ func TestGroupIsPausedResumedAndCancelled(t *testing.T) {
 }
 
 func TestGroupCommandsReachAllTenants(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	var job notifyq.Scheduled
@@ -68,6 +71,7 @@ func TestGroupCommandsReachAllTenants(t *testing.T) {
 }
 
 func TestGroupShowsDigestedJobs(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /groups/news": `{"total":6,"sent":1,"cancelled":5,"digested":4}`})
 	require.Regexp(t, `In digests +4\n +Cancelled +1\n`, api.run(t, "group", "show", "news").out)

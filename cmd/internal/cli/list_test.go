@@ -10,9 +10,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTailPrintsEachFailureOnce(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	failed := func(id, at string) string {
 		return aJob(id, "FAILED", `"lastError":"550 no"`, `"failedAt":"2026-01-02T`+at+`Z"`)
@@ -43,6 +45,7 @@ The database is unavailable.
 }
 
 func TestCommandsShowTheDeliveryState(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	job, err := l.client.Schedule(t.Context(), notifyq.Notification{
@@ -67,6 +70,7 @@ func TestCommandsShowTheDeliveryState(t *testing.T) {
 }
 
 func TestLongScanIsExplainedOnce(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const route = "POST /notifications/search"
 	f := newFake(t, nil)
@@ -79,6 +83,7 @@ func TestLongScanIsExplainedOnce(t *testing.T) {
 }
 
 func TestListAndCancelFilterByGroup(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "send", "ann@example.com", "-text", "hi", "-group", "news")
@@ -88,6 +93,7 @@ func TestListAndCancelFilterByGroup(t *testing.T) {
 }
 
 func TestJobsAreSentFoundAndErasedByUser(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "send", "ann@example.com", "-text", "hi", "-user", "u1", "-key", "u1-welcome")
@@ -102,6 +108,7 @@ func TestJobsAreSentFoundAndErasedByUser(t *testing.T) {
 }
 
 func TestListAndShowGiveTheReasonTheCallersKeyAndTheUser(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const key = `"idempotencyKey":"comment-31/notice:` + jobID + `/0"`
 	off := aJob(jobID, "CANCELLED", key, `"user":"u42","reason":"unreachable","errorCode":"preference"`)

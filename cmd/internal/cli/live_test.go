@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
@@ -107,6 +108,7 @@ func parkSQL(reason, endpoint string) string {
 }
 
 func TestEveryRecommendedCommandFixesItsProblem(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const enabled = `insert into @webhook_endpoints (name, target) values ('-a shop', '');`
 	for name, c := range map[string]struct{ advisers, sql string }{
@@ -139,6 +141,7 @@ func TestEveryRecommendedCommandFixesItsProblem(t *testing.T) {
 }
 
 func TestCheckToleratesOccasionalFailures(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	finish := func(jobs int, status int16) {
@@ -157,6 +160,7 @@ func TestCheckToleratesOccasionalFailures(t *testing.T) {
 }
 
 func TestNoRedriveIsRecommendedForAnErasedJob(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	id := strings.Fields(l.ok(t, "send", "ann@example.com", "-text", "hi"))[0]
@@ -167,6 +171,7 @@ func TestNoRedriveIsRecommendedForAnErasedJob(t *testing.T) {
 }
 
 func TestCheckAndStatusUseTheServersReport(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for range 10 {
@@ -184,6 +189,7 @@ func TestCheckAndStatusUseTheServersReport(t *testing.T) {
 }
 
 func TestEventsAreListedAndRedrivenInBatches(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.exec(t, `insert into @outbox_events (id, topic, key, body, parked_at, parked_reason, endpoint)
@@ -203,6 +209,7 @@ func TestEventsAreListedAndRedrivenInBatches(t *testing.T) {
 }
 
 func TestBlockedKeysAreListedAndFreed(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	require.Contains(t, l.ok(t, "events", "-blocked"), "No keys are blocked.")
@@ -230,6 +237,7 @@ func TestBlockedKeysAreListedAndFreed(t *testing.T) {
 }
 
 func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	events := func(args string) output { return l.run(t, strings.Fields("events -reason x "+args)...) }
@@ -265,6 +273,7 @@ func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
 }
 
 func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "send", "ann@example.com", "-key", "k", "-text", "hi")
@@ -278,6 +287,7 @@ func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
 }
 
 func TestSendSchedulesOnce(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	const payload = `{"html":"<b>é</b>","n":12345678901234567890}`
@@ -301,6 +311,7 @@ func TestSendSchedulesOnce(t *testing.T) {
 
 // The command shortens some of the API's sentences, so a change to their wording must fail here.
 func TestExplainMergesDetailsIntoTheAPIsSentences(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const clock = `[\d -]*\d\d:\d\d \([^)]+\)`
 	l := newLive(t)
@@ -324,6 +335,7 @@ func TestExplainMergesDetailsIntoTheAPIsSentences(t *testing.T) {
 }
 
 func TestPurgeSucceedsOnlyWhenItHasFinished(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	require.Equal(t, exitNotFound, l.run(t, "purge", "acme", "-yes", "-reason", "r").code)

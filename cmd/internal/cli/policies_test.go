@@ -7,9 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestPoliciesShowPrintsWhatSetReads(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	const policy = `{"unsubscribe":true,"limits":[{"max":2,"windowSeconds":60}],"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC",
@@ -27,6 +30,7 @@ func TestPoliciesShowPrintsWhatSetReads(t *testing.T) {
 }
 
 func TestStaleJobsAreCountedAndCancelled(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for _, key := range []string{"stale", "fresh"} {
@@ -45,6 +49,7 @@ func TestStaleJobsAreCountedAndCancelled(t *testing.T) {
 }
 
 func TestOverrideKeepsInheritingItsExpiry(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	require.Contains(t, l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":600}`, "-reason", "r"), "expire after 10m0s")
@@ -58,6 +63,7 @@ func TestOverrideKeepsInheritingItsExpiry(t *testing.T) {
 }
 
 func TestMistakesWithStoredSafeguardsNameTheRemedy(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for line, remedy := range map[string]string{
@@ -82,6 +88,7 @@ func TestMistakesWithStoredSafeguardsNameTheRemedy(t *testing.T) {
 const nightsAndLimit = `"limits":[{"max":2,"windowSeconds":60}],"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC"`
 
 func TestPoliciesUpdateChangesOnlyTheGivenMembers(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	update := func(policy string, flags ...string) string {
@@ -111,6 +118,7 @@ func TestPoliciesUpdateChangesOnlyTheGivenMembers(t *testing.T) {
 }
 
 func TestPoliciesSetNamesWhatItRemoved(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "policies", "set", "news", "-policy", `{`+nightsAndLimit+`}`, "-reason", "r")

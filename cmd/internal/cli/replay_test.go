@@ -5,9 +5,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestReplayListsUnknownStatuses(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const held, other = "019b7ca9-8c88-7abc-8000-0123456789ab", "019b7ca9-8c88-7abc-8000-ba9876543210"
 	l := newLive(t)

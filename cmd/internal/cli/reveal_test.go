@@ -6,9 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestRevealPrintsTheMessageOnlyOnRequest(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	reveal := func(payload string, flags ...string) output {
@@ -33,6 +35,7 @@ func TestRevealPrintsTheMessageOnlyOnRequest(t *testing.T) {
 }
 
 func TestRevealKeepsTheMessageValidJSON(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	const message = "{\"text\":\"a\x7fb\"}"
 	api := newFake(t, map[string]string{

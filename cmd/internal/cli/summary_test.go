@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 const searchRoute = "POST /notifications/search"
@@ -32,6 +34,7 @@ func (f *fake) waits(id, job, code string) {
 }
 
 func TestExplainSummarizesANotice(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	paused := noticeJob("p", "PENDING", `"channel":"SMS"`)
 	api := noticeAPI(t, append(sentJobs(0, 2), paused,
@@ -64,6 +67,7 @@ Inbox items and skipped channels have no job, and are not counted. To see them f
 }
 
 func TestExplainOfANoticeKeepsItsJSON(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := noticeAPI(t, sentJobs(0, 2)...)
 	api.waits("s0", noticeJob("s0", "SENT"), "sent")
@@ -71,6 +75,7 @@ func TestExplainOfANoticeKeepsItsJSON(t *testing.T) {
 }
 
 func TestExplainSaysWhenANoticeMayHaveMoreJobs(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	unrelated := strings.Replace(page(aJob("x", "SENT")), `"nextCursor":null`, `"nextCursor":"more"`, 1)
 	unrelated = strings.Replace(unrelated, "[", "["+strings.Repeat(aJob("x", "SENT")+",", maxPage-1), 1)
@@ -84,6 +89,7 @@ func TestExplainSaysWhenANoticeMayHaveMoreJobs(t *testing.T) {
 }
 
 func TestExplainSaysWhichReasonsItDidNotRead(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	var jobs []string
 	api := newFake(t, nil)
@@ -97,6 +103,7 @@ func TestExplainSaysWhichReasonsItDidNotRead(t *testing.T) {
 }
 
 func TestDigestItemsAmongOtherMatchesDoNotLookCancelled(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	for _, command := range []string{"explain", "show"} {
 		api := explained(t, aJob(jobID, "SENT"), `{"code":"sent","text":"It was accepted."}`)
@@ -110,6 +117,7 @@ func TestDigestItemsAmongOtherMatchesDoNotLookCancelled(t *testing.T) {
 }
 
 func TestExplainPointsToAnItemWhoseDigestFailed(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := noticeAPI(t, noticeJob("a", "CANCELLED", `"digestId":"sent"`), noticeJob("b", "CANCELLED", `"digestId":"failed"`))
 	api.then("GET /notifications/sent", aJob("sent", "SENT")).then("GET /notifications/failed", aJob("failed", "FAILED"))

@@ -9,6 +9,8 @@ import (
 	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSuppressionsAreAddedListedAndRemoved(t *testing.T) {
@@ -27,6 +29,7 @@ func TestSuppressionsAreAddedListedAndRemoved(t *testing.T) {
 }
 
 func TestSuppressionsImportAndExport(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l, path := newLive(t), filepath.Join(t.TempDir(), "list.csv")
 	require.NoError(t, os.WriteFile(path, []byte("Phone\n020 7946 0123\n"), 0o600))

@@ -8,9 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestLimitsSetChangesOnlyTheGivenLimits(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for _, tenant := range []string{"acme", "a/b ü?"} {
@@ -30,6 +32,7 @@ func TestLimitsSetChangesOnlyTheGivenLimits(t *testing.T) {
 }
 
 func TestLimitsSetKeepsReserves(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "limits", "set", "acme", "-daily", "EMAIL=10", "-reserve", "EMAIL=2", "-backlog", "5", "-backlog-reserve", "1", "-reason", "r")
@@ -41,6 +44,7 @@ func TestLimitsSetKeepsReserves(t *testing.T) {
 }
 
 func TestUsageCommandReadsEveryPageOfAMonth(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /usage": `{"items":[{"day":"2028-02-01","tenant":"acme","channel":"SMS","sent":1250}],"nextCursor":"c"}`}).
 		then("GET /usage", `{"items":[{"day":"2028-02-29","tenant":"bolt","channel":"SMS","sent":1}]}`)
@@ -55,6 +59,7 @@ func TestUsageCommandReadsEveryPageOfAMonth(t *testing.T) {
 const copiesSQL = `insert into @tenant_usage (tenant, channel, day, sent, copies) values ('acme', 'EMAIL', (now() at time zone 'UTC')::date, 1, 6)`
 
 func TestLimitsSetsCapsDefaultsAndExemptions(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "limits", "set", "-defaults", "-backlog", "9", "-daily", "EMAIL=7", "-count-copies", "-content-bytes", "1", "-policies", "2",
@@ -78,6 +83,7 @@ func TestLimitsSetsCapsDefaultsAndExemptions(t *testing.T) {
 }
 
 func TestBudgetsKeepTheirReserve(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "budgets", "set", "SMS", "-daily", "10", "-reserve", "2", "-reason", "r")
@@ -91,6 +97,7 @@ func TestBudgetsKeepTheirReserve(t *testing.T) {
 }
 
 func TestDefaultLimitsWarnAboutJobsWithoutATenant(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for _, tenant := range []string{"acme", ""} {
@@ -105,6 +112,7 @@ func TestDefaultLimitsWarnAboutJobsWithoutATenant(t *testing.T) {
 }
 
 func TestBudgetAdviceCancelsOnlyTheExcess(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	l.ok(t, "budgets", "set", "EMAIL", "-daily", "10", "-reason", "r")
@@ -126,6 +134,7 @@ func TestBudgetAdviceCancelsOnlyTheExcess(t *testing.T) {
 }
 
 func TestSendersReportsAMissingList(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	for _, action := range []string{"show", "delete"} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 	usersapi "github.com/notifyq/notifyq/users/api"
 )
@@ -53,6 +54,7 @@ func notifyUser(t *testing.T, c *users.Client, key, id, address string) {
 }
 
 func TestExplainAnswersForAUser(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l, people, readOnly := newLiveUsers(t)
 	const off = `^newer \(news\).*\n  SKIPPED EMAIL: the user had turned off`
@@ -93,6 +95,7 @@ func TestExplainAnswersForAUser(t *testing.T) {
 }
 
 func TestUsersAreListedExportedAndErased(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l, _, _ := newLiveUsers(t)
 	require.Regexp(t, `u42\s+acme\s+Ann\s+ann@example.com`, l.ok(t, "users", "list"))
@@ -105,6 +108,7 @@ func TestUsersAreListedExportedAndErased(t *testing.T) {
 }
 
 func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l, _, _ := newLiveUsers(t)
 	copied, err := l.client.Schedule(t.Context(), notifyq.Notification{
@@ -117,6 +121,7 @@ func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
 }
 
 func TestExportAndEraseNeverGuessTheUser(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l, people, _ := newLiveUsers(t)
 	notifyUser(t, people, "a", "ben", "recycled@example.com")
@@ -132,6 +137,7 @@ func TestExportAndEraseNeverGuessTheUser(t *testing.T) {
 }
 
 func TestExplainDoesNotHideAJobWithoutAUser(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l, people, _ := newLiveUsers(t)
 	notifyUser(t, people, "before", "ben", "ben@example.com")

@@ -12,9 +12,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	require.Empty(t, l.run(t, "suppressions", "add", "bob@example.com", "-channel", "EMAIL", "-reason", "r").err, "nobody uses tenants")
@@ -83,6 +85,7 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 }
 
 func TestSystemCancellingAMisspelledChannelSparesTheCorrectOne(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	api, err := httpapi.New(httpapi.Config{

@@ -5,9 +5,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestWebhooksManagesATenantsEndpoint(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	l := newLive(t)
 	args := func(line string) []string { return strings.Fields("webhooks " + line + " -tenant acme -reason r") }

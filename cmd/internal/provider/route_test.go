@@ -17,10 +17,12 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // The first call fails, and either provider accepts the next one.
 func TestSystemRealProvidersFailOverOnlyIfNothingWasAccepted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	const disconnect, secondary = 0, "b_http"
 	for _, c := range []struct {

@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemInitdbResultIsCachedAndReplacedWhenDamaged(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	cfg := Config{cache: t.TempDir()}
 	// Each run of initdb chooses a new system identifier.

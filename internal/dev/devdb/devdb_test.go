@@ -16,15 +16,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"go.uber.org/goleak"
-
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(ownerDir); dir != "" {
 		beOwner(dir)
 	}
-	level.Select()
 	goleak.VerifyTestMain(m)
 }
 

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // packInstalledServer returns an archive of the installed server that has only the programs of the real download.
@@ -41,6 +43,7 @@ func packInstalledServer(t *testing.T) []byte {
 
 // The processes start together, like the packages of go test ./... The umask would hide root's files from the server.
 func TestSystemQuickstartAndTestsRunOnADownloadedServer(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	programs := t.TempDir()
 	for _, args := range [][]string{

@@ -10,11 +10,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // These tests run Windows's way of starting a server on every system.
 
 func TestSystemPgCtlStartsRestartsAndRemovesAServer(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	dir := filepath.Join(publicDir(t), "Ann O'Neil [é]")
 	require.NoError(t, makePublicDir(dir))
@@ -46,6 +49,7 @@ func TestSystemPgCtlStartsRestartsAndRemovesAServer(t *testing.T) {
 }
 
 func TestSystemPgCtlLeavesNoServerAfterAFailedStart(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := start(t, Config{pgCtl: true})
 	require.NoError(t, s.Shutdown())

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // failures counts failed statements.
@@ -30,6 +31,7 @@ func (f *failures) TraceQueryEnd(_ context.Context, _ *pgx.Conn, end pgx.TraceQu
 
 // Amazon Aurora rejects the functions that report WAL progress.
 func TestSystemStandbyWithoutWALFunctionsServesReads(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	replica := server.Standby(t)

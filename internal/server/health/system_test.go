@@ -11,10 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // A demoted primary serves reads but cannot store a notification.
 func TestSystemStandbyIsNotReadyUntilPromoted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -45,6 +47,7 @@ func TestSystemStandbyIsNotReadyUntilPromoted(t *testing.T) {
 }
 
 func TestSystemReadyWithPrimaryOrReplica(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
@@ -77,6 +80,7 @@ func TestSystemReadyWithPrimaryOrReplica(t *testing.T) {
 }
 
 func TestSystemCheckUsesPoolWhenServerIsFull(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := dbtest.NewServer(t, "max_connections", "15")
 	db := server.New(t)

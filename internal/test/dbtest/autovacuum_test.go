@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const autovacuumedSQL = `
@@ -21,6 +23,7 @@ func TestOnlyMeasurementsHaveAutovacuum(t *testing.T) {
 }
 
 func TestSystemSchemaOnAnExternalServerHasNoAutovacuum(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	admin, err := connect(t.Context(), NewServer(t, "autovacuum", "on").URL())
 	require.NoError(t, err)

@@ -19,10 +19,8 @@ package dbtest
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -32,7 +30,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/dev/devdb"
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // urlVariable names an existing server for the tests.
@@ -40,9 +37,6 @@ const urlVariable = "NOTIFYQ_TEST_DATABASE_URL"
 
 // startTimeout allows for pulling a container image or downloading the binaries.
 const startTimeout = 5 * time.Minute
-
-// minParallel is how many tests run concurrently even on two cores: database tests spend most of their time waiting.
-const minParallel = 4
 
 // maxConns is the size of every pool a test gets.
 const maxConns = 10
@@ -60,14 +54,12 @@ type binary struct {
 
 var shared binary
 
-// Main runs the tests that [level.Select] chooses, stops the shared server, fails if a goroutine has leaked, and exits.
+// Main runs the tests, stops the shared server, fails if a goroutine has leaked, and exits.
 func Main(m *testing.M) {
 	shared.mu.Lock()
 	shared.main = true
 	shared.mu.Unlock()
 
-	AtOnce(minParallel)
-	level.Select()
 	timing.WarningTimeout = 20 * time.Second // a stall of the machine would otherwise lose a warning that a test expects
 	code := m.Run()
 	if err := shared.stop(); err != nil {
@@ -87,18 +79,6 @@ func Main(m *testing.M) {
 
 // ExtendTimeouts makes the product's short, fixed timeouts outlast a pause of .ci/pause. Call it before Main.
 func ExtendTimeouts() { timing.TestMargin = 4 * time.Second }
-
-// AtOnce runs at least n of the package's tests concurrently. Call it before Main. The -parallel flag overrides it.
-func AtOnce(n int) {
-	parallel := flag.Lookup("test.parallel").Value
-	if current, _ := strconv.Atoi(parallel.String()); current >= n || flag.Parsed() {
-		return
-	}
-
-	if err := parallel.Set(strconv.Itoa(n)); err != nil {
-		panic(err)
-	}
-}
 
 // start returns the databases of the shared server, starting it on first use.
 func (b *binary) start(t testing.TB) *databasePool {

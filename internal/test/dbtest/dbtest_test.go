@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // childTask is the environment variable that selects what TestChild does. Some tasks should fail the whole test binary.
@@ -198,6 +199,7 @@ func (r *recorder) Errorf(format string, args ...any) {
 }
 
 func TestSystemStandbyFollowsItsPrimaryUntilItIsPromoted(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	server := NewServer(t)
 	db := server.New(t)

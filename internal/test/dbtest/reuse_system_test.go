@@ -6,9 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemAlteredSchemaIsNotReused(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	for _, sql := range []string{
 		`create table @.extra ()`,

@@ -1,34 +1,21 @@
 // Package level decides at run time which tests run and how much they repeat, so that one build serves every check:
 //
-//	go test ./...                                    # the quick tests
-//	go test -run . ./...                             # every test
-//	NOTIFYQ_TEST_LEVEL=release go test -run . ./...  # every test, with all seeds and versions
-//
-// A test is quick unless its name starts with TestSystem, or its package omits it with [Only]. The -run flag can select any test.
+//	go test ./...                                    # skips the tests that call Slow
+//	go test -run . ./...                             # every test of the module
+//	NOTIFYQ_TEST_LEVEL=release go test -run . ./...  # the same, with all seeds and versions
 package level
 
 import (
 	"flag"
 	"os"
-	"strings"
+	"testing"
 )
 
-// Select leaves out the system tests, unless -run is set. Call it in TestMain before m.Run. dbtest.Main calls it.
-func Select() {
-	if !chosen() {
-		skip := "^TestSystem"
-		if own := flag.Lookup("test.skip").Value.String(); own != "" {
-			skip += "|" + own
-		}
-		set("test.skip", skip)
-	}
-}
-
-// Only runs just the named tests and the examples, unless -run is set. It is for a package with many database tests.
-// Keep the list in quick_test.go, where CI reads it.
-func Only(tests []string) {
-	if !chosen() {
-		set("test.run", "^(Example.*|"+strings.Join(tests, "|")+")$")
+// Slow skips the test unless the -run flag selected it. It must be the test's first line, where CI looks for it.
+func Slow(t testing.TB) {
+	t.Helper()
+	if flag.Lookup("test.run").Value.String() == "" {
+		t.Skipf("slow test: add -run %s to run it, or -run . to run all tests", t.Name())
 	}
 }
 
@@ -49,17 +36,4 @@ func Size[T any](usual, full T) T {
 		return full
 	}
 	return usual
-}
-
-func chosen() bool {
-	if !flag.Parsed() {
-		flag.Parse()
-	}
-	return flag.Lookup("test.run").Value.String() != ""
-}
-
-func set(name, value string) {
-	if err := flag.Set(name, value); err != nil {
-		panic(err)
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const asProgram = "NOTIFYQ_TEST_AS_PROGRAM"
@@ -39,11 +40,13 @@ func TestTheTutorialHasTheWholeProgram(t *testing.T) {
 }
 
 func TestSystemTheTutorialsTestPasses(t *testing.T) {
+	level.Slow(t)
 	t.Setenv("DATABASE_URL", dbtest.NewDatabase(t))
 	TestMention(t)
 }
 
 func TestSystemTheProgramNotifiesAnn(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	program := exec.CommandContext(t.Context(), must(os.Executable()))
 	program.Dir = t.TempDir()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/notifyqtest"
@@ -69,6 +70,7 @@ func followGoLive(ctx context.Context, client *notifyq.Client, cfg *notifyq.Work
 }
 
 func TestSystemTheReadmeLeadsToASafeWorker(t *testing.T) {
+	level.Slow(t)
 	t.Setenv("ALLOWED_RECIPIENTS", "@shop.example")
 	const ann = "ann@shop.example"
 	ctx := t.Context()
