@@ -40,7 +40,7 @@
 //	...
 //	err = worker.Run(ctx) // shuts down gracefully when ctx is done
 //
-// To choose the retention periods, see [docs/guides/personal-data.md#delete-old-data].
+// To choose the retention periods, see [Delete old data].
 //
 // The packages under providers/ implement SMTP and vendor APIs. A worker that has a [Publisher] also runs a [Relay],
 // which publishes outcome events to a webhook or a message broker. To test code that uses the queue, see
@@ -154,7 +154,7 @@
 // DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe or pgx.QueryExecModeExec. See [docs/guides/database.md].
 //
 // [docs/README.md]: https://github.com/notifyq/notifyq/blob/main/docs/README.md
-// [docs/guides/personal-data.md#delete-old-data]: https://github.com/notifyq/notifyq/blob/main/docs/guides/personal-data.md#delete-old-data
+// [Delete old data]: https://github.com/notifyq/notifyq/blob/main/docs/guides/personal-data.md#delete-old-data
 // [docs/reference/jobs.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md
 // [docs/concepts.md]: https://github.com/notifyq/notifyq/blob/main/docs/concepts.md
 // [docs/guides/database.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md

@@ -12,23 +12,40 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/exampledb"
+	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
-// Schedule a notification and run a worker that delivers it.
+// Connect to PostgreSQL, create the tables, schedule a notification and run a worker that delivers it.
 //
-// In these examples, exampledb.Open stands for your setup code: pgxpool.New, migrate.Up and notifyq.NewClient.
+// The other examples call exampledb.Open in place of pgxpool.New, migrate.Up and notifyq.NewClient.
 func Example() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	databaseURL, cleanup := exampledb.URL() // use your own, such as "postgres://localhost/shop"
 	defer cleanup()
 
-	_, err := client.Schedule(ctx, notifyq.Notification{
+	pool, err := pgxpool.New(ctx, databaseURL)
+	if err != nil {
+		panic(err)
+	}
+	defer pool.Close()
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
+		panic(err)
+	}
+
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+	if err != nil {
+		panic(err)
+	}
+
+	_, err = client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "welcome-42",
 		Recipient:      "+15550100",
 		Channel:        notifyq.ChannelSMS,
@@ -72,10 +89,11 @@ func Example() {
 	// SENT
 }
 
-// Schedule a notification in the same transaction as your own data, so that both commit or neither does.
+// Schedule a notification in the same transaction as your own data, so that both commit or neither does. The commit wakes
+// the workers.
 func ExampleClient_ScheduleTx() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	if _, err := pool.Exec(ctx, "create table orders (id int primary key)"); err != nil {
@@ -99,8 +117,6 @@ func ExampleClient_ScheduleTx() {
 		panic(err)
 	}
 
-	client.Wake() // deliver now instead of at the next poll
-
 	job, err := client.GetByKey(ctx, "order-1001")
 	if err != nil {
 		panic(err)
@@ -113,7 +129,7 @@ func ExampleClient_ScheduleTx() {
 // Schedule in a database/sql transaction. The job becomes visible when the transaction commits.
 func ExampleClient_ScheduleSQLTx() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	db := stdlib.OpenDBFromPool(pool)
@@ -155,7 +171,7 @@ func ExampleClient_ScheduleSQLTx() {
 // The idempotency key makes it safe to repeat a request, for example after a timeout.
 func ExampleClient_Schedule() {
 	ctx := context.Background()
-	_, client, cleanup := exampledb.Open(ctx)
+	_, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	n := notifyq.Notification{
@@ -186,7 +202,7 @@ func ExampleClient_Schedule() {
 // Schedule a batch in one transaction. An invalid item does not affect the others.
 func ExampleClient_ScheduleMany() {
 	ctx := context.Background()
-	_, client, cleanup := exampledb.Open(ctx)
+	_, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	var batch []notifyq.Notification
@@ -222,7 +238,7 @@ func ExampleClient_ScheduleMany() {
 // Schedule a reminder for tomorrow, and cancel it when it is no longer needed.
 func ExampleClient_Cancel() {
 	ctx := context.Background()
-	_, client, cleanup := exampledb.Open(ctx)
+	_, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	reminder, err := client.Schedule(ctx, notifyq.Notification{
@@ -253,7 +269,7 @@ func ExampleClient_Cancel() {
 // Write a provider that classifies its errors. Plain errors are retried with backoff, and permanent errors fail the job.
 func ExampleProviderFunc() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	sms := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -281,6 +297,7 @@ func ExampleProviderFunc() {
 
 		// RunDue is a test helper that runs a worker, without backoff, until no job is due.
 		err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+			Client:    client,
 			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}},
 		})
 		if err != nil {
@@ -303,7 +320,7 @@ func ExampleProviderFunc() {
 // Send each recipient at most two messages per hour. Further jobs stay pending until the window allows them.
 func ExampleRateLimit() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	for i := range 3 {
@@ -320,6 +337,7 @@ func ExampleRateLimit() {
 
 	// In production, pass this configuration to NewWorker.
 	err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Client:     client,
 		Providers:  map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
 		RateLimits: []notifyq.RateLimit{{Max: 2, Window: time.Hour}},
 	})
@@ -339,7 +357,7 @@ func ExampleRateLimit() {
 // Inspect the dead-letter queue after an outage and redrive its jobs.
 func ExampleClient_RedriveMany() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	// Simulate an outage that exhausts a job's attempts.
@@ -358,6 +376,7 @@ func ExampleClient_RedriveMany() {
 		return notifyq.Receipt{}, errors.New("gateway error")
 	})
 	err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Client:    client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: down}},
 	})
 	if err != nil {
@@ -399,7 +418,7 @@ func ExampleClient_RedriveMany() {
 // Publish delivery outcomes to a webhook, and verify them in the receiver.
 func ExampleVerifyWebhook() {
 	ctx := context.Background()
-	pool, client, cleanup := exampledb.Open(ctx)
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
 	defer cleanup()
 
 	secrets := []string{"whsec_bm90aWZ5cSBleGFtcGxlIHNlY3JldCBrZXk="} // load yours from configuration
@@ -451,6 +470,7 @@ func ExampleVerifyWebhook() {
 
 	// In production, pass this configuration to NewWorker.
 	err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Client:    client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
 		Publisher: publisher,
 	})
@@ -459,4 +479,218 @@ func ExampleVerifyWebhook() {
 	}
 
 	// Output: verified event: SENT
+}
+
+// Write an event in the same transaction as your own data. It is published only if the transaction commits.
+func ExampleClient_PublishTx() {
+	ctx := context.Background()
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
+	defer cleanup()
+
+	err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		// Store the order in tx here.
+		_, err := client.PublishTx(ctx, tx, notifyq.Event{
+			Topic: "order.placed",
+			Key:   "order-1001",
+			Body:  []byte(`{"total":4200}`),
+		})
+		return err
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	broker := notifyq.PublisherFunc(func(_ context.Context, e notifyq.Event) error {
+		fmt.Printf("%s %s %s\n", e.Topic, e.Key, e.Body)
+		return nil
+	})
+
+	// In production, run a Relay.
+	if err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{Client: client, Publisher: broker}); err != nil {
+		panic(err)
+	}
+
+	// Output: order.placed order-1001 {"total":4200}
+}
+
+// Run a relay that publishes the outbox's events to a broker. It needs no worker.
+func ExampleRelay() {
+	ctx := context.Background()
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
+	defer cleanup()
+
+	err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		_, err := client.PublishTx(ctx, tx, notifyq.Event{Topic: "order.placed", Body: []byte(`{"id":1001}`)})
+		return err
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	// A service would use signal.NotifyContext. This example stops after one event.
+	running, stop := context.WithTimeout(ctx, time.Minute)
+	defer stop()
+
+	broker := notifyq.PublisherFunc(func(_ context.Context, e notifyq.Event) error {
+		// Send the event here. Include e.ID, so that consumers can detect duplicates.
+		fmt.Printf("%s %s\n", e.Topic, e.Body)
+		stop()
+		return nil
+	})
+
+	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{
+		Client:         client,
+		Publisher:      broker,
+		Topics:         "order.*",
+		EventRetention: 7 * 24 * time.Hour,
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	if err := relay.Run(running); err != nil {
+		panic(err)
+	}
+
+	// Output: order.placed {"id":1001}
+}
+
+// Fail over to a second provider when the first is down.
+func ExampleRoute_failover() {
+	ctx := context.Background()
+	pool, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
+	defer cleanup()
+
+	down := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+		// Unavailable says that nothing was sent, so a failover cannot cause a duplicate.
+		return notifyq.Receipt{}, notifyq.Unavailable(errors.New("gateway unreachable"))
+	})
+	route := &notifyq.Route{
+		Failover: []notifyq.ProviderConfig{
+			{Name: "primary", Provider: down},
+			{Name: "backup", Provider: &notifyqtest.Provider{}},
+		},
+	}
+
+	scheduled, err := client.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "order-1001",
+		Recipient:      "+15550100",
+		Channel:        notifyq.ChannelSMS,
+		Payload:        json.RawMessage(`{"text":"Your order has shipped."}`),
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	// In production, pass this configuration to NewWorker.
+	err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Client:    client,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Route: route}},
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	job, err := client.Get(ctx, scheduled.ID)
+	if err != nil {
+		panic(err)
+	}
+
+	fmt.Println(job.Status, "by", job.Provider)
+	// Output: SENT by backup
+}
+
+// Schedule a campaign as a group, and cancel all its jobs with one call.
+func ExampleGroup() {
+	ctx := context.Background()
+	_, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
+	defer cleanup()
+
+	for userID, number := range []string{"+15550100", "+15550101"} {
+		_, err := client.Schedule(ctx, notifyq.Notification{
+			IdempotencyKey: fmt.Sprintf("spring-sale-%d", userID),
+			Recipient:      number,
+			Channel:        notifyq.ChannelSMS,
+			Payload:        json.RawMessage(`{"text":"Our spring sale starts today."}`),
+			Group:          "spring-sale",
+			Delay:          time.Hour,
+		})
+		if err != nil {
+			panic(err)
+		}
+	}
+
+	sale := client.Group("spring-sale")
+	if _, err := sale.Cancel(ctx, notifyq.Operation{Actor: "marketing", Reason: "wrong date"}); err != nil {
+		panic(err)
+	}
+
+	progress, err := sale.Progress(ctx)
+	if err != nil {
+		panic(err)
+	}
+
+	fmt.Println(progress.Cancelled, "of", progress.Total, "cancelled")
+	// Output: 2 of 2 cancelled
+}
+
+// Give each tenant a client that sees only its own jobs.
+func ExampleClient_ForTenant() {
+	ctx := context.Background()
+	_, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
+	defer cleanup()
+
+	scheduled, err := client.ForTenant("acme").Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "order-1001",
+		Recipient:      "+15550100",
+		Channel:        notifyq.ChannelSMS,
+		Payload:        json.RawMessage(`{"text":"Your order has shipped."}`),
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	job, err := client.ForTenant("acme").Get(ctx, scheduled.ID)
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println("acme:", job.Status)
+
+	_, err = client.ForTenant("globex").Get(ctx, scheduled.ID)
+	fmt.Println("globex:", err)
+	// Output:
+	// acme: PENDING
+	// globex: not found
+}
+
+// Find out why a job has not been delivered.
+func ExampleClient_Explain() {
+	ctx := context.Background()
+	_, client, cleanup := exampledb.Open(ctx) // the package example shows the setup
+	defer cleanup()
+
+	err := client.PauseChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "on-call", Reason: "gateway maintenance"})
+	if err != nil {
+		panic(err)
+	}
+
+	scheduled, err := client.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "order-1001",
+		Recipient:      "+15550100",
+		Channel:        notifyq.ChannelSMS,
+		Payload:        json.RawMessage(`{"text":"Your order has shipped."}`),
+	})
+	if err != nil {
+		panic(err)
+	}
+
+	explanation, err := client.Explain(ctx, scheduled.ID)
+	if err != nil {
+		panic(err)
+	}
+
+	// The most important cause comes first. Its Text and Do fields are for people to read.
+	cause := explanation.Causes[0]
+	fmt.Printf("%s by %s: %s\n", cause.Code, cause.By, cause.Reason)
+	// Output: channel_paused by on-call: gateway maintenance
 }

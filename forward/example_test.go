@@ -50,7 +50,8 @@ func Example() {
 
 	// A test moves the waiting requests like this. In production, run receiver.NewRelay or a broker's consumer.
 	err = notifyqtest.RunDue(ctx, shopPool, notifyq.WorkerConfig{
-		Relay: notifyq.RelayConfig{Topics: "notifyq.forward.north.*"},
+		Client: shop,
+		Relay:  notifyq.RelayConfig{Topics: "notifyq.forward.north.*"},
 		Publisher: notifyq.PublisherFunc(func(ctx context.Context, e notifyq.Event) error {
 			return receiver.Store(ctx, []notifyq.Event{e})[0]
 		}),

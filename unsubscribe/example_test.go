@@ -44,6 +44,7 @@ func ExampleHandler() {
 
 		// In production, pass this configuration to notifyq.NewWorker.
 		err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+			Client:         client,
 			Providers:      map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: email}},
 			UnsubscribeURL: "https://shop.example/unsubscribe",
 		})

@@ -8,18 +8,21 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/exampledb"
+	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
 
 // Store a user, and notify her by SMS and in her inbox.
-//
-// exampledb.Open stands for your setup code: pgxpool.New and migrate.Up.
 func Example() {
 	ctx := context.Background()
-	pool, _, cleanup := exampledb.Open(ctx)
+	pool, cleanup := exampledb.Empty(ctx) // stands for pgxpool.New
 	defer cleanup()
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
+		panic(err)
+	}
 
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{ // or os.DirFS("templates")
 		"mention/sms.tmpl":   {Data: []byte(`{{define "text"}}{{.Data.author}} mentioned you.{{end}}`)},

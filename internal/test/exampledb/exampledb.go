@@ -1,5 +1,4 @@
-// Package exampledb gives each Example function a whole database, so that it can use the default schema. The package's
-// TestMain must call dbtest.Main.
+// Package exampledb gives Example functions a database. The package's TestMain must call dbtest.Main.
 package exampledb
 
 import (
@@ -13,8 +12,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/migrate"
 )
+
+// URL returns the URL of a new database without tables.
+func URL() (url string, cleanup func()) {
+	t := &exampleT{}
+	return dbtest.NewDatabase(t), t.close
+}
 
 // Empty returns a pool for a new database without tables.
 func Empty(ctx context.Context) (pool *pgxpool.Pool, cleanup func()) {
@@ -28,27 +32,36 @@ func Empty(ctx context.Context) (pool *pgxpool.Pool, cleanup func()) {
 	return pool, t.close
 }
 
-// Open returns a pool and a client for a new, migrated database.
+// Open returns a pool and a client for an empty, migrated schema. It reuses the tests' schemas, because migrating costs more
+// than an example. The schema's name is random, so a worker or relay needs the client in its configuration.
 func Open(ctx context.Context) (pool *pgxpool.Pool, client *notifyq.Client, cleanup func()) {
-	pool, cleanup = Empty(ctx)
-	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
-		panic(err)
-	}
+	t := &exampleT{}
+	db := dbtest.New(t) //nolint:contextcheck // the server outlives the example
 
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Logger: slog.New(slog.DiscardHandler)})
+	cfg := db.Pool.Config()
+	cfg.ConnConfig.RuntimeParams["search_path"] = db.Schema // an example's own tables are dropped with the schema
+	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		panic(err)
 	}
-	return pool, client, cleanup
+	t.Cleanup(pool.Close)
+
+	client, err = notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		panic(err)
+	}
+	return pool, client, t.close
 }
 
-// exampleT implements the methods of testing.TB that dbtest.NewDatabase calls, because examples have no *testing.T.
+// exampleT implements the methods of testing.TB that dbtest calls, because examples have no *testing.T.
 type exampleT struct {
 	testing.TB
 	cleanups []func()
 }
 
 func (*exampleT) Helper() {}
+
+func (*exampleT) Name() string { return "Example" }
 
 func (*exampleT) Context() context.Context { return context.Background() }
 
