@@ -35,7 +35,11 @@ func TestDocCommentsLinkToTheManual(t *testing.T) {
 		assert.Empty(t, manualPath.FindAllString(text, -1), "%s has paths that need a link to %s", name, repositoryURL)
 
 		for _, link := range htmlLink.FindAllStringSubmatch(html, -1) {
-			assert.Contains(t, link[1], manualPath.FindString(link[2]), "%s names one page and links to another", name)
+			// Without its definition, a path in brackets links to a package of that name.
+			if page := manualPath.FindString(link[2]); page != "" {
+				assert.Contains(t, link[1], repositoryURL+page, "%s needs a link definition for %s", name, page)
+			}
+
 			if target, ok := strings.CutPrefix(link[1], repositoryURL); ok {
 				checkTarget(t, name, target)
 				links++
