@@ -22,6 +22,7 @@ linters:
         #   internal/server and the other public packages
         #   the root package
         #   internal/producer and internal/diagnose
+        #   internal/core
         #   internal/engine and internal/relay, which do not import each other
         #   internal/intake, policy, maintenance, lease, postgres, store, wire, base
         #
@@ -78,6 +79,11 @@ linters:
           files: ["**/internal/relay/**", "!$test"]
           deny: *module
           allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/relay]
+        core:
+          list-mode: lax
+          files: ["**/internal/core/**", "!$test"]
+          deny: *module
+          allow: [*base, *wire, *store, *policy, &core github.com/notifyq/notifyq/internal/core]
         producer:
           list-mode: lax
           files: ["**/internal/producer/**", "!$test"]
@@ -87,12 +93,12 @@ linters:
           list-mode: lax
           files: ["**/internal/diagnose/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake]
+          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core]
         root:
           list-mode: strict
           files: ["${config-path}/*.go", "!$test"]
           allow: [
-            *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake,
+            *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core,
             github.com/notifyq/notifyq/internal/engine, github.com/notifyq/notifyq/internal/relay,
             github.com/notifyq/notifyq/internal/producer, github.com/notifyq/notifyq/internal/diagnose,
             $gostd, github.com/google/uuid, github.com/jackc/pgx/v5,
@@ -182,7 +188,7 @@ linters:
         linters: [ineffassign, staticcheck]
       # Packages testmode and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|clientHelpers|relayOptions|clientInternals|clientStages|workerStages) is unused
+        text: (testOptions|corePort|consoleOptions|relayOptions|clientStages|workerStages) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("

@@ -17,9 +17,9 @@ import (
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -197,8 +197,11 @@ type Client struct {
 	notice         *noticeChecks // set only by withNotice
 	warnOfTemplate func(string)  // set only by withTemplateWarnings
 
-	clientHelpers
-	clientInternals
+	// What sibling packages have added.
+	stages core.ClientStages[Notification]
+	users  *core.SharedUsers
+
+	corePort
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -261,6 +264,8 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		warnedOfMove:      new(atomic.Bool),
 		itemChecks:        new(itemChecks),
 		lastLogged:        new(lastLogged),
+		stages:            *core.Of(&cfg),
+		users:             new(core.SharedUsers),
 	}
 	c.store.RestoreEvents = cfg.RestoreEvents
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hasPoolHook}
@@ -289,16 +294,6 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.reports = newReportCommits(c)
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
 
-	*core.Of(c) = core.Client[Policy]{
-		Store:        c.store,
-		Pool:         pool,
-		Log:          c.log,
-		ReportEvents: cfg.ReportEvents,
-		Hooked:       c.hasPoolHook,
-		Users:        new(atomic.Pointer[core.Users]),
-		Methods:      coreMethods{client: c},
-	}
-
 	return c, nil
 }
 
@@ -323,11 +318,6 @@ func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
 	scoped.tenant = &tenant
 	scoped.scopeErr = c.checkScope(tenant)
-
-	internals := core.Of(&scoped)
-	internals.Tenant = &tenant
-	internals.Methods = coreMethods{client: &scoped}
-
 	return &scoped
 }
 

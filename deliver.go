@@ -19,10 +19,10 @@ import (
 	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/category"
@@ -804,7 +804,7 @@ func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string
 
 	entry.MayBeOptOut = entry.Undeliverable() && result.OptOut != ""
 	isMailbox := (reason == SuppressionBounce && strings.Contains(refused, "@")) || store.Covers(string(ChannelEmail), job.Channel)
-	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && entry.Undeliverable() && !entry.MayBeOptOut {
+	if w.cfg.stages().KeepsRefusedMailboxes && isMailbox && entry.Undeliverable() && !entry.MayBeOptOut {
 		return
 	}
 

@@ -11,7 +11,6 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -281,7 +280,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	params := diagnose.HealthParams{
 		LagWarning:   p.LagWarning,
 		LagCritical:  p.LagCritical,
-		MissingFiles: core.Of(c).StoredUsers().MissingFiles,
+		MissingFiles: c.users.Get().MissingFiles,
 	}
 	if c.webhookKeys != nil && c.registrations.Load() == 0 {
 		params.Own = []registration.Setting{c.webhookKeys.Setting()}

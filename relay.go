@@ -21,8 +21,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
@@ -121,6 +121,7 @@ type relayOptions = core.Hidden[core.RelayOptions]
 // as published only after it is acknowledged.
 type Relay struct {
 	cfg                  RelayConfig
+	options              core.RelayOptions
 	topics               *topics.Filter // a pointer keeps Relay comparable
 	pool                 *pgxpool.Pool
 	store                *store.Store
@@ -163,6 +164,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 
 	r := &Relay{
 		cfg:                  cfg,
+		options:              *core.Of(&cfg),
 		topics:               &filter,
 		pool:                 pool,
 		store:                s,
@@ -176,7 +178,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 }
 
 func (r *Relay) warnOfTopicMistakes() {
-	if core.Of(&r.cfg).TopicsReviewed {
+	if r.options.TopicsReviewed {
 		return
 	}
 
@@ -390,7 +392,7 @@ func (r *Relay) wake() {
 	}
 }
 
-func (r *Relay) runsPurges() bool { return core.Of(&r.cfg).PurgeEvery > 0 }
+func (r *Relay) runsPurges() bool { return r.options.PurgeEvery > 0 }
 
 func (r *Relay) wakePurges() {
 	select {
@@ -401,7 +403,7 @@ func (r *Relay) wakePurges() {
 
 func (r *Relay) tasksWithPurges(db maintenance.Database) []maintenance.Task {
 	keep := retention.Policy{Events: r.cfg.EventRetention, ParkedEvents: r.cfg.ParkedRetention}
-	return append(keep.Tasks(db), maintenance.PurgeTask(db, core.Of(&r.cfg).PurgeEvery, r.newPurge))
+	return append(keep.Tasks(db), maintenance.PurgeTask(db, r.options.PurgeEvery, r.newPurge))
 }
 
 // wakeOthers wakes all relays, for events that this one does not take.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -147,7 +147,7 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		client:   c,
 		op:       p.Operation,
 		events:   history.Events,
-		users:    core.Of(c).StoredUsers().Directory,
+		users:    c.users.Get().Directory,
 		warnings: map[string]bool{},
 	}
 

@@ -14,8 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
@@ -119,11 +118,9 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 // addMessage sets revealed.Message, or adds a note that says why it cannot.
 func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store.RenderState) {
 	job := &revealed.Job
-	set := cmp.Or(core.Of(c).StoredUsers().Templates, core.Of(&c.cfg).Templates)
-	if find := core.Of(c).SampleTemplates; find != nil {
-		if samples := find(job.Category, ""); samples != nil {
-			set = templateaccess.SourceOf(samples)
-		}
+	set := cmp.Or(c.users.Get().Templates, c.stages.Templates)
+	if find := c.stages.SampleTemplates; find != nil {
+		set = cmp.Or(find(job.Category, ""), set)
 	}
 
 	sent := revealed.Job.Status == StatusSent
@@ -154,7 +151,7 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 	if !templated {
 		set = nil
 		wasRendered := state.Rendering.ChosenTitle != nil || state.Rendering.Locale != ""
-		if plain := core.Of(c).StoredUsers().PlainTemplates; plain != nil && wasRendered {
+		if plain := c.users.Get().PlainTemplates; plain != nil && wasRendered {
 			set = plain()
 		}
 	} else if set == nil {
@@ -215,7 +212,7 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 }
 
 // render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
-func (r *Revealed) render(ctx context.Context, set *templateaccess.Source, state store.RenderState) error {
+func (r *Revealed) render(ctx context.Context, set core.Templates, state store.RenderState) error {
 	record := state.Rendering
 
 	// The link keeps its recorded length, because a long message is shortened to fit.
@@ -248,7 +245,7 @@ func (r *Revealed) render(ctx context.Context, set *templateaccess.Source, state
 // renderTemplates renders payload with the current templates. It sets r.TemplateState even if that fails.
 func (r *Revealed) renderTemplates(
 	ctx context.Context,
-	set *templateaccess.Source,
+	set core.Templates,
 	state store.RenderState,
 	payload []byte,
 	link string,
@@ -256,7 +253,7 @@ func (r *Revealed) renderTemplates(
 	j := &r.Job
 	record := state.Rendering
 
-	job := &templateaccess.Job{
+	job := &core.TemplateJob{
 		Channel:        string(j.Channel),
 		Tenant:         j.Tenant,
 		User:           j.User,
@@ -284,7 +281,7 @@ func (r *Revealed) renderTemplates(
 		job.PolicyZone = *record.PolicyZone
 	}
 
-	rendered, version, err := templateaccess.Display(ctx, set, job)
+	rendered, version, err := set.Display(ctx, job)
 
 	if job.UsedZone && j.User != "" && record.Version == "" {
 		zone := cmp.Or(record.TimeZone, job.PolicyZone, "UTC or with their own offset")

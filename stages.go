@@ -11,17 +11,18 @@ package notifyq
 // Here, those wrappers only call the application's hook: a validator's payload is already rendered, and a worker's context says
 // that the stages have begun.
 //
-// The second half of the file is the rest of what internal/intake/core offers to those packages.
+// The second half of the file implements core.Client, through which sibling packages use a client.
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"log/slog"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -70,7 +71,7 @@ const noTemplates = "names a template, but the client has none; call templates.S
 // withTemplateWarnings returns a client for one call, which passes the warnings of rendering to ctx's notice or collector, or to
 // the log.
 func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
-	if core.Of(&c.cfg).Templates == nil {
+	if c.stages.Templates == nil {
 		return c
 	}
 
@@ -87,7 +88,7 @@ func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
 // renderAndCheck returns n's payload as it would be sent, if its entry in Payloads accepts that.
 func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
-	if render := core.Of(&c.cfg).Render; render != nil && content.IsTemplate(n.Payload) {
+	if render := c.stages.Render; render != nil && content.IsTemplate(n.Payload) {
 		rendered, err := render(n, check, c.warnOfTemplate)
 		if err != nil {
 			return nil, asInvalid("Notification", err)
@@ -118,9 +119,11 @@ func (c *Client) payloadError(n Notification, err error) error {
 	return invalid("Payload", noTemplates+" (its validator says: "+cause.Field+" "+cause.Rule+")")
 }
 
+func (cfg *WorkerConfig) stages() *core.WorkerStages[Client, Target, Delivery] { return core.Of(cfg) }
+
 // resolveTargets runs the stages after the claim.
 func (cfg *WorkerConfig) resolveTargets(ctx context.Context, targets []*Target) error {
-	users := core.Of(cfg).Users
+	users := cfg.stages().Users
 	if users == nil {
 		return cfg.Resolve(ctx, targets)
 	}
@@ -137,7 +140,7 @@ func (cfg *WorkerConfig) resolveTargets(ctx context.Context, targets []*Target) 
 
 // prepareDelivery runs the stages before the call.
 func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error {
-	users := core.Of(cfg).Users
+	users := cfg.stages().Users
 	if users == nil {
 		return cfg.Prepare(ctx, d)
 	}
@@ -145,16 +148,16 @@ func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error
 }
 
 func (cfg *WorkerConfig) hasResolveHook() bool {
-	return cfg.Resolve != nil || core.Of(cfg).Users != nil
+	return cfg.Resolve != nil || cfg.stages().Users != nil
 }
 
 func (cfg *WorkerConfig) hasPrepareHook() bool {
-	return cfg.Prepare != nil || core.Of(cfg).Users != nil
+	return cfg.Prepare != nil || cfg.stages().Users != nil
 }
 
 // needsPrepare selects the jobs for prepareDelivery. It is nil, for all jobs, if the application has its own hook.
 func (cfg *WorkerConfig) needsPrepare() func(*store.Claimed) bool {
-	if users := core.Of(cfg).Users; users != nil && cfg.Prepare == nil {
+	if users := cfg.stages().Users; users != nil && cfg.Prepare == nil {
 		return users.NeedsPrepare
 	}
 	return nil
@@ -162,60 +165,83 @@ func (cfg *WorkerConfig) needsPrepare() func(*store.Claimed) bool {
 
 // applyUserDefaults prepares a configuration to which package users is attached.
 func (cfg *WorkerConfig) applyUserDefaults() {
-	users := core.Of(cfg).Users
+	users := cfg.stages().Users
 	if users == nil {
 		return
 	}
 
 	cfg.Client = cmp.Or(cfg.Client, users.Queue)
-	if users.IsWithoutOwnHook(cfg.Prepare) {
+	if !core.IsOwnHook(cfg.Prepare, users.PrepareOnly) {
 		cfg.Prepare = nil
 	}
 }
 
 // The values that core.Of returns.
 type (
-	clientInternals = core.Hidden[core.Client[Policy]]
 	clientStages    = core.Hidden[core.ClientStages[Notification]]
 	usersQuietHours = core.Hidden[presend.QuietHours]
 	workerStages    = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
 )
 
-// coreMethods implements core.Methods.
-type coreMethods struct{ client *Client }
+// What core.InterfaceOf takes and returns.
+type (
+	corePort      = core.Port[coreClient]
+	coreInterface = core.Client[Client, Notification, Job, Policy]
+)
 
-func (m coreMethods) Wake(ctx context.Context) {
-	m.client.jobWakers.wake(ctx)
-	m.client.relayWakers.wake(ctx)
+// coreClient implements core.Client.
+type coreClient struct{ client *Client }
+
+func (coreClient) Wrap(c *Client) coreInterface { return coreClient{client: c} }
+
+func (cc coreClient) ForTenant(tenant string) coreInterface {
+	return coreClient{client: cc.client.ForTenant(tenant)}
 }
 
-func (m coreMethods) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
-	err := m.client.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+func (cc coreClient) Tenant() *string       { return cc.client.tenant }
+func (cc coreClient) Store() *store.Store   { return cc.client.store }
+func (cc coreClient) Pool() *pgxpool.Pool   { return cc.client.pool }
+func (cc coreClient) Log() *slog.Logger     { return cc.client.log }
+func (cc coreClient) HasPoolHook() bool     { return cc.client.hasPoolHook }
+func (cc coreClient) ReportEvents() bool    { return cc.client.cfg.ReportEvents }
+func (cc coreClient) Users() core.Users     { return cc.client.users.Get() }
+func (cc coreClient) SetUsers(u core.Users) { cc.client.users.Set(u) }
+
+func (cc coreClient) SampleTemplates(category, user string) core.Templates {
+	if find := cc.client.stages.SampleTemplates; find != nil {
+		return find(category, user)
+	}
+	return nil
+}
+
+func (cc coreClient) Wake(ctx context.Context) {
+	cc.client.jobWakers.wake(ctx)
+	cc.client.relayWakers.wake(ctx)
+}
+
+func (cc coreClient) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
+	err := cc.client.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		return true, query(ctx, from.Pool)
 	})
 	return databaseError(what, err)
 }
 
-func (coreMethods) DatabaseError(what string, err error) error { return databaseError(what, err) }
-
-func (m coreMethods) Canonical(channel, recipient string) string {
-	return m.client.suppressionAddress(Channel(channel), recipient)
+func (cc coreClient) Canonical(channel, recipient string) string {
+	return cc.client.suppressionAddress(Channel(channel), recipient)
 }
 
-func (m coreMethods) Canonicals(recipient string) []string {
-	return m.client.suppressionAddresses(recipient)
+func (cc coreClient) Canonicals(recipient string) []string {
+	return cc.client.suppressionAddresses(recipient)
 }
 
-func (coreMethods) Rules(p *Policy) (category.Rules, error) { return p.toRules() }
-
-func (m coreMethods) ServedChannels(ctx context.Context) []string {
+func (cc coreClient) ServedChannels(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
-	return m.client.channels.Served(ctx, m.client.store, m.client.pool)
+	return cc.client.channels.Served(ctx, cc.client.store, cc.client.pool)
 }
 
-func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
-	c := m.client
+func (cc coreClient) KnownChannels(ctx context.Context) ([]string, error) {
+	c := cc.client
 	if c.scopeErr != nil {
 		return nil, c.scopeErr
 	}
@@ -232,20 +258,14 @@ func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
 	return names, databaseError("read channels", err)
 }
 
-func (m coreMethods) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
-	return m.client.warnOfCopies(ctx, tenant, user, recipients)
+func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
+	return cc.client.warnOfCopies(ctx, tenant, user, recipients)
 }
 
-type clientHelpers = core.Static[sharedFunctions]
+func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
-// sharedFunctions has what this module's other packages need without a client.
-type sharedFunctions struct{}
+func (coreClient) Jobs(rows []store.Job) []Job { return fromRows(rows, jobFromRow) }
 
-// The linter cannot trace their calls through core.StaticOf.
-var _ = sharedFunctions{}
+func (coreClient) Rules(p *Policy) (category.Rules, error) { return p.toRules() }
 
-// Check returns an error if no client would accept n.
-func (sharedFunctions) Check(n Notification) error { return n.checkWithoutClient() }
-
-// Jobs converts stored jobs.
-func (sharedFunctions) Jobs(rows []store.Job) []Job { return fromRows(rows, jobFromRow) }
+func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }

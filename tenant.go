@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 

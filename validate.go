@@ -12,8 +12,8 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -442,7 +442,7 @@ func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
 
 // hasOnlyProviderChecks reports whether only a provider's check of the payload could still refuse n.
 func (c *Client) hasOnlyProviderChecks(n *Notification) bool {
-	if accepts := core.Of(&c.cfg).AcceptsRecipient; accepts != nil {
+	if accepts := c.stages.AcceptsRecipient; accepts != nil {
 		return accepts(n.Tenant, string(n.Channel), n.Recipient)
 	}
 	if c.ownValidators {

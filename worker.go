@@ -21,7 +21,6 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
@@ -131,7 +130,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 
 // warnOfListMistakes logs the allowed recipients that probably match nobody, by their positions.
 func (w *Worker) warnOfListMistakes() {
-	if len(w.allowed.Lists) == 0 || core.Of(&w.cfg).ListsReviewed {
+	if len(w.allowed.Lists) == 0 || w.cfg.stages().ListsReviewed {
 		return
 	}
 
@@ -612,7 +611,7 @@ func (w *Worker) installHooks(cfg *engine.Config, ownPool *pgxpool.Pool) {
 	if w.cfg.hasResolveHook() {
 		cfg.Resolve = w.hooks.Resolve
 	}
-	if users := core.Of(&w.cfg).Users; users != nil {
+	if users := w.cfg.stages().Users; users != nil {
 		w.hooks.OffersQuietHours = users.OffersQuietHours
 	}
 

@@ -21,8 +21,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/baseurl"
@@ -478,7 +478,7 @@ func (cfg *WorkerConfig) validate() error {
 	}
 
 	switch {
-	case core.Of(cfg).AttachCalls > 1:
+	case cfg.stages().AttachCalls > 1:
 		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
 	case cfg.Concurrency > maxConcurrency:
 		return invalid("Concurrency", "must be between 1 and 10,000")

@@ -96,12 +96,13 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	}
 
 	o.Logger = guard.Logger(o.Logger)
+	b := newBackend(client)
 	s := &site{
-		client:  client,
+		backend: b,
 		options: o,
 		pages:   parsePages(),
 		mux:     http.NewServeMux(),
-		shared:  newSharedCache(client, o.Logger),
+		shared:  newSharedCache(b, o.Logger),
 	}
 
 	for _, origin := range o.Origins {
@@ -122,7 +123,8 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 
 // site holds the state shared by all requests.
 type site struct {
-	client      *notifyq.Client
+	backend
+
 	options     Options
 	pages       pages
 	mux         *http.ServeMux
@@ -308,9 +310,9 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout+timing.TestMargin)
 		defer cancel()
 
-		req := &request{site: s, w: w, viewer: viewer, client: s.client}
+		req := &request{site: s, w: w, viewer: viewer, backend: s.backend}
 		if viewer.Tenant != nil {
-			req.client = s.client.ForTenant(*viewer.Tenant)
+			req.backend = s.forTenant(*viewer.Tenant)
 		}
 
 		ctx, req.warnings = req.client.WithWarnings(ctx)

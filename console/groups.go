@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	grouppolicy "github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -116,9 +115,8 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 	}
 
 	return loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (store.Cancellations, error) {
-		c := core.Of(req.client)
-		counts, err := c.Store.GroupCancellations(ctx, c.Pool, key)
-		return counts, c.DatabaseError("group cancellations", err)
+		counts, err := req.core.Store().GroupCancellations(ctx, req.core.Pool(), key)
+		return counts, req.core.DatabaseError("group cancellations", err)
 	})
 }
 

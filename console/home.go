@@ -64,8 +64,8 @@ func (s *site) serveHome(req *request) error {
 	case req.viewer.Tenant != nil:
 		loads := newLoader(s.options.Logger)
 		startLoad(req.ctx(), loads, &page.Stats, req.client.Stats)
-		startLoad(req.ctx(), loads, &page.Reports, recentReportsQuery(req.client))
-		startLoad(req.ctx(), loads, &page.Cancellations, cancellationsQuery(req.client))
+		startLoad(req.ctx(), loads, &page.Reports, req.recentReports)
+		startLoad(req.ctx(), loads, &page.Cancellations, req.cancellations)
 		loads.wait()
 	default:
 		page.addShared(req.ctx(), req.cache())

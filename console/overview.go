@@ -6,12 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -62,34 +59,10 @@ func (req *request) overview() *overview {
 
 // cache returns the data that operators share. If the pool's hook may select what a request sees, each request loads its own.
 func (req *request) cache() *sharedCache {
-	if core.Of(req.client).Hooked {
-		return newSharedCache(req.client, req.options.Logger)
+	if req.core.HasPoolHook() {
+		return newSharedCache(req.backend, req.options.Logger)
 	}
 	return req.shared
-}
-
-// recentReportsQuery returns the query for the delivery reports of the client's tenant.
-func recentReportsQuery(client *notifyq.Client) func(context.Context) (store.RecentReports, error) {
-	c := core.Of(client)
-	return func(ctx context.Context) (reports store.RecentReports, err error) {
-		err = c.ReadStats(ctx, "recent reports", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
-			reports, err = c.Store.RecentReports(ctx, pool, c.Tenant)
-			return err
-		})
-		return reports, err
-	}
-}
-
-// cancellationsQuery returns the query for the cancelled jobs of the client's tenant.
-func cancellationsQuery(client *notifyq.Client) func(context.Context) (store.Cancellations, error) {
-	c := core.Of(client)
-	return func(ctx context.Context) (counts store.Cancellations, err error) {
-		err = c.ReadStats(ctx, "cancellations", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
-			counts, err = c.Store.Cancellations(ctx, pool, c.Tenant)
-			return err
-		})
-		return counts, err
-	}
 }
 
 // sharedCache caches the data that is the same for all operators, because many of them reload it during an incident.
@@ -102,21 +75,21 @@ type sharedCache struct {
 	cancellations cached[part[store.Cancellations]]
 }
 
-func newSharedCache(client *notifyq.Client, log *slog.Logger) *sharedCache {
-	s := &sharedCache{counts: newCountsCache(client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
-	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, client, log) }
-	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, client, log) }
+func newSharedCache(b backend, log *slog.Logger) *sharedCache {
+	s := &sharedCache{counts: newCountsCache(b.client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
+	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, b.client, log) }
+	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, b.client, log) }
 	s.reports.load = func(ctx context.Context) part[store.RecentReports] {
-		return loadOne(ctx, log, recentReportsQuery(client))
+		return loadOne(ctx, log, b.recentReports)
 	}
 
 	s.cancellations.load = func(ctx context.Context) part[store.Cancellations] {
-		return loadOne(ctx, log, cancellationsQuery(client))
+		return loadOne(ctx, log, b.cancellations)
 	}
 
 	for _, period := range timeRanges {
 		query := func(ctx context.Context) ([]notifyq.Outcomes, error) {
-			return client.Outcomes(ctx, notifyq.OutcomesParams{Since: period.start(time.Now()), Step: period.step})
+			return b.client.Outcomes(ctx, notifyq.OutcomesParams{Since: period.start(time.Now()), Step: period.step})
 		}
 		s.outcomes[period] = &cached[part[[]notifyq.Outcomes]]{
 			load: func(ctx context.Context) part[[]notifyq.Outcomes] { return loadOne(ctx, log, query) },

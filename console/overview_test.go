@@ -37,7 +37,7 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 		require.NoError(t, err)
 
 		// The requests run in sequence, because the fake clock cannot advance while one waits on sync.Once.
-		o, start := newSharedCache(client, slog.New(slog.DiscardHandler)), time.Now()
+		o, start := newSharedCache(newBackend(client), slog.New(slog.DiscardHandler)), time.Now()
 		for range 5 {
 			require.Equal(t, "Unknown", o.overview.latest(t.Context()).Level().Text)
 		}

@@ -24,10 +24,11 @@ const (
 // request is an HTTP request with its viewer.
 type request struct {
 	*site
+	backend // scoped to the viewer's tenant
+
 	w      http.ResponseWriter
 	r      *http.Request
 	viewer Viewer
-	client *notifyq.Client // scoped to the viewer's tenant
 
 	// warnings returns the warnings of this request's actions. It is nil if the viewer was refused.
 	warnings func() string

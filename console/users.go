@@ -13,7 +13,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/person"
 )
@@ -37,7 +36,7 @@ func (req *request) directory() person.Directory {
 		return nil
 	}
 
-	directory, _ := core.Of(req.client).StoredUsers().Directory.(person.Directory)
+	directory, _ := req.core.Users().Directory.(person.Directory)
 	return directory
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 // waitLabels names the causes that delay a job. A job with another cause waits only for its due time or its turn.
@@ -56,15 +55,14 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 	var waits part[map[uuid.UUID]diagnose.Wait]
 	if len(unfinished) > 0 {
 		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
-			c := core.Of(req.client)
 			reader := diagnose.Reader{
-				Store:  c.Store,
-				Pool:   c.Pool,
-				Tenant: c.Tenant,
-				Logger: c.Log,
+				Store:  req.core.Store(),
+				Pool:   req.core.Pool(),
+				Tenant: req.core.Tenant(),
+				Logger: req.core.Log(),
 			}
 			waits, err := reader.Waits(ctx, unfinished)
-			return waits, c.DatabaseError("waits", err)
+			return waits, req.core.DatabaseError("waits", err)
 		})
 	}
 

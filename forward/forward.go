@@ -19,7 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/topics"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -48,7 +48,7 @@ func Event(database string, n notifyq.Notification) (notifyq.Event, error) {
 	if err := checkForwardable(&n); err != nil {
 		return notifyq.Event{}, err
 	}
-	if err := core.StaticOf(&notifyq.Client{}).Check(n); err != nil {
+	if err := core.InterfaceOf[*notifyq.Client](nil).Check(n); err != nil {
 		return notifyq.Event{}, err
 	}
 

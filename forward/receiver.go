@@ -11,7 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
@@ -32,6 +32,7 @@ type Config struct {
 // Receiver turns requests into jobs of one database. It is safe for concurrent use, and any number can share a database.
 type Receiver struct {
 	client    *notifyq.Client
+	core      core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
 	cfg       Config
 	retention retention
 }
@@ -47,7 +48,7 @@ func NewReceiver(client *notifyq.Client, cfg Config) (*Receiver, error) {
 	}
 
 	cfg.Channels = slices.Clone(cfg.Channels)
-	return &Receiver{client: client, cfg: cfg}, nil
+	return &Receiver{client: client, core: core.InterfaceOf(client), cfg: cfg}, nil
 }
 
 // Limits of one transaction.
@@ -106,7 +107,7 @@ func (r *Receiver) read(event *notifyq.Event) (received, error) {
 	if err != nil {
 		return received{}, err
 	}
-	if tenant := core.Of(r.client).Tenant; tenant != nil && req.Tenant == "" {
+	if tenant := r.core.Tenant(); tenant != nil && req.Tenant == "" {
 		req.Tenant = *tenant
 	}
 
@@ -127,7 +128,7 @@ func (r *Receiver) storeBatch(ctx context.Context, batch []received) {
 		part := parts[0]
 		parts = parts[1:]
 
-		err := guard.Call(core.Of(r.client).Log, "Schedule", func() error { return r.schedule(ctx, part) })
+		err := guard.Call(r.core.Log(), "Schedule", func() error { return r.schedule(ctx, part) })
 		if err == nil {
 			continue
 		}
@@ -155,7 +156,7 @@ func (r *Receiver) storeBatch(ctx context.Context, batch []received) {
 func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 	details, err := r.checkArrival(ctx, batch)
 	if err != nil {
-		return core.Of(r.client).DatabaseError("check requests", err)
+		return r.core.DatabaseError("check requests", err)
 	}
 
 	notifications := make([]notifyq.Notification, len(batch))

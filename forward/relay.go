@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 )
 
@@ -102,7 +101,7 @@ func (r *Receiver) newBatcher() *batcher {
 	return &batcher{
 		Run:    r.storeCalls,
 		Size:   func(e notifyq.Event) int { return len(e.Body) },
-		Logger: core.Of(r.client).Log,
+		Logger: r.core.Log(),
 		Name:   "Schedule",
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -35,8 +35,7 @@ func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.F
 		keys[i] = store.ForwardedKey{Tenant: batch[i].Tenant, Key: batch[i].IdempotencyKey, Category: batch[i].Category}
 	}
 
-	c := core.Of(r.client)
-	states, err := c.Store.ForwardedStates(ctx, c.Pool, keys)
+	states, err := r.core.Store().ForwardedStates(ctx, r.core.Pool(), keys)
 	if err != nil {
 		return nil, err
 	}
@@ -91,12 +90,10 @@ var errJobChanged = errors.New("forward: the job with the request's key has just
 // keepRepeated restarts the retention of the jobs that had finished when a request repeated their key. Otherwise, that request
 // could still be fresh after its job is deleted. It returns the jobs that it was too late for.
 func (r *Receiver) keepRepeated(ctx context.Context, batch []received, states []store.ForwardedState) (map[uuid.UUID]bool, error) {
-	c := core.Of(r.client)
-
 	var repetitions []store.Repetition
 	missed := make(map[uuid.UUID]bool)
 	for i, state := range states {
-		otherTenant := c.Tenant != nil && *c.Tenant != batch[i].Tenant
+		otherTenant := r.core.Tenant() != nil && *r.core.Tenant() != batch[i].Tenant
 		if otherTenant || state.KeptSince.IsZero() {
 			continue
 		}
@@ -110,7 +107,7 @@ func (r *Receiver) keepRepeated(ctx context.Context, batch []received, states []
 		}
 	}
 
-	kept, err := c.Store.RecordRepetitions(ctx, c.Pool, repetitions)
+	kept, err := r.core.Store().RecordRepetitions(ctx, r.core.Pool(), repetitions)
 	if err != nil {
 		return nil, err
 	}
@@ -132,8 +129,7 @@ const retentionCacheTime = 10 * time.Second
 func (r *Receiver) maxAge(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
 	if last := r.retention.readAt.Load(); last == nil || now.Sub(*last) > retentionCacheTime {
-		c := core.Of(r.client)
-		shortest, known, err := c.Store.ShortestRetention(ctx, c.Pool)
+		shortest, known, err := r.core.Store().ShortestRetention(ctx, r.core.Pool())
 		if err != nil {
 			return 0, err
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
@@ -76,6 +77,7 @@ type apiHandler struct {
 	http.Handler // mux, wrapped in middleware
 
 	cfg         Config
+	core        core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
 	mux         *http.ServeMux
 	huma        huma.API
 	patterns    []string // registered in mux
@@ -109,7 +111,12 @@ func newAPI(cfg Config) *apiHandler {
 	cfg.MaxRequests = cmp.Or(cfg.MaxRequests, defaultMaxRequests)
 	cfg.PoolSize = cmp.Or(cfg.PoolSize, defaultPoolSize)
 
-	a := &apiHandler{cfg: cfg, mux: http.NewServeMux(), quotas: newQuotas(&cfg)}
+	a := &apiHandler{
+		cfg:    cfg,
+		core:   core.InterfaceOf(cfg.Client),
+		mux:    http.NewServeMux(),
+		quotas: newQuotas(&cfg),
+	}
 	a.Handler = httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux))
 	a.huma = humago.New(a.mux, huma.Config{OpenAPI: newDocument()})
 	a.problemSchema = a.schemaOf(reflect.TypeFor[httpserver.Problem]())

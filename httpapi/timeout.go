@@ -6,14 +6,12 @@ import (
 	"errors"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 func (a *apiHandler) databaseResponds(ctx context.Context) bool {
-	c := core.Of(a.cfg.Client)
-	return a.probe.Responds(ctx, c.Store, c.Pool, min(probe.Timeout, a.cfg.Timeout))
+	return a.probe.Responds(ctx, a.core.Store(), a.core.Pool(), min(probe.Timeout, a.cfg.Timeout))
 }
 
 // timeoutError returns err, unless the request ran out of time although the database responds.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -34,5 +34,5 @@ func Jobs(ctx context.Context, db poolOrTx, schema, recipient string) ([]notifyq
 	}
 
 	slices.SortFunc(rows, func(a, b store.Job) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	return core.StaticOf(&notifyq.Client{}).Jobs(rows), nil
+	return core.InterfaceOf[*notifyq.Client](nil).Jobs(rows), nil
 }

@@ -14,9 +14,9 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -144,7 +144,7 @@ func defaultSchema(cfg *notifyq.WorkerConfig) string {
 	if client == nil {
 		return notifyq.DefaultSchema
 	}
-	return core.Of(client).Store.Schema()
+	return core.InterfaceOf(client).Store().Schema()
 }
 
 // skipBackoff retries immediately, but decides as if each attempt had waited for its backoff.

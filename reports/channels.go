@@ -9,7 +9,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/textrule"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -75,12 +74,11 @@ func (h *handler) otherChannels(ctx context.Context, provider string, home notif
 // knownChannels returns the configured channels and those that the client knows. After an error, the list is incomplete.
 func (h *handler) knownChannels(ctx context.Context) ([]notifyq.Channel, error) {
 	channels := slices.Clone(h.channels)
-	client, ok := h.client.(*notifyq.Client)
-	if !ok {
+	if h.core == nil {
 		return channels, nil
 	}
 
-	known, err := core.Of(client).KnownChannels(ctx)
+	known, err := h.core.KnownChannels(ctx)
 	for _, name := range known {
 		channels = append(channels, notifyq.Channel(name))
 	}

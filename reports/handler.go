@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
@@ -62,6 +62,7 @@ type result struct {
 
 type handler struct {
 	client  Recorder
+	core    core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy] // nil with a custom Recorder
 	sources map[string]source
 	auth    authLog
 	probe   probe.Shared
@@ -236,11 +237,9 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 
 // databaseResponds probes the database. It returns false for a custom Recorder.
 func (h *handler) databaseResponds(ctx context.Context) bool {
-	client, ok := h.client.(*notifyq.Client)
-	if !ok {
+	if h.core == nil {
 		return false
 	}
 
-	c := core.Of(client)
-	return h.probe.Responds(ctx, c.Store, c.Pool, probe.Timeout)
+	return h.probe.Responds(ctx, h.core.Store(), h.core.Pool(), probe.Timeout)
 }

@@ -26,6 +26,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
 )
@@ -105,7 +106,8 @@ const maxSecrets = 20
 // New returns the handler without connecting to anything. If a field is invalid, it returns a [*notifyq.InvalidError]
 // that names the field but omits its value.
 func New(cfg Config) (http.Handler, error) {
-	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || (ok && client == nil) {
+	client, isClient := cfg.Client.(*notifyq.Client)
+	if cfg.Client == nil || (isClient && client == nil) {
 		return nil, invalid("Client", "is required")
 	}
 
@@ -117,6 +119,9 @@ func New(cfg Config) (http.Handler, error) {
 		sources: map[string]source{},
 		memory:  quota.New(httpserver.OwnMemoryBytes),
 		auth:    authLog{providers: map[string]authState{}},
+	}
+	if isClient {
+		h.core = core.InterfaceOf(client)
 	}
 
 	for _, provider := range cfg.providers() {

@@ -49,7 +49,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -128,7 +128,7 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 		warning := fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
 			"which also blocks essential messages such as login codes. "+
 			"Set a type for the import, such as bounce or unsubscribe.", f.untypedRows)
-		core.Warn(ctx, core.Of(client).Log, "import suppressions", warning)
+		core.Warn(ctx, core.InterfaceOf(client).Log(), "import suppressions", warning)
 	}
 
 	return f.result, err // nil or ErrCapReached

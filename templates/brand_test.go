@@ -16,7 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -38,7 +38,7 @@ func TestALayoutHasTheBrandAButtonAndAnAutomaticText(t *testing.T) {
 
 	d.Tenant = "acme"
 	require.Contains(t, send(t, set, d), "<h1>Acme &lt;&amp;&gt;</h1>")
-	require.Equal(t, brand.Brand{Name: "Acme <&>"}, brand.Of(t.Context(), set, "acme"), "fields are never merged")
+	require.Equal(t, brand.Brand{Name: "Acme <&>"}, core.InterfaceOf(set).Brand(t.Context(), "acme"), "fields are never merged")
 }
 
 func loadWithBrands(t *testing.T, find func(tenant string) (templates.Brand, error), pairs ...string) *templates.Set {
@@ -119,15 +119,15 @@ func TestOnlySendingAndRevealingCallTheBrandFunction(t *testing.T) {
 		}
 
 		require.Empty(t, findingsOf(set))
-		_, previewed, err := templateaccess.Of(set)("t/sms.tmpl", false)
+		_, previewed, err := core.InterfaceOf(set).Preview("t/sms.tmpl", false)
 		require.NoError(t, err)
 		require.JSONEq(t, `{"text":"From App"}`, string(previewed))
 
 		send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("other", "", `{}`)})
 		require.Empty(t, asked)
 
-		job := &templateaccess.Job{Tenant: "acme", Channel: "SMS", Payload: p}
-		revealed, _, err := templateaccess.Display(t.Context(), templateaccess.SourceOf(set), job)
+		job := &core.TemplateJob{Tenant: "acme", Channel: "SMS", Payload: p}
+		revealed, _, err := core.InterfaceOf(set).Display(t.Context(), job)
 		require.NoError(t, err)
 		require.JSONEq(t, `{"text":"From Own"}`, string(revealed))
 		require.Equal(t, []string{"acme"}, asked)
@@ -226,7 +226,7 @@ func TestABrokenBrandFileOnlyWarns(t *testing.T) {
 		require.Equal(t, "WARN notifyq-brand.json: is empty or cannot be read", findingsOf(set))
 	})
 
-	require.Equal(t, "App", brand.Of(t.Context(), load(t, brand.FileName, brandFile), "").Name, "pages need no template")
+	require.Equal(t, "App", core.InterfaceOf(load(t, brand.FileName, brandFile)).Brand(t.Context(), "").Name, "pages need no template")
 }
 
 func TestCheckCoversBrands(t *testing.T) {

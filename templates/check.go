@@ -20,7 +20,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -46,9 +45,6 @@ const (
 	sampleLink  = "https://example.com/unsubscribe"
 	sampleItems = 3
 )
-
-// samples keeps the embedded field unexported.
-type samples = templateaccess.Source
 
 var (
 	topVariable   = regexp.MustCompile(`^\$?\.Data\.(\w+)$`)
@@ -475,7 +471,7 @@ func sampleDigestItems(m parsedPayload, now time.Time) []notifyq.DigestItem {
 	return slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems)
 }
 
-// preview is the Set's templateaccess.Renderer.
+// preview implements core.Templates.Preview.
 func (s *Set) preview(name string, digest bool) (channel string, payload []byte, err error) {
 	l, err := s.current()
 	if err != nil {

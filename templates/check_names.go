@@ -95,12 +95,6 @@ func fileKey(name string) string {
 	return path.Join(path.Dir(name), stem)
 }
 
-// unusedNames implements templateaccess.Unused.
-func (s *Set) unusedNames() []string {
-	l, _ := s.current() // while a file is broken, it is the previous version
-	return l.unused
-}
-
 // withRightName explains that a file such as sms_de.tmpl may fail to load because of its name.
 func (l *library) withRightName(name string, err error) error {
 	if right := l.rightName(name, nil); right != "" {

@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
@@ -58,7 +58,7 @@ type library struct {
 	files   map[string]*file
 	layouts map[string]trees
 	names   map[string]bool
-	stems   map[string][]string // by template; see templateaccess.Files
+	stems   map[string][]string // by template; see core.Templates
 
 	// locales has the endings of the keys by what precedes them, as in "mention/email": {"de", "fr"}.
 	locales map[string][]string
@@ -69,7 +69,7 @@ type library struct {
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
 
-	unused []string // see templateaccess.Unused
+	unused []string // see core.Templates
 	cache  cache
 }
 
@@ -389,7 +389,7 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 	}
 
 	if !l.names[name] {
-		return nil, fmt.Errorf("the template %q does not exist%s", name, templateaccess.PrefixHint(l.stems, name))
+		return nil, fmt.Errorf("the template %q does not exist%s", name, core.PrefixHint(l.stems, name))
 	}
 
 	return nil, fmt.Errorf("the template %q has no file %s%s for the channel %s", name, baseOf(string(channel)), extension, channel)

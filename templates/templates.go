@@ -15,8 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -65,9 +64,7 @@ type Config struct {
 
 // Set is a set of parsed templates. It is safe for concurrent use.
 type Set struct {
-	words   // for the unsubscribe and preference pages
-	brands  // likewise
-	samples // for the preview
+	corePort
 
 	cfg        Config
 	shared     sharedPayloads
@@ -79,9 +76,6 @@ type Set struct {
 	readAt  time.Time
 	logged  map[string]time.Time // by error
 }
-
-// words keeps the embedded field unexported.
-type words = locale.Source
 
 // New parses every file. Its error names the file and line of the first mistake.
 func New(cfg Config) (*Set, error) {
@@ -101,9 +95,6 @@ func New(cfg Config) (*Set, error) {
 	}
 
 	s := &Set{cfg: cfg, brandCache: newBrandCache(cfg)}
-	s.samples = templateaccess.NewSource(s.preview, s.currentStems, s.unusedNames, s.display, s.renderItem)
-	s.words = locale.NewSource(s.currentCatalogue)
-	s.brands = brand.NewSource(s.pageBrand)
 
 	if _, err := s.current(); err != nil {
 		return nil, fmt.Errorf("templates: %w", err)
@@ -148,11 +139,6 @@ func (s *Set) reload() error {
 	return nil
 }
 
-func (s *Set) currentStems() map[string][]string {
-	l, _ := s.current() // the previous version will do
-	return l.stems
-}
-
 func (s *Set) currentCatalogue() (*locale.Catalogue, string) {
 	l, _ := s.current() // the previous version will do
 	return l.catalogue, l.locale
@@ -165,7 +151,7 @@ func (s *Set) currentCatalogue() (*locale.Catalogue, string) {
 func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	stages := core.Of(cfg)
 	stages.Render = s.renderValid
-	stages.Templates = templateaccess.SourceOf(s)
+	stages.Templates = coreTemplates{set: s}
 	s.wrapValidators(cfg)
 }
 
@@ -280,23 +266,6 @@ type itemOptions struct {
 	chosen       bool
 	checkOnly    bool
 	warn         func(string) // gets a likely mistake; it may be nil
-}
-
-func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
-	n := notifyq.Notification{
-		Channel:   notifyq.Channel(i.Channel),
-		Tenant:    i.Tenant,
-		TimeZone:  i.TimeZone,
-		Sensitive: i.Sensitive,
-		Payload:   i.Payload,
-	}
-
-	if i.InDigest {
-		n.Digest = &notifyq.Digest{}
-	}
-
-	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen, checkOnly: i.CheckOnly}
-	return s.render(n, options, false)
 }
 
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +

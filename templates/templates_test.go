@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/providers/smtp"
@@ -485,5 +485,5 @@ func TestUnreadIsCountedOnlyIfATemplateReadsIt(t *testing.T) {
 func TestFilesListsTheChannelsInTheDefaultLanguage(t *testing.T) {
 	t.Parallel()
 	set := load(t, "a/sms.tmpl", "t", "a/sms.de.tmpl", "t", "a/push.ios.tmpl", "t", "a/email.de.tmpl", "t", "b/sms.de.tmpl", "t", "layout.tmpl", "")
-	require.Equal(t, map[string][]string{"a": {"push.ios", "sms"}, "b": nil}, templateaccess.Files(set))
+	require.Equal(t, map[string][]string{"a": {"push.ios", "sms"}, "b": nil}, core.InterfaceOf(set).Files())
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/unicode15"
+	"github.com/notifyq/notifyq/internal/core"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 )
 
@@ -87,7 +87,7 @@ func (j *job) digestWords(language string, n int) locale.Words {
 }
 
 // display renders a stored job as a worker does, but logs nothing. The version and j.UsedZone are also set after an error.
-func (s *Set) display(ctx context.Context, j *templateaccess.Job) (payload []byte, version string, err error) {
+func (s *Set) display(ctx context.Context, j *core.TemplateJob) (payload []byte, version string, err error) {
 	d := notifyq.Delivery{
 		Channel:        notifyq.Channel(j.Channel),
 		Tenant:         j.Tenant,

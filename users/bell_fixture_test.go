@@ -128,7 +128,7 @@ func (s *site) work(after time.Duration) []notifyq.Delivery {
 	}
 	p, before := notifyq.ProviderConfig{Provider: s.provider}, len(s.provider.Deliveries())
 	cfg := notifyq.WorkerConfig{
-		Schema: s.db.Schema, Logger: s.core.Log, UnsubscribeURL: siteURL + "/unsubscribe",
+		Schema: s.db.Schema, Logger: s.log, UnsubscribeURL: siteURL + "/unsubscribe",
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{email: p, sms: p},
 	}
 	s.all.Attach(&cfg)

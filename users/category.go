@@ -12,7 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -279,7 +279,7 @@ func (c *Client) storeCategory(
 		return err
 	}
 
-	return c.core.Store.AuditCategory(ctx, q, "set_category", name, by)
+	return c.store.AuditCategory(ctx, q, "set_category", name, by)
 }
 
 func (c *Client) checkUnscoped() error {
@@ -309,7 +309,7 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 			return notifyq.ErrNotFound
 		}
 
-		return c.core.Store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})
+		return c.store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})
 	})
 }
 

@@ -26,6 +26,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
@@ -37,9 +38,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/keyring"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/textrule"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -86,7 +86,10 @@ type Client struct {
 	pool         *pgxpool.Pool
 	root         *notifyq.Client // for all tenants
 	queue        *notifyq.Client // scoped to tenant
-	core         *core.Client[notifyq.Policy]
+	core         core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
+	store        *store.Store
+	log          *slog.Logger
+	templates    core.Templates // nil without Config.Templates
 	cfg          Config
 	schemaPrefix string // the quoted schema and a dot
 	streams      *streamHub
@@ -137,8 +140,8 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		return nil, invalid("TokenKeys", err.Error())
 	}
 
-	internals := core.Of(queue)
-	if internals.Tenant != nil {
+	internals := core.InterfaceOf(queue)
+	if internals.Tenant() != nil {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
 
@@ -147,8 +150,10 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		root:         queue,
 		queue:        queue.ForTenant(""),
 		core:         internals,
+		store:        internals.Store(),
+		log:          internals.Log(),
 		cfg:          cfg,
-		schemaPrefix: schema.Quote(internals.Store.Schema()) + ".",
+		schemaPrefix: schema.Quote(internals.Store().Schema()) + ".",
 		sweptAt:      new(atomic.Pointer[time.Time]),
 		tokenKeys:    tokenKeys,
 		logged:       new(loggedWarnings),
@@ -158,7 +163,8 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 
 	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
 	if cfg.Templates != nil {
-		added.Templates = templateaccess.SourceOf(cfg.Templates)
+		c.templates = core.InterfaceOf(cfg.Templates)
+		added.Templates = c.templates
 		added.MissingFiles = c.missingFiles
 	}
 
@@ -167,14 +173,18 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	return c, nil
 }
 
-// templatesFor returns Config.Templates, except for the samples of -dev; see core.Client.
-func (c *Client) templatesFor(category, user string) *templates.Set {
-	if find := c.core.SampleTemplates; find != nil {
-		if set, ok := find(category, user).(*templates.Set); ok {
-			return set
-		}
+// templatesFor returns Config.Templates, except for the samples of -dev. It returns nil if there are none.
+func (c *Client) templatesFor(category, user string) core.Templates {
+	return cmp.Or(c.core.SampleTemplates(category, user), c.templates)
+}
+
+// setFor is like templatesFor, for the set's public methods.
+func (c *Client) setFor(category string) *templates.Set {
+	found, ok := c.templatesFor(category, "").(interface{ Unwrap() *templates.Set })
+	if !ok {
+		return nil
 	}
-	return c.cfg.Templates
+	return found.Unwrap()
 }
 
 // ForTenant returns a client for a tenant's users. The same ID in two tenants names two users. If the name is invalid, or c is
@@ -259,7 +269,7 @@ func (c *Client) read(ctx context.Context, what string, do func(q store.Querier)
 // It refuses a tenant that has moved or is being purged.
 func (c *Client) write(ctx context.Context, what string, do func(q store.Querier) error) error {
 	return c.atomically(ctx, what, func(q store.Querier) error {
-		if err := c.core.Store.CheckWritable(ctx, q, c.tenant); err != nil {
+		if err := c.store.CheckWritable(ctx, q, c.tenant); err != nil {
 			return err
 		}
 		return do(q)
@@ -278,7 +288,7 @@ func (c *Client) inUnit(ctx context.Context, what string, lock *store.Lock, do f
 		if c.inCallerTx() {
 			return store.Atomically(ctx, q, lock, do)
 		}
-		if err := c.core.Store.Detect(ctx, q); err != nil {
+		if err := c.store.Detect(ctx, q); err != nil {
 			return err
 		}
 		return dbpool.RetryConflicts(ctx, func() error { return store.Atomically(ctx, q, lock, do) })

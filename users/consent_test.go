@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/unsubscribe"
 	"github.com/notifyq/notifyq/users"
@@ -386,7 +386,7 @@ func (a *app) finishPurge(tenant string) {
 	a.run(time.Minute)
 	for advanced := true; advanced; {
 		var err error
-		advanced, err = core.Of(a.queue).Store.ContinuePurge(a.t.Context(), a.pool, tenant)
+		advanced, err = core.InterfaceOf(a.queue).Store().ContinuePurge(a.t.Context(), a.pool, tenant)
 		require.NoError(a.t, err)
 	}
 }

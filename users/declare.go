@@ -93,7 +93,7 @@ func (c *Client) declareOne(
 		return nil, err
 	}
 
-	storedPolicy, err := c.core.Store.DefaultPolicy(ctx, q, name)
+	storedPolicy, err := c.store.DefaultPolicy(ctx, q, name)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (c *Client) declarePolicy(
 
 	// An operator may have changed the policy since it was read. Locking it earlier would need the right to change it.
 	key := store.PolicyKey{Category: name}
-	locked, exists, err := c.core.Store.LockPolicy(ctx, q, key)
+	locked, exists, err := c.store.LockPolicy(ctx, q, key)
 	if err != nil {
 		return "", err
 	}
@@ -155,7 +155,7 @@ func (c *Client) declarePolicy(
 	change.exists = exists
 	if change.supersedes() || !change.exists {
 		text, _ := json.Marshal(rules) // it has only strings, numbers and booleans
-		if err := c.core.Store.SetPolicy(ctx, q, key, string(text), change.by()); err != nil {
+		if err := c.store.SetPolicy(ctx, q, key, string(text), change.by()); err != nil {
 			return "", err
 		}
 	}

@@ -7,9 +7,8 @@ package users
 // separate package with its own SQL only so that programs without users do not link it. The root package imports neither
 // users nor templates.
 //
-// internal/intake/core connects the two without exporting anything. core.Of gives users a client's store, and lets Attach add
-// stages to a worker. The root package's stages.go runs them. If the application has no Prepare hook, users also selects the
-// jobs that need preparing, because that costs as much as the rest of the worker.
+// If the application has no Prepare hook, users selects the jobs that need preparing, because that costs as much as the rest of
+// the worker.
 //
 // users.Open must tell a restart from a changed declaration. It writes a hash of each declaration as the reason of its
 // audit entry, and reads those entries at each start. They outlive a category that an operator deletes. A declaration

@@ -316,7 +316,7 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 
 // unsuppressToken removes the entries that a registration outdates.
 func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *contact, changesOwner bool) error {
-	entries, err := c.core.Store.ReadSuppressions(ctx, q, []string{device.canonical})
+	entries, err := c.store.ReadSuppressions(ctx, q, []string{device.canonical})
 	if err != nil {
 		return err
 	}
@@ -332,7 +332,7 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 			removal.Source = erasedOwner // any other unsubscribe may be this user's own
 		}
 
-		if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
+		if _, err := c.store.RemoveSuppressions(ctx, q, removal); err != nil {
 			return err
 		}
 	}
@@ -376,7 +376,7 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 		return err
 	}
 
-	entries, err := c.core.Store.ReadSuppressions(ctx, q, tokens)
+	entries, err := c.store.ReadSuppressions(ctx, q, tokens)
 	if err != nil {
 		return err
 	}

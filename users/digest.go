@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -24,9 +24,9 @@ import (
 )
 
 // plainTemplates returns a set with only the built-in formats of a digest.
-var plainTemplates = sync.OnceValue(func() *templateaccess.Source {
+var plainTemplates = sync.OnceValue(func() core.Templates {
 	set, _ := templates.New(templates.Config{FS: embed.FS{}, Reload: true}) // with Reload, an empty directory is no error
-	return templateaccess.SourceOf(set)
+	return core.InterfaceOf(set)
 })
 
 // markChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. It returns
@@ -64,7 +64,7 @@ func (h *hooks) plainDigestLocale(ctx context.Context, delivery *notifyq.Deliver
 
 // prepareSummary translates the default summary, and lets the application's hook change it.
 func prepareSummary(ctx context.Context, delivery *notifyq.Delivery, locale string, hook prepareHook) error {
-	translated, _, err := templateaccess.Display(ctx, plainTemplates(), &templateaccess.Job{
+	translated, _, err := plainTemplates().Display(ctx, &core.TemplateJob{
 		Channel:      string(delivery.Channel),
 		IsDigest:     true,
 		Payload:      delivery.Payload,
@@ -123,7 +123,7 @@ func joinPlainItems(ctx context.Context, delivery *notifyq.Delivery, title strin
 		return err
 	}
 
-	joined, _, err := templateaccess.Display(ctx, plainTemplates(), &templateaccess.Job{
+	joined, _, err := plainTemplates().Display(ctx, &core.TemplateJob{
 		Channel:     string(delivery.Channel),
 		Link:        delivery.UnsubscribeURL,
 		DigestKey:   delivery.DigestKey,

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -132,14 +132,14 @@ func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (
 	if err := c.disownTokens(ctx, q, ref); err != nil {
 		return "", err
 	}
-	if err := c.core.Store.KeepPastOptOuts(ctx, q, c.tenant, ref); err != nil {
+	if err := c.store.KeepPastOptOuts(ctx, q, c.tenant, ref); err != nil {
 		return "", err
 	}
-	if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
+	if err := c.store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
 		return "", err
 	}
 
-	err := c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+	err := c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		return []journal.Event{c.restoreEvent(secret, journal.RecipientErased, id, ref)}
 	})
 	if err != nil {

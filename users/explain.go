@@ -556,7 +556,7 @@ func (c *Client) explainDigestItem(ctx context.Context, row *historyRow, itemID,
 	}
 	outcome.Text = "It is part of a digest. " + outcome.Text
 
-	digest, err := c.core.Store.RenderState(ctx, c.pool, digestID)
+	digest, err := c.store.RenderState(ctx, c.pool, digestID)
 	if err != nil {
 		return Outcome{}, c.mapError("explain user", err)
 	}
@@ -585,7 +585,7 @@ func (c *Client) explainDigestItem(ctx context.Context, row *historyRow, itemID,
 
 // explainOmitted corrects the outcome of an item that its digest's last attempt omitted. An earlier attempt may have sent it.
 func (c *Client) explainOmitted(ctx context.Context, outcome Outcome, item uuid.UUID) (Outcome, error) {
-	requests, err := c.core.Store.Requests(ctx, c.pool, []uuid.UUID{item})
+	requests, err := c.store.Requests(ctx, c.pool, []uuid.UUID{item})
 	if err != nil {
 		return Outcome{}, c.mapError("explain user", err)
 	}

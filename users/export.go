@@ -14,8 +14,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
@@ -72,7 +72,7 @@ func (c *Client) auditAndReadUser(ctx context.Context, action, id string, op not
 		if err != nil {
 			return err
 		}
-		return c.core.Store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&user), store.By(op))
+		return c.store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&user), store.By(op))
 	})
 	return user, err
 }
@@ -330,7 +330,7 @@ func (e *export) writeJob(ctx context.Context, job *notifyq.Job) error {
 // loadDetails sets a job's payload, attempts and reports.
 func (e *export) loadDetails(ctx context.Context, j *notifyq.ArchivedJob) error {
 	err := e.client.atomically(ctx, "export user", func(q store.Querier) error {
-		found, err := e.client.core.Store.JobWithPayload(ctx, q, j.Job.ID)
+		found, err := e.client.store.JobWithPayload(ctx, q, j.Job.ID)
 		if err != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -378,7 +378,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 
 	// A moved tenant has no users, so a notice that reaches anybody needs no check.
 	if len(f.knownUsers) == 0 {
-		if err := f.client.core.Store.CheckNotMoved(ctx, f.unit, f.client.tenant); err != nil {
+		if err := f.client.store.CheckNotMoved(ctx, f.unit, f.client.tenant); err != nil {
 			return err
 		}
 	}
@@ -672,7 +672,7 @@ func (f *fanOut) result(ctx context.Context) Result {
 
 	f.reportGaps(ctx)
 	if unknown > 0 || f.refusedContacts > 0 {
-		f.client.core.Log.WarnContext(ctx, "notice.unreached",
+		f.client.log.WarnContext(ctx, "notice.unreached",
 			"tenant", f.client.tenant,
 			"category", f.notice.Category,
 			"unknownUsers", unknown,
@@ -693,7 +693,7 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
 		}
 
-		f.client.core.Log.WarnContext(ctx, "notice.incomplete",
+		f.client.log.WarnContext(ctx, "notice.incomplete",
 			"tenant", f.client.tenant,
 			"category", f.notice.Category,
 			"channel", g.channel,

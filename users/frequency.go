@@ -16,8 +16,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/store"
@@ -142,7 +142,7 @@ func (f *fanOut) loadFrequencies(ctx context.Context) error {
 	_ = json.Unmarshal([]byte(quietPeriods), &f.digests.quiet) // a malformed policy holds its jobs, but refuses none
 
 	if timeIsSimulated {
-		f.digests.advanced, err = c.core.Store.SumOfAdvances(ctx, f.unit)
+		f.digests.advanced, err = c.store.SumOfAdvances(ctx, f.unit)
 		if err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func (f *fanOut) roomForItems(ctx context.Context, limit, wanted int) (int, erro
 	}
 
 	needed := min(limit/2+wanted, limit)
-	found, err := f.client.core.Store.SchedulingLimits(ctx, f.unit, []string{f.client.tenant}, needed)
+	found, err := f.client.store.SchedulingLimits(ctx, f.unit, []string{f.client.tenant}, needed)
 	if err != nil {
 		return 0, err
 	}
@@ -261,7 +261,7 @@ func (p *payloadBuilder) canJoin(u *User, channel notifyq.Channel) bool {
 		return false
 	}
 
-	item := &templateaccess.Item{
+	item := &core.TemplateItem{
 		Channel:  string(channel),
 		Tenant:   p.tenant,
 		TimeZone: u.TimeZone,
@@ -270,12 +270,12 @@ func (p *payloadBuilder) canJoin(u *User, channel notifyq.Channel) bool {
 		Payload:  extra,
 	}
 	if p.templates == nil {
-		_, err := templateaccess.RenderItem(plainTemplates(), item)
+		_, err := plainTemplates().RenderItem(item)
 		return err == nil
 	}
 
 	item.Payload = p.unsharedPayload(extra, u)
-	_, err := templateaccess.RenderItem(p.templates, item)
+	_, err := p.templates.RenderItem(item)
 	return err == nil
 }
 

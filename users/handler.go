@@ -357,7 +357,7 @@ func (h *handler) problemFor(ctx context.Context, err error) httpserver.Problem 
 	}
 
 	if ctx.Err() == nil {
-		h.client.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
+		h.client.log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
 
 	if isUnavailable(err) {

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
@@ -68,13 +68,13 @@ func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	stages := core.Of(&a.worker).Users
-	require.True(t, stages.IsWithoutOwnHook(a.worker.Prepare))
+	require.False(t, core.IsOwnHook(a.worker.Prepare, stages.PrepareOnly))
 	copied := notifyq.WorkerConfig{Prepare: a.worker.Prepare}
 	own := notifyq.WorkerConfig{Prepare: func(context.Context, *notifyq.Delivery) error { return nil }}
 	a.Attach(&copied)
 	a.Attach(&own)
-	require.True(t, stages.IsWithoutOwnHook(copied.Prepare))
-	require.False(t, stages.IsWithoutOwnHook(own.Prepare))
+	require.False(t, core.IsOwnHook(copied.Prepare, stages.PrepareOnly))
+	require.True(t, core.IsOwnHook(own.Prepare, stages.PrepareOnly))
 
 	needs := stages.NeedsPrepare
 	var job store.Claimed

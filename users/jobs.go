@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -155,7 +155,7 @@ func (f *fanOut) contentSharer(ctx context.Context) func(text string) (string, e
 			return id, nil
 		}
 
-		id, err := f.client.core.Store.StoreContent(ctx, f.unit, f.client.tenant, text)
+		id, err := f.client.store.StoreContent(ctx, f.unit, f.client.tenant, text)
 		if err != nil {
 			return "", err
 		}

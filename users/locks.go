@@ -118,7 +118,7 @@ func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (uui
 }
 
 func (c *Client) idsOnNewConn(ctx context.Context, sql string, args ...any) (uuid.UUIDs, error) {
-	pool, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
+	pool, err := dbpool.GuardedPool(ctx, c.pool, 1, c.log)
 	if err != nil {
 		return nil, err
 	}

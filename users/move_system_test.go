@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/reports"
@@ -206,8 +206,8 @@ func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 	require.Empty(t, m.to.run(0))
 
 	// A search of recent jobs no longer finds this one.
-	queue := core.Of(m.to.queue)
-	_, err = queue.Store.PruneJobs(t.Context(), queue.Pool, uuid.Nil, -time.Second, 100)
+	queue := core.InterfaceOf(m.to.queue)
+	_, err = queue.Store().PruneJobs(t.Context(), queue.Pool(), uuid.Nil, -time.Second, 100)
 	require.NoError(t, err)
 
 	bounce := `{"kind":"bounced","channel":"EMAIL","providerId":"a-unique-message-of-bolt","address":"gone@example.com"}`

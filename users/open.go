@@ -18,8 +18,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
@@ -130,7 +129,7 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 		return nil, err
 	}
 
-	if _, err := schema.Check(ctx, pool, client.core.Store.Schema()); err != nil {
+	if _, err := schema.Check(ctx, pool, client.store.Schema()); err != nil {
 		return nil, client.mapError("open", err)
 	}
 	if err := client.declare(ctx, s.Categories); err != nil {
@@ -216,8 +215,8 @@ func (a *App) configureWorker() error {
 	w.Client = a.Queue
 	w.AutoSuppress = true
 	w.Providers = maps.Clone(w.Providers)
-	w.Schema = cmp.Or(w.Schema, c.core.Store.Schema())
-	w.Logger = cmp.Or(w.Logger, c.core.Log)
+	w.Schema = cmp.Or(w.Schema, c.store.Schema())
+	w.Logger = cmp.Or(w.Logger, c.log)
 	if w.UnsubscribeURL == "" && c.cfg.URL != "" {
 		w.UnsubscribeURL = c.cfg.URL + "/unsubscribe"
 	}
@@ -310,15 +309,15 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 		advice = "; if the category's notices set Notice.Template, list those names here"
 	}
 
-	files := templateaccess.Files(c.cfg.Templates)
+	files := c.templates.Files()
 	for _, name := range names {
 		for _, channel := range channels {
-			own := templateaccess.Stem(string(channel))
+			own := core.Stem(string(channel))
 			found := slices.ContainsFunc(files[name], func(stem string) bool {
 				return covers(notifyq.Channel(stem), notifyq.Channel(own))
 			})
 			if !found {
-				hint := templateaccess.PrefixHint(files, name)
+				hint := core.PrefixHint(files, name)
 				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s%s%s", name, own, channel, hint, advice))
 			}
 		}
@@ -366,7 +365,7 @@ func (a *App) Mount(mux *http.ServeMux) {
 	mount(mux, "/me/", a.Users.Handler(), slices.Sorted(maps.Keys(a.Users.routes())))
 
 	links := unsubscribe.Handler(a.Queue, unsubscribe.Options{
-		Logger:     a.Users.core.Log,
+		Logger:     a.Users.log,
 		Templates:  a.Users.cfg.Templates,
 		SenderName: a.Users.cfg.SenderName,
 	})
@@ -445,7 +444,7 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 		}
 
 		group.Go(func() error {
-			guard.Run(a.Users.core.Log, "Observer", func() { observer.Run(ctx) })
+			guard.Run(a.Users.log, "Observer", func() { observer.Run(ctx) })
 			return nil
 		})
 	}
@@ -455,7 +454,7 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 	}
 
 	group.Go(func() error {
-		return guard.Call(a.Users.core.Log, "users.Client.Run", func() error { return a.Users.Run(ctx) })
+		return guard.Call(a.Users.log, "users.Client.Run", func() error { return a.Users.Run(ctx) })
 	})
 	return group.Wait()
 }

@@ -66,8 +66,8 @@ func (h *handler) failPage(w http.ResponseWriter, r *http.Request, words locale.
 }
 
 func (h *handler) catalogue() (catalogue *locale.Catalogue, defaultLocale string) {
-	if set := h.client.cfg.Templates; set != nil {
-		return locale.Of(set)
+	if set := h.client.templates; set != nil {
+		return set.Catalogue()
 	}
 	return nil, ""
 }

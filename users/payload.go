@@ -12,11 +12,10 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
-	"github.com/notifyq/notifyq/templates"
 )
 
 const (
@@ -32,7 +31,7 @@ type payloadBuilder struct {
 	tenant       string
 	zone         string                            // the time zone of the category's policy
 	payloadLimit func(notifyq.Channel) int         // returns the largest payload, in bytes
-	templates    *templates.Set                    // nil for plain payloads
+	templates    core.Templates                    // nil for plain payloads
 	share        func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
 	// lenient is true if check has passed. A job is then stored even if it cannot be rendered for its user.
@@ -106,7 +105,7 @@ func (p *payloadBuilder) check(category *Category, audience []*addressee) error 
 		return nil
 	}
 
-	stems := templateaccess.Files(p.templates)[p.notice.Template]
+	stems := p.templates.Files()[p.notice.Template]
 	if len(audience) == 0 || content.HasReference(p.notice.Data) { // the client's validators expand references
 		return nil
 	}
@@ -116,7 +115,7 @@ func (p *payloadBuilder) check(category *Category, audience []*addressee) error 
 			continue
 		}
 
-		serving := templateaccess.Serving(stems, string(channel))
+		serving := core.ServingStems(stems, string(channel))
 		if len(serving) == 0 {
 			p.missingChannels = append(p.missingChannels, channel)
 		}
@@ -194,7 +193,7 @@ func (p *payloadBuilder) dropUnserved(category *Category, audience []*addressee)
 	spellings := map[string]bool{}
 	servesJobs := false
 	for channel := range p.notice.Extra {
-		spellings[templateaccess.Stem(string(channel))] = true
+		spellings[core.Stem(string(channel))] = true
 		if channel != Inbox && category.viaFor(channel) != nil {
 			servesJobs = true
 		}
@@ -206,7 +205,7 @@ func (p *payloadBuilder) dropUnserved(category *Category, audience []*addressee)
 	for _, user := range audience {
 		user.contacts = slices.DeleteFunc(user.contacts, func(c contact) bool {
 			lacksPayload := category.viaFor(c.channel) != nil && p.extraFor(c.channel) == nil
-			if !lacksPayload || spellings[templateaccess.Stem(string(c.channel))] {
+			if !lacksPayload || spellings[core.Stem(string(c.channel))] {
 				return false
 			}
 
@@ -417,7 +416,7 @@ func (p *payloadBuilder) canRender(channel string, payload []byte) bool {
 	if p.templates == nil {
 		return true
 	}
-	_, err := p.templates.Render(notifyq.Notification{Tenant: p.tenant, Channel: notifyq.Channel(channel), Payload: payload})
+	_, err := p.templates.RenderItem(&core.TemplateItem{Tenant: p.tenant, Channel: channel, Payload: payload})
 	return err == nil
 }
 
@@ -451,7 +450,7 @@ func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.
 		return p.renderInbox(payload, u, false)
 	}
 
-	rendered, err := templateaccess.RenderItem(p.templates, &templateaccess.Item{
+	rendered, err := p.templates.RenderItem(&core.TemplateItem{
 		Channel:   string(channel),
 		Payload:   payload,
 		TimeZone:  u.TimeZone,
@@ -465,7 +464,7 @@ func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.
 }
 
 func (p *payloadBuilder) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
-	rendered, err := templateaccess.RenderItem(p.templates, &templateaccess.Item{
+	rendered, err := p.templates.RenderItem(&core.TemplateItem{
 		Channel:      string(Inbox),
 		Payload:      payload,
 		TimeZone:     u.TimeZone,
@@ -492,7 +491,7 @@ func (p *payloadBuilder) renderItem(u *User) ([]byte, error) {
 		return item, nil
 	}
 
-	stems := templateaccess.Files(p.templates)[p.notice.Template]
+	stems := p.templates.Files()[p.notice.Template]
 	if !p.lenient || !slices.Contains(stems, "inbox") {
 		return nil, templateRefusal(err)
 	}
@@ -507,14 +506,14 @@ func (p *payloadBuilder) renderItem(u *User) ([]byte, error) {
 }
 
 // missingFiles compares each category with the template of the same name, for the health report.
-func (c *Client) missingFiles(ctx context.Context) ([]templateaccess.MissingFile, error) {
+func (c *Client) missingFiles(ctx context.Context) ([]core.MissingFile, error) {
 	all, err := c.Categories(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	var missing []templateaccess.MissingFile
-	files := templateaccess.Files(c.cfg.Templates)
+	var missing []core.MissingFile
+	files := c.templates.Files()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		stems, ok := files[name]
 		if !ok { // its notices name their templates
@@ -523,11 +522,11 @@ func (c *Client) missingFiles(ctx context.Context) ([]templateaccess.MissingFile
 
 		category := all[name]
 		for _, channel := range category.channels() {
-			if len(templateaccess.Serving(stems, string(channel))) == 0 {
-				missing = append(missing, templateaccess.MissingFile{
+			if len(core.ServingStems(stems, string(channel))) == 0 {
+				missing = append(missing, core.MissingFile{
 					Category: name,
 					Channel:  string(channel),
-					Hint:     templateaccess.PrefixHint(files, name),
+					Hint:     core.PrefixHint(files, name),
 				})
 			}
 		}

@@ -41,7 +41,7 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	err := c.atomically(ctx, "set preferences", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if errors.Is(err, notifyq.ErrNotFound) {
-			return cmp.Or(c.core.Store.CheckNotMoved(ctx, q, c.tenant), err)
+			return cmp.Or(c.store.CheckNotMoved(ctx, q, c.tenant), err)
 		}
 		if err != nil {
 			return err

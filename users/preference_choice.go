@@ -262,7 +262,7 @@ func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uu
 		addresses = append(addresses, row.address)
 	}
 
-	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
+	entries, err := c.store.ReadSuppressions(ctx, q, addresses)
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 		return nil, err
 	}
 
-	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
+	entries, err := c.store.ReadSuppressions(ctx, q, addresses)
 	if err != nil {
 		return nil, err
 	}
@@ -142,11 +142,11 @@ func (c *Client) shareOptOuts(
 		}
 	}
 
-	if err := c.core.Store.ShareOptOuts(ctx, q, addresses, c.tenant, ids); err != nil {
+	if err := c.store.ShareOptOuts(ctx, q, addresses, c.tenant, ids); err != nil {
 		return err
 	}
 
-	derived, err := c.core.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
+	derived, err := c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (c *Client) updateSuppressions(
 				Reason:    store.SuppressUnsubscribe,
 				CreatedAt: time.Now(),
 				Automatic: true,
-				Event:     c.core.ReportEvents,
+				Event:     c.core.ReportEvents(),
 			}
 			if pref.Enabled {
 				removed = append(removed, event)
@@ -213,10 +213,10 @@ func (c *Client) updateSuppressions(
 		}
 	}
 
-	if err := c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, added); err != nil {
+	if err := c.store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, added); err != nil {
 		return err
 	}
-	return c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, removed)
+	return c.store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, removed)
 }
 
 // updateContactSuppressions removes the entries of contact that pref lifts. It reports whether the caller must write an event
@@ -255,9 +255,9 @@ func (c *Client) updateContactSuppressions(
 			announce = false // the removal has its own event
 		}
 
-		_, err := c.core.Store.RemoveSuppressions(ctx, q, store.Removal{
+		_, err := c.store.RemoveSuppressions(ctx, q, store.Removal{
 			SuppressionFilter: store.SuppressionFilter{ID: entry.ID},
-			Event:             c.core.ReportEvents,
+			Event:             c.core.ReportEvents(),
 			Silent:            shared || !sameCategory || announce,
 		})
 		if err != nil {

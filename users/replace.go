@@ -38,7 +38,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return nil
 	}
 
-	if err := c.core.Store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
+	if err := c.store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
 		return err
 	}
 
@@ -94,12 +94,12 @@ func (f *fanOut) groupKey() store.GroupKey {
 
 // replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
-	if _, err := f.client.core.Store.DropScheduledItems(ctx, f.unit, f.groupKey(), f.notice.Key); err != nil {
+	if _, err := f.client.store.DropScheduledItems(ctx, f.unit, f.groupKey(), f.notice.Key); err != nil {
 		return err
 	}
 
 	keep := append([]uuid.UUID{}, f.jobIDs...)
 	keep = append(keep, f.fallbackIDs...)
-	_, _, err := f.client.core.Store.ReplaceGroup(ctx, f.unit, f.groupKey(), keep)
+	_, _, err := f.client.store.ReplaceGroup(ctx, f.unit, f.groupKey(), keep)
 	return err
 }

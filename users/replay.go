@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -36,7 +36,7 @@ func (c *Client) writePreferenceEvents(
 	ref uuid.UUID,
 	list, wanted []Preference,
 ) error {
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for i, pref := range wanted {
 			event := c.restoreEvent(secret, journal.PreferenceChanged, id, ref.String())
@@ -108,7 +108,7 @@ func (d directory) ReplayPreference(ctx context.Context, id string, event *journ
 		case event.WholeCategory:
 			return run(replayCategoryOffSQL, event.Category, event.Channel, at)
 		case event.Removed:
-			changed, err = c.core.Store.ResetPreference(ctx, q, c.tenant, ref, event.Category, event.Channel, event.At)
+			changed, err = c.store.ResetPreference(ctx, q, c.tenant, ref, event.Category, event.Channel, event.At)
 			return err
 		case event.Enabled && event.Category == "":
 			return run(replayChannelOnSQL, event.Channel, at)
@@ -139,7 +139,7 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 		return nil
 	}
 
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for _, change := range changes {
 			event := journal.Event{
@@ -184,7 +184,7 @@ func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.T
 		if !changed || k.Device {
 			return nil
 		}
-		return c.core.Store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant)
+		return c.store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant)
 	})
 
 	return changed, err
@@ -286,7 +286,7 @@ func (c *Client) cancelOlderJobs(ctx context.Context, q store.Querier, key strin
 	}
 
 	if done.InFlight > 0 {
-		if err := c.core.Store.EndLostClaims(ctx, q, jobs); err != nil {
+		if err := c.store.EndLostClaims(ctx, q, jobs); err != nil {
 			return false, err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
@@ -33,8 +33,8 @@ func newRestorable(t *testing.T) (a *app, root *notifyq.Client) {
 func newRestorableTenants(t *testing.T, via ...users.Via) (shop, rival *app, root *notifyq.Client) {
 	t.Helper()
 	a := newApp(t, via...)
-	core.Of(a.queue).Store.RestoreEvents, a.worker.RequestEvents = true, true
-	require.NoError(t, core.Of(a.queue).Store.SetRecordEvents(t.Context(), a.pool, true))
+	core.InterfaceOf(a.queue).Store().RestoreEvents, a.worker.RequestEvents = true, true
+	require.NoError(t, core.InterfaceOf(a.queue).Store().SetRecordEvents(t.Context(), a.pool, true))
 	return a.tenant("shop"), a.tenant("rival"), a.queue
 }
 
@@ -59,7 +59,7 @@ func (a *app) backUp() (restore func()) {
 // received returns the bodies of new events as a receiver might have them: twice, and in the wrong order.
 func (a *app) received() string {
 	by := store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}
-	events, err := core.Of(a.queue).Store.ClaimEvents(a.t.Context(), a.pool, by, store.Cursor{}, 1000, 1<<20)
+	events, err := core.InterfaceOf(a.queue).Store().ClaimEvents(a.t.Context(), a.pool, by, store.Cursor{}, 1000, 1<<20)
 	require.NoError(a.t, err)
 	var text strings.Builder
 	for _, e := range slices.Backward(append(events, events...)) {
@@ -243,7 +243,7 @@ func TestReplayKeepsTheLatestChoice(t *testing.T) {
 	t.Parallel()
 	for _, restoreEvents := range []bool{true, false} {
 		a, root := newRestorable(t)
-		core.Of(root).Store.RestoreEvents = restoreEvents
+		core.InterfaceOf(root).Store().RestoreEvents = restoreEvents
 		a.put(person("out", "out@x.test"), person("in", "in@x.test"), person("back", "back@x.test"), person("all", "all@x.test"))
 		a.prefer("in", email, false)
 		restore := a.backUp()

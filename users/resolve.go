@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
@@ -54,10 +54,10 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 
 	// A worker runs the stages itself. These hooks are for programs that call them.
 	cfg.Resolve = wrapHook(h.stages, h.resolveBefore, cfg.Resolve)
-	if h.stages.IsWithoutOwnHook(cfg.Prepare) {
-		cfg.Prepare = h.prepareOnly
-	} else {
+	if core.IsOwnHook(cfg.Prepare, h.stages.PrepareOnly) {
 		cfg.Prepare = wrapHook(h.stages, h.prepare, cfg.Prepare)
+	} else {
+		cfg.Prepare = h.prepareOnly
 	}
 }
 
@@ -184,7 +184,7 @@ func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery, hook pre
 	}
 	content.SetLocale(ctx, locale)
 
-	set := h.client.templatesFor(delivery.Category, "")
+	set := h.client.setFor(delivery.Category)
 	choice := h.markChosen(ctx, delivery)
 	if choice != nil && set == nil && !digest.HasTemplates(delivery.Payload) {
 		return preparePlainDigest(ctx, delivery, choice, hook)

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
@@ -85,7 +85,7 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err
 
 	c.inboxCaps.endRefusal(c.tenant)
 	if done.Warning != "" {
-		c.core.Log.WarnContext(ctx, "operation.warning", "action", "retract", "warning", done.Warning)
+		c.log.WarnContext(ctx, "operation.warning", "action", "retract", "warning", done.Warning)
 	}
 	return done, nil
 }
@@ -208,13 +208,13 @@ func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retrac
 		return Retracted{}, err
 	}
 
-	if err := c.core.Store.WriteWithdrawal(ctx, q, c.tenant, retraction.Group, keys, time.Time{}); err != nil {
+	if err := c.store.WriteWithdrawal(ctx, q, c.tenant, retraction.Group, keys, time.Time{}); err != nil {
 		return Retracted{}, err
 	}
 
 	if changed > 0 {
 		group := store.GroupKey{Tenant: c.tenant, Name: retraction.Group}
-		if err := c.core.Store.AuditRetraction(ctx, q, group, changed, core.ActorOf(ctx)); err != nil {
+		if err := c.store.AuditRetraction(ctx, q, group, changed, core.ActorOf(ctx)); err != nil {
 			return Retracted{}, err
 		}
 	}
@@ -357,13 +357,13 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 		return nil, nil
 	}
 
-	done.Cancelled, err = c.core.Store.Withdraw(ctx, q, primaries, notifyq.ReasonRetracted)
+	done.Cancelled, err = c.store.Withdraw(ctx, q, primaries, notifyq.ReasonRetracted)
 	if err != nil {
 		return nil, err
 	}
 
 	if fallbacks != nil { // retention may have deleted their primaries
-		if _, err := c.core.Store.Withdraw(ctx, q, fallbacks, notifyq.ReasonRetracted); err != nil {
+		if _, err := c.store.Withdraw(ctx, q, fallbacks, notifyq.ReasonRetracted); err != nil {
 			return nil, err
 		}
 	}

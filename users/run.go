@@ -33,7 +33,7 @@ func (c *Client) Run(ctx context.Context) error {
 
 	report := func(task string, err error) {
 		if err != nil && ctx.Err() == nil {
-			c.core.Log.WarnContext(ctx, "users.task_failed", "task", task, "error", err)
+			c.log.WarnContext(ctx, "users.task_failed", "task", task, "error", err)
 		}
 	}
 

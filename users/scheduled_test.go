@@ -306,7 +306,7 @@ func TestCancellingAPausedGroupRemovesItsOverdueItems(t *testing.T) {
 			require.NoError(t, all.Pause(s.ctx, byTest))
 			require.NoError(t, own.Resume(s.ctx, byTest)) // the later pause takes over
 			s.pass(2 * day)
-			_, err = s.core.Store.PruneGroups(s.ctx, s.db.Pool, 10)
+			_, err = s.store.PruneGroups(s.ctx, s.db.Pool, 10)
 			require.NoError(t, err)
 			progress, err := own.Progress(s.ctx)
 			require.NoError(t, err)

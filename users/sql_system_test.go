@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
@@ -136,7 +136,7 @@ func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
 					cfg.RuntimeParams["DateStyle"], cfg.RuntimeParams["TimeZone"] = "SQL, DMY", "Asia/Kolkata"
 				}
 			}))
-			core.Of(a.queue).Store.RestoreEvents = true
+			core.InterfaceOf(a.queue).Store().RestoreEvents = true
 			tx := a.begin()
 			a.write(a.In(tx))
 			require.NoError(t, tx.Rollback(t.Context()))
@@ -151,7 +151,7 @@ func TestSystemUsersWorkWithLibPQ(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
-	core.Of(a.queue).Store.RestoreEvents = true
+	core.InterfaceOf(a.queue).Store().RestoreEvents = true
 	address := a.db.URL
 	if !strings.Contains(address, "?") {
 		address += "?sslmode=disable"

@@ -141,11 +141,11 @@ func (h *streamHub) poll(ctx context.Context, c *Client) {
 	hooked := dbpool.HasAcquireHook(c.pool)
 	failing := false // an outage is logged once
 	for {
-		err := guard.Call(c.core.Log, "streams", func() error {
+		err := guard.Call(c.log, "streams", func() error {
 			return h.update(ctx, c, hooked)
 		})
 		if err != nil && !failing && ctx.Err() == nil {
-			c.core.Log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
+			c.log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
 		}
 		failing = err != nil
 
@@ -328,7 +328,7 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, sess session) e
 
 	// The response has begun, so an error can no longer be sent to the client.
 	if err := streams.sendEvents(w, r, stream, sess.expiry); errors.Is(err, http.ErrNotSupported) {
-		h.client.core.Log.ErrorContext(r.Context(), "users.request_failed",
+		h.client.log.ErrorContext(r.Context(), "users.request_failed",
 			"error", "middleware hides the ResponseWriter's Flush method; add an Unwrap method")
 	}
 	return nil

@@ -496,7 +496,7 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 		return err
 	}
 
-	_, advanced, err := c.core.Store.Advanced(ctx, q)
+	_, advanced, err := c.store.Advanced(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -542,7 +542,7 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 
 // writeTimingEvents must precede the change, so that a replay finds a stored choice newer than its own event.
 func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange) error {
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for _, ch := range changes {
 			event := c.restoreEvent(secret, journal.TimingChanged, id, ref.String())

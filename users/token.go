@@ -175,7 +175,7 @@ func (c *Client) checkUserNotMoved(ctx context.Context, q store.Querier, ref uui
 		return nil
 	}
 
-	return c.core.Store.CheckNotMoved(ctx, q, tenant)
+	return c.store.CheckNotMoved(ctx, q, tenant)
 }
 
 // verifyCredential returns the user who signed cred, or else ErrNotFound or ErrTenantMoved.

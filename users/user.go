@@ -289,7 +289,7 @@ select x.n, u.erasing, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
 
 // compareUsers finishes the validation of rows, and finds those that are unchanged. It takes no lock.
 func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
-	err := c.core.Store.CheckWritable(ctx, q, c.tenant)
+	err := c.store.CheckWritable(ctx, q, c.tenant)
 	if err != nil {
 		return err
 	}
@@ -395,7 +395,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	}
 
 	if created {
-		return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
+		return c.store.CheckCap(ctx, q, store.CapUsers, c.tenant)
 	}
 	return nil
 }
@@ -556,7 +556,7 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 	}
 
 	if changed := slices.Concat(addedCanonicals, removedCanonicals); len(changed) > 0 {
-		if err := c.core.Store.KeepOptOuts(ctx, q, changed, c.tenant); err != nil {
+		if err := c.store.KeepOptOuts(ctx, q, changed, c.tenant); err != nil {
 			return err
 		}
 	}

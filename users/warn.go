@@ -13,8 +13,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -55,14 +55,14 @@ func (l *loggedWarnings) tryRecord(text string) bool {
 func (c *Client) warn(ctx context.Context, action, text string) {
 	core.WarningsOf(ctx).Add(text)
 	if c.logged.tryRecord(text) {
-		c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
+		c.log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 	}
 }
 
 // warnAlways is like warn for a lost value, which the limit on logged warnings must not hide.
 func (c *Client) warnAlways(ctx context.Context, action, text string) {
 	core.WarningsOf(ctx).Add(text)
-	c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
+	c.log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 }
 
 // warnOfURL only warns of a suspicious Config.URL, because the handler can be mounted below any prefix.
@@ -90,11 +90,11 @@ func (c *Client) warnOfWaits(ctx context.Context, action string, names ...string
 	// The savepoint keeps a failure, such as a missing privilege, from ending the caller's transaction.
 	var found []string
 	err := c.atomically(ctx, action, func(q store.Querier) (err error) {
-		found, err = diagnose.Reader{Store: c.core.Store}.WaitWarnings(ctx, q, diagnose.Waits{Categories: names})
+		found, err = diagnose.Reader{Store: c.store}.WaitWarnings(ctx, q, diagnose.Waits{Categories: names})
 		return err
 	})
 	if err != nil {
-		c.core.Log.DebugContext(ctx, "operation.check_failed", "action", action, "error", err)
+		c.log.DebugContext(ctx, "operation.check_failed", "action", action, "error", err)
 	}
 
 	for _, text := range found {

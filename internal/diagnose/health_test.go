@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -96,7 +96,7 @@ var problemCases = map[ProblemCode]struct {
 		LevelWarning, withoutAdvice, "SMS jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", "",
 	},
 	ProblemTemplateMissing: {
-		func(s *snapshot) { s.missingFiles = []templateaccess.MissingFile{{Category: "news", Channel: "PUSH"}} },
+		func(s *snapshot) { s.missingFiles = []core.MissingFile{{Category: "news", Channel: "PUSH"}} },
 		LevelWarning, operatorOnly, "The category news has the channel PUSH, but its template has no file for it in the default language.", "",
 	},
 	ProblemUnrendered: {

@@ -12,9 +12,9 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -36,7 +36,7 @@ type HealthParams struct {
 	Own []registration.Setting
 
 	// MissingFiles is nil unless the caller has users and templates.
-	MissingFiles func(context.Context) ([]templateaccess.MissingFile, error)
+	MissingFiles func(context.Context) ([]core.MissingFile, error)
 }
 
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
@@ -110,9 +110,9 @@ type snapshot struct {
 	results   []store.Results
 	rejected  []store.Rejection
 
-	processes    []store.Process              // only in the operator's snapshot
-	missingFiles []templateaccess.MissingFile // likewise
-	secret       store.SecretState            // likewise
+	processes    []store.Process    // only in the operator's snapshot
+	missingFiles []core.MissingFile // likewise
+	secret       store.SecretState  // likewise
 	unreadable   []store.UnreadableEndpoint
 
 	// These are read only if a rule needs them.

@@ -45,6 +45,7 @@ import (
 	"net/netip"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
@@ -117,6 +118,8 @@ func Check(payload json.RawMessage) error {
 	_, err := parseMessage(payload)
 	return err
 }
+
+func init() { core.RegisterCheck(Check) }
 
 // CheckPayload is [Check], for users.Open.
 func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/declared"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
@@ -135,6 +136,8 @@ func Check(payload json.RawMessage) error {
 	}
 	return nil
 }
+
+func init() { core.RegisterCheck(Check) }
 
 // CheckPayload is [Check], for users.Open.
 func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }

@@ -15,6 +15,7 @@ import (
 	"github.com/wneessen/go-mail/smtp"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/providers/internal/email"
 )
 
@@ -106,6 +107,8 @@ func (p *Provider) CloseIdleConnections() { p.pool.closeIdle() }
 func Check(payload json.RawMessage) error {
 	return email.CheckForSMTP(payload)
 }
+
+func init() { core.RegisterCheck(Check) }
 
 // CheckPayload is [Check], for users.Open.
 func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }

@@ -36,6 +36,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/retryafter"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -98,6 +99,8 @@ func Check(payload json.RawMessage) error {
 	_, err := buildMessage(payload)
 	return err
 }
+
+func init() { core.RegisterCheck(Check) }
 
 // CheckPayload is [Check], for users.Open.
 func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }

@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/sms"
@@ -139,6 +140,8 @@ func Check(payload json.RawMessage) error {
 	_, err := sms.Parse(payload, size.TwilioCharacters)
 	return err
 }
+
+func init() { core.RegisterCheck(Check) }
 
 // CheckPayload is [Check], for users.Open.
 func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 )
 
 // Broker publishes to the server at OUTBOX_BROKER_URL. Ping's error states a remedy, and has no secret.

@@ -7,10 +7,9 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/dev/inbox"
 	"github.com/notifyq/notifyq/internal/dev/start"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/starter"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -43,31 +42,27 @@ func (n *Node) newClientWithSamples(cfg notifyq.ClientConfig) (*notifyq.Client, 
 		return nil, err
 	}
 
-	sampleTemplates := func(category, user string) templateaccess.Set {
+	var withStarter notifyq.ClientConfig
+	set.Attach(&withStarter)
+	starterStages := core.Of(&withStarter)
+
+	stages := core.Of(&cfg)
+	stages.SampleTemplates = func(category, user string) core.Templates {
 		if start.IsSample(category, user) && !start.CanRender(n.templates) {
-			return set
+			return starterStages.Templates
 		}
 		return nil
 	}
 
-	var withStarter notifyq.ClientConfig
-	set.Attach(&withStarter)
-
-	render := core.Of(&cfg).Render
-	core.Of(&cfg).Render = func(job notifyq.Notification, check func(json.RawMessage) error, warn func(string)) (json.RawMessage, error) {
-		if sampleTemplates(job.Category, "") != nil {
-			return core.Of(&withStarter).Render(job, check, warn)
+	render := stages.Render
+	stages.Render = func(job notifyq.Notification, check func(json.RawMessage) error, warn func(string)) (json.RawMessage, error) {
+		if stages.SampleTemplates(job.Category, "") != nil {
+			return starterStages.Render(job, check, warn)
 		}
 		return render(job, check, warn)
 	}
 
-	client, err := notifyq.NewClient(n.pool, cfg)
-	if err != nil {
-		return nil, err
-	}
-
-	core.Of(client).SampleTemplates = sampleTemplates
-	return client, nil
+	return notifyq.NewClient(n.pool, cfg)
 }
 
 // devPages serves the start page and the preview.

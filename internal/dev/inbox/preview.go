@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -48,7 +48,7 @@ type directory struct {
 	checksum uint32
 	files    map[string]findings
 	unused   []string
-	set      *templates.Set
+	set      core.Templates
 	err      error
 }
 
@@ -78,8 +78,8 @@ func (d *directory) check(cfg templates.Config) error {
 		return err
 	}
 
-	d.set = set
-	d.unused = templateaccess.Unused(set)
+	d.set = core.InterfaceOf(set)
+	d.unused = d.set.Unused()
 	for _, f := range set.Check() {
 		d.files[f.File] = append(d.files[f.File], f)
 	}
@@ -133,7 +133,7 @@ func (p *page) showPreview(dir *directory, selected string, digest bool) {
 		return
 	}
 
-	channel, payload, err := templateaccess.Of(dir.set)(view.Selected, digest)
+	channel, payload, err := dir.set.Preview(view.Selected, digest)
 	view.Renders = channel != ""
 	if err != nil {
 		alreadyShown := strings.Contains(fmt.Sprint(view.Files[view.Selected]), err.Error())

@@ -20,7 +20,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/forward"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -375,8 +375,8 @@ func (b *bundle) pruneAfter(d time.Duration) int {
 	b.exec(shift, 24*time.Hour-d)
 	defer b.exec(shift, -24*time.Hour)
 
-	c := core.Of(b.client)
-	pruned, err := c.Store.PruneJobs(b.t.Context(), c.Pool, uuid.Nil, -time.Second, 100)
+	c := core.InterfaceOf(b.client)
+	pruned, err := c.Store().PruneJobs(b.t.Context(), c.Pool(), uuid.Nil, -time.Second, 100)
 	require.NoError(b.t, err)
 	return pruned.Deleted
 }
@@ -388,8 +388,8 @@ func TestRepeatedKeyIsRetriedIfRetentionDeletesItsJobFirst(t *testing.T) {
 	require.NoError(t, b.storeRequests(b.requestOfAge(0, n))[0])
 	b.runDue(b.config(accepting()))
 
-	c := core.Of(b.client)
-	_, err := c.Store.ArchiveJobs(t.Context(), c.Pool, uuid.Nil, -time.Second, 100, func(pgx.Tx, []store.Archived) error {
+	c := core.InterfaceOf(b.client)
+	_, err := c.Store().ArchiveJobs(t.Context(), c.Pool(), uuid.Nil, -time.Second, 100, func(pgx.Tx, []store.Archived) error {
 		results := b.storeRequests(b.requestsTo("north", n, email("other"))...)
 		require.Error(t, results[0], "a later replay would send it")
 		require.False(t, notifyq.IsPermanent(results[0]))

@@ -3,12 +3,8 @@ package core
 import (
 	"context"
 	"encoding/json"
-	"reflect"
-	"runtime"
-	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -17,30 +13,15 @@ type ClientStages[Notification any] struct {
 	// Render returns the payload of a templated notification, rendered and accepted by check, which may be nil.
 	// It passes a likely mistake to warn, which may be nil too. templates.Set.Attach sets it, together with the Templates for Reveal.
 	Render    func(n Notification, check func(json.RawMessage) error, warn func(string)) (json.RawMessage, error)
-	Templates *templateaccess.Source
+	Templates Templates
+
+	// SampleTemplates is set only by -dev. It returns the set that replaces the configured one for a category's messages or a
+	// user's preference page, or nil. The other argument is empty.
+	SampleTemplates func(category, user string) Templates
 
 	// AcceptsRecipient is set if all validators only call the checks of providers. It reports whether they accept a recipient
 	// with any valid payload.
 	AcceptsRecipient func(tenant, channel, recipient string) bool
-}
-
-// ProviderCheck marks a validator that only calls the checks of providers, so that it need not see every job of a notice. The
-// mark is part of the function, because programs may copy it into another configuration.
-//
-//go:noinline
-func ProviderCheck[T any](check func(T) error) func(T) error {
-	return func(v T) error { return check(v) } // IsProviderCheck recognizes this code, which inlining would duplicate
-}
-
-// IsProviderCheck reports whether check is nil, a result of [ProviderCheck], or a function such as smtp.Check. This package cannot
-// import the latter, so only its name identifies it. Call it while a client is configured, and not for each job.
-func IsProviderCheck[T any](check func(T) error) bool {
-	code := reflect.ValueOf(check).Pointer()
-	if check == nil || code == reflect.ValueOf(ProviderCheck(check)).Pointer() {
-		return true
-	}
-	name := runtime.FuncForPC(code).Name()
-	return strings.HasPrefix(name, "github.com/notifyq/notifyq/providers/") && strings.HasSuffix(name, ".Check")
 }
 
 // WorkerStages is what this module's other packages add to a notifyq.WorkerConfig.
@@ -92,9 +73,4 @@ func (s *UserStages[Queue, Target, Delivery]) Begin(ctx context.Context) context
 // Began reports whether ctx came from Begin.
 func (s *UserStages[Queue, Target, Delivery]) Began(ctx context.Context) bool {
 	return ctx.Value(s) != nil
-}
-
-// IsWithoutOwnHook reports whether a configuration's Prepare hook is nil, or the PrepareOnly of any client.
-func (s *UserStages[Queue, Target, Delivery]) IsWithoutOwnHook(prepare func(context.Context, *Delivery) error) bool {
-	return prepare == nil || reflect.ValueOf(prepare).Pointer() == reflect.ValueOf(s.PrepareOnly).Pointer()
 }

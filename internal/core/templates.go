@@ -1,0 +1,109 @@
+package core
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/brand"
+	"github.com/notifyq/notifyq/internal/base/locale"
+)
+
+// Templates is all that other packages may use of a templates.Set, besides its public methods.
+type Templates interface {
+	// Files returns, for each template, the channels that have a file in the default language. They are spelled as [Stem]
+	// returns them. The result must not be modified.
+	Files() map[string][]string
+	// Unused returns the paths of the files that no job is likely to use. The result must not be modified.
+	Unused() []string
+
+	// Preview renders a file with its directory's sample.json, alone or as a digest, as Set.Check does.
+	Preview(file string, digest bool) (channel string, payload []byte, err error)
+	// Display renders a stored job without side effects. version identifies the templates that it used, also after an error. It
+	// is empty if they could not be loaded.
+	Display(ctx context.Context, j *TemplateJob) (payload []byte, version string, err error)
+	// RenderItem is like Set.Render, but a template that fails gives a *content.RenderError.
+	RenderItem(item *TemplateItem) ([]byte, error)
+
+	// Brand returns a tenant's brand for a page. It may wait a second for the application's function, so the caller must not hold
+	// a database connection. It never fails: the brand is then the tenant's last one, or empty.
+	Brand(ctx context.Context, tenant string) brand.Brand
+	// Catalogue returns the current translations for a page.
+	Catalogue() (c *locale.Catalogue, defaultLocale string)
+}
+
+// TemplateJob has the fields of a notifyq.Delivery that rendering reads.
+type TemplateJob struct {
+	Channel        string
+	Tenant         string
+	User           string
+	Category       string
+	TimeZone       string
+	Link           string
+	DigestKey      string
+	PolicyZone     string
+	Essential      bool
+	IsDigest       bool
+	FirstAttemptAt time.Time
+	Payload        []byte
+	Unread         func() (int, error) // called at most once
+	ChosenTitle    *string             // see store.Rendering
+	Locale         string              // see store.Rendering
+	KeepsSummary   bool                // a digest's default summary is only translated
+
+	UsedZone bool // set by Display if the message has a time
+}
+
+// TemplateItem is a notice's message for one user and channel.
+type TemplateItem struct {
+	Channel      string
+	Tenant       string
+	TimeZone     string
+	PolicyZone   string // for an inbox item, which no worker renders
+	Sensitive    bool
+	InDigest     bool
+	Chosen       bool // it is an error if the message could not join a digest that its user has chosen
+	Untranslated bool // it gets the default language, but still its reader's formats
+	CheckOnly    bool // the caller needs only the error, so the message is not encoded
+	Payload      []byte
+}
+
+// MissingFile is a channel of a category for which the category's template has no file in the default language.
+type MissingFile struct {
+	Category string
+	Channel  string
+	Hint     string // see [PrefixHint]
+}
+
+// PrefixHint returns the end of an error's text if a template is missing only because all are in one subdirectory, as with
+// "//go:embed templates". Otherwise it returns "". files is a result of Templates.Files.
+func PrefixHint(files map[string][]string, name string) string {
+	prefix := ""
+	for found := range files {
+		if dir, ok := strings.CutSuffix(found, "/"+name); ok && (prefix == "" || len(dir) < len(prefix)) {
+			prefix = dir
+		}
+	}
+
+	for found := range files {
+		if !strings.HasPrefix(found, prefix+"/") {
+			return ""
+		}
+	}
+	if prefix == "" {
+		return ""
+	}
+	return `; all templates are in "` + prefix + `", so use that directory, as with fs.Sub(files, "` + prefix + `")`
+}
+
+// Stem returns a channel as file names are compared, such as "push.ios".
+func Stem(channel string) string { return strings.ReplaceAll(strings.ToLower(channel), "_", "-") }
+
+// ServingStems returns the stems that some jobs of a channel use: its own, one that covers it, and those of its subchannels.
+func ServingStems(stems []string, channel string) []string {
+	own := Stem(channel) + "."
+	return slices.DeleteFunc(slices.Clone(stems), func(stem string) bool {
+		return !strings.HasPrefix(own, stem+".") && !strings.HasPrefix(stem, own)
+	})
+}

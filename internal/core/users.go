@@ -1,0 +1,65 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
+)
+
+// ErrUnknownUser selects the text of an HTTP response. Go callers get a bare notifyq.ErrNotFound, which they may compare with ==.
+var ErrUnknownUser = errors.New("this tenant has no such user")
+
+// Users is what package users adds to a client.
+type Users struct {
+	// Directory is also a person.Directory, for the console.
+	Directory Restorer
+
+	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
+	Templates    Templates
+	MissingFiles func(context.Context) ([]MissingFile, error)
+
+	// PlainTemplates returns the set that joins a chosen digest if the application has no templates.
+	PlainTemplates func() Templates
+}
+
+// SharedUsers holds the [Users] of a client and its copies. It is safe for concurrent use.
+type SharedUsers struct {
+	mu    sync.Mutex
+	users Users
+}
+
+// Get implements Client.Users.
+func (s *SharedUsers) Get() Users {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.users
+}
+
+// Set implements Client.SetUsers.
+func (s *SharedUsers) Set(u Users) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if u.Templates == nil {
+		u.Templates = s.users.Templates
+		u.MissingFiles = s.users.MissingFiles
+	}
+	s.users = u
+}
+
+// Restorer replays events about stored users.
+type Restorer interface {
+	// ReplayPreference also replays a change of timing. It reports whether the event was newer than the user's stored choice.
+	ReplayPreference(ctx context.Context, id string, e *journal.Event) (bool, error)
+	ReplayErasure(ctx context.Context, tenant, id string, by store.By) error
+	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.TombstoneRef.
+	ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
+	// ReplayRemoval removes a contact unless it was registered after at.
+	ReplayRemoval(ctx context.Context, k store.Contact, at time.Time) (bool, error)
+}

@@ -1,0 +1,66 @@
+package templates
+
+import (
+	"context"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/brand"
+	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/core"
+)
+
+type corePort = core.Port[coreTemplates]
+
+// coreTemplates implements core.Templates.
+type coreTemplates struct{ set *Set }
+
+func (coreTemplates) Wrap(s *Set) core.Templates { return coreTemplates{set: s} }
+
+// Unwrap is not part of the interface, because package core cannot import this one.
+func (t coreTemplates) Unwrap() *Set { return t.set }
+
+func (t coreTemplates) Files() map[string][]string {
+	l, _ := t.set.current() // while a file is broken, it is the previous version
+	return l.stems
+}
+
+func (t coreTemplates) Unused() []string {
+	l, _ := t.set.current() // the previous version will do
+	return l.unused
+}
+
+func (t coreTemplates) Preview(file string, digest bool) (channel string, payload []byte, err error) {
+	return t.set.preview(file, digest)
+}
+
+func (t coreTemplates) Display(ctx context.Context, j *core.TemplateJob) (payload []byte, version string, err error) {
+	return t.set.display(ctx, j)
+}
+
+func (t coreTemplates) RenderItem(i *core.TemplateItem) ([]byte, error) {
+	n := notifyq.Notification{
+		Channel:   notifyq.Channel(i.Channel),
+		Tenant:    i.Tenant,
+		TimeZone:  i.TimeZone,
+		Sensitive: i.Sensitive,
+		Payload:   i.Payload,
+	}
+
+	if i.InDigest {
+		n.Digest = &notifyq.Digest{}
+	}
+
+	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen, checkOnly: i.CheckOnly}
+	return t.set.render(n, options, false)
+}
+
+func (t coreTemplates) Brand(ctx context.Context, tenant string) brand.Brand {
+	return t.set.pageBrand(ctx, tenant)
+}
+
+func (t coreTemplates) Catalogue() (c *locale.Catalogue, defaultLocale string) {
+	if t.set.cfg.FS == nil { // the zero Set
+		return nil, ""
+	}
+	return t.set.currentCatalogue()
+}
