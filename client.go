@@ -119,6 +119,7 @@ type ClientConfig struct {
 	TenantWebhooks *TenantWebhooks
 
 	clientStages
+	testOptions
 }
 
 func (cfg ClientConfig) withDefaults() ClientConfig {
@@ -194,6 +195,7 @@ type Client struct {
 	itemChecks        *itemChecks
 	lastLogged        *lastLogged
 
+	options        core.Options  // set only by with
 	notice         *noticeChecks // set only by withNotice
 	warnOfTemplate func(string)  // set only by withTemplateWarnings
 
@@ -320,6 +322,19 @@ func (c *Client) ForTenant(tenant string) *Client {
 	scoped.scopeErr = c.checkScope(tenant)
 	return &scoped
 }
+
+// with returns a copy of c that has these options.
+func (c *Client) with(options core.Options) *Client {
+	clone := *c
+	clone.options = options
+	if clone.isReplay() {
+		clone.store = c.store.WithoutRestoreEvents()
+	}
+	return &clone
+}
+
+// isReplay reports whether c repeats an event after a restore.
+func (c *Client) isReplay() bool { return !c.options.ReplayedAt.IsZero() }
 
 // checkScope returns an error unless c can be restricted to tenant.
 func (c *Client) checkScope(tenant string) error {
@@ -560,6 +575,11 @@ func (c *Client) read(
 ) error {
 	if c.scopeErr != nil {
 		return c.scopeErr
+	}
+
+	if c.options.OnPrimary {
+		_, err := query(ctx, replica.Server{Pool: c.pool})
+		return err
 	}
 
 	var server replica.Server

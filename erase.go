@@ -111,7 +111,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	}
 
 	// This follows the erasure, because late reports leave addresses in a moved tenant's old database.
-	if tenant != nil && store.ReplayedAt(ctx).IsZero() {
+	if tenant != nil && !c.isReplay() {
 		if err := c.store.CheckNotMoved(ctx, c.pool, *tenant); err != nil {
 			return total, databaseError("erase", err)
 		}
@@ -129,7 +129,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		}
 	}
 
-	if !core.SkipsCopies(ctx) && store.ReplayedAt(ctx).IsZero() {
+	if !c.options.SkipCopies && !c.isReplay() {
 		total.Warning = c.warnOfCopies(ctx, tenant, p.User, addresses)
 	}
 	return total, nil
@@ -232,7 +232,10 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 	var names []string
 	var hidden string
 	for i, u := range found {
-		id := core.MaskUser(ctx, u.Tenant, u.ID)
+		id := u.ID
+		if c.options.MaskUser != nil {
+			id = c.options.MaskUser(u.Tenant, u.ID)
+		}
 		if id == "" {
 			hidden = " Only a caller who may list those users sees their IDs."
 			continue
@@ -391,7 +394,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 		// Keep users' contacts while jobs are in flight, because package users needs them to repeat its erasure.
 		if total.InFlight == 0 {
 			for _, recipient := range recipients {
-				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant, c.options.ReplayedAt); err != nil {
 					return err
 				}
 			}
@@ -430,7 +433,7 @@ func (c *Client) eraseAll(
 	var total Erased
 	var eraseErr error
 	for i := range erasures {
-		erasures[i].Before = store.ReplayedAt(ctx)
+		erasures[i].Before = c.options.ReplayedAt
 		eraseErr = c.eraseJobs(ctx, &erasures[i], &total)
 		if eraseErr != nil {
 			break

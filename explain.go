@@ -174,7 +174,13 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 }
 
 func (c *Client) diagnosticReader() diagnose.Reader {
-	return diagnose.Reader{Store: c.store, Pool: c.pool, Tenant: c.tenant, Logger: c.log}
+	return diagnose.Reader{
+		Store:         c.store,
+		Pool:          c.pool,
+		Tenant:        c.tenant,
+		Logger:        c.log,
+		WithoutCaveat: c.options.WithoutCaveat,
+	}
 }
 
 // Hold describes a set of a channel's jobs that workers are holding back or slowing down.

@@ -167,6 +167,8 @@ func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
 	if list := core.WarningsOf(ctx); list != nil && list.Tenant != nil {
 		g.target.SeesAll = false
 	}
+
+	g.target.WithoutAdvice = g.client.options.WithoutAdvice
 	return group.Find(ctx, g.client.store, q, g.target)
 }
 

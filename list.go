@@ -118,7 +118,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		if err != nil {
 			return true, err
 		}
-		if resolved.ProviderID != "" && core.SkipsProviderIDs(ctx) {
+		if resolved.ProviderID != "" && c.options.SkipProviderIDs {
 			return true, nil
 		}
 

@@ -522,7 +522,7 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	for i := range results {
 		job := &results[i].Job
 		isNewItem := job.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
-		checkedByNotify := job.Digest.Key == store.ChosenDigestKey && core.NoticeOf(ctx) != nil
+		checkedByNotify := job.Digest.Key == store.ChosenDigestKey && c.options.Notice != nil
 		if !isNewItem || checkedByNotify {
 			continue
 		}

@@ -337,10 +337,11 @@ func (r *replay) eventsOfType(topics ...string) []*journal.Event {
 	return events
 }
 
+// applyFunc applies one event. It must write through c, which has the event's time.
+type applyFunc func(ctx context.Context, c *Client, event *journal.Event) (changed bool, err error)
+
 // applyEach applies events, oldest first.
-func (r *replay) applyEach(
-	ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply func(context.Context, *journal.Event) (bool, error),
-) error {
+func (r *replay) applyEach(ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply applyFunc) error {
 	hasOtherKey := func(hash string) bool { return hash != r.secret.Format(parseAddressHash(hash)) }
 
 	for _, event := range events {
@@ -349,7 +350,7 @@ func (r *replay) applyEach(
 			continue
 		}
 
-		changed, err := apply(store.Replaying(ctx, event.At), event)
+		changed, err := apply(ctx, r.client.with(core.Options{ReplayedAt: event.At}), event)
 		if err := r.countResult(counts, event.ID, changed, err); err != nil {
 			return err
 		}
@@ -363,9 +364,7 @@ func (r *replay) applyPurges(ctx context.Context) error {
 }
 
 // purge starts a purge again, unless the database already has it.
-func (r *replay) purge(ctx context.Context, event *journal.Event) (bool, error) {
-	c := r.client
-
+func (r *replay) purge(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
 	last, err := c.store.Purge(ctx, c.pool, event.Tenant)
 	if err != nil {
 		return false, err

@@ -100,7 +100,7 @@ func (r *replay) applyPreferences(ctx context.Context) error {
 		erased[event.ProfileHash] = true
 	}
 
-	return r.applyEach(ctx, &r.Preferences, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Preferences, events, func(ctx context.Context, _ *Client, event *journal.Event) (bool, error) {
 		// Only the last event of each setting is applied.
 		if latest[preferenceKeyOf(event)] != event {
 			return false, nil
@@ -181,7 +181,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		}
 	}
 
-	return r.applyEach(ctx, &r.Suppressions, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Suppressions, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
 		entry := r.entryOf(event)
 
 		// This event has the address. The other details are in the entry's SuppressionChanged event.
@@ -201,16 +201,16 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		}
 
 		var count int
-		err := r.client.inTx(ctx, func(q store.Querier) (err error) {
-			count, err = apply(ctx, q, entry)
+		err := c.inTx(ctx, func(q store.Querier) (err error) {
+			count, err = apply(ctx, c, q, entry)
 			return err
 		})
 		return count > 0, err
 	})
 }
 
-func (r *replay) suppress(ctx context.Context, q store.Querier, entry store.Suppression) (int, error) {
-	stored, err := r.client.store.Suppression(ctx, q, entry.ID)
+func (r *replay) suppress(ctx context.Context, c *Client, q store.Querier, entry store.Suppression) (int, error) {
+	stored, err := c.store.Suppression(ctx, q, entry.ID)
 	isNew := errors.Is(err, pgx.ErrNoRows)
 	if err != nil && !isNew {
 		return 0, err
@@ -227,17 +227,17 @@ func (r *replay) suppress(ctx context.Context, q store.Querier, entry store.Supp
 		entry.Source = stored.Source
 	}
 
-	fresh, err := r.client.store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
+	fresh, err := c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
 	if err != nil {
 		return 0, err
 	}
 
-	return r.client.store.AddSuppressions(ctx, q, fresh)
+	return c.store.AddSuppressions(ctx, q, fresh)
 }
 
-func (r *replay) unsuppress(ctx context.Context, q store.Querier, entry store.Suppression) (int, error) {
+func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, entry store.Suppression) (int, error) {
 	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: entry.ID}, At: entry.CreatedAt, Silent: true}
-	removed, err := r.client.store.RemoveSuppressions(ctx, q, removal)
+	removed, err := c.store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
 		return removed, err
 	}
@@ -247,7 +247,7 @@ func (r *replay) unsuppress(ctx context.Context, q store.Querier, entry store.Su
 		return removed, nil
 	}
 
-	chosen, err := r.client.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
+	chosen, err := c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
 	if err != nil {
 		return removed, err
 	}
@@ -258,7 +258,7 @@ func (r *replay) unsuppress(ctx context.Context, q store.Querier, entry store.Su
 		}
 
 		removal.ID = optOut.ID
-		if _, err := r.client.store.RemoveUserOptOuts(ctx, q, removal); err != nil {
+		if _, err := c.store.RemoveUserOptOuts(ctx, q, removal); err != nil {
 			return removed, err
 		}
 		removed++
@@ -292,13 +292,13 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 		return err
 	}
 
-	return r.applyEach(ctx, &r.Withdrawals, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Withdrawals, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
 		w, ok := r.secret.ReadWithdrawal(event)
 		if !ok {
 			return false, errOtherKey
 		}
 
-		purge, err := r.client.store.Purge(ctx, r.client.pool, event.Tenant)
+		purge, err := c.store.Purge(ctx, c.pool, event.Tenant)
 		if err != nil {
 			return false, err
 		}
@@ -338,7 +338,7 @@ func (r *replay) applyContacts(ctx context.Context) error {
 		return err
 	}
 
-	return r.applyEach(ctx, &r.Contacts, events, func(ctx context.Context, event *journal.Event) (changed bool, err error) {
+	return r.applyEach(ctx, &r.Contacts, events, func(ctx context.Context, _ *Client, event *journal.Event) (changed bool, err error) {
 		for _, contact := range found[event.AddressHashes[0]] {
 			if !r.removesContact(event, contact) {
 				continue
@@ -378,12 +378,12 @@ func (r *replay) applyErasures(ctx context.Context) error {
 		return err
 	}
 
-	return r.applyEach(ctx, &r.Erasures, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Erasures, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
 		if id := names.userID(event.Tenant, event.ProfileHash); id != "" {
 			if r.users == nil {
 				return false, errNoUsers
 			}
-			return true, r.users.ReplayErasure(ctx, event.Tenant, id, store.By(r.op))
+			return true, r.users.ReplayErasure(ctx, id, event, store.By(r.op))
 		}
 
 		p := EraseParams{
@@ -395,7 +395,6 @@ func (r *replay) applyErasures(ctx context.Context) error {
 			return false, nil
 		}
 
-		c := r.client
 		if !event.AllTenants {
 			c = c.ForTenant(event.Tenant)
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/producer"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -138,7 +137,7 @@ func (c *Client) ScheduleManyTx(ctx context.Context, tx pgx.Tx, ns []Notificatio
 		return nil, err
 	}
 
-	if _, isNotice := tx.(*store.Unit); !isNotice { // Notify handles each refusal itself
+	if c.options.Notice == nil { // Notify handles each refusal itself
 		c.warnOfRefusals(ctx, results)
 	}
 	return results, nil
@@ -283,13 +282,13 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	}
 
 	if len(ns) > 1 {
-		c = c.withNotice(ctx, ns)
+		c = c.withNotice(ns)
 	}
 	c = c.withTemplateWarnings(ctx)
 
 	trace := c.traceContext(ctx)
-	forwarded := core.ForwardedOf(ctx)
-	return c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
+	forwarded := c.options.Forwarded
+	batch := c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
 		job, err := c.newJob(ns[i])
 		job.TraceContext = trace
 		if forwarded == nil {
@@ -301,7 +300,13 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 			job.Transit = forwarded[i].Transit
 		}
 		return job, cmp.Or(err, forwarded[i].Refusal)
-	}), nil
+	})
+
+	batch.SkipTotalSize = c.options.Notice != nil // a notice has its own limits
+	if forwarded != nil {
+		batch.LockWait = store.ForwardedLockWait
+	}
+	return batch, nil
 }
 
 func (c *Client) scheduledFromResult(r *producer.Result) Scheduled {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -68,15 +69,15 @@ func (c *Client) validate(n Notification) error {
 
 const noTemplates = "names a template, but the client has none; call templates.Set.Attach before NewClient"
 
-// withTemplateWarnings returns a client for one call, which passes the warnings of rendering to ctx's notice or collector, or to
-// the log.
+// withTemplateWarnings returns a client for one call, which passes the warnings of rendering to its notice, to ctx's collector,
+// or to the log.
 func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
 	if c.stages.Templates == nil {
 		return c
 	}
 
 	clone := *c
-	if notice := core.NoticeOf(ctx); notice != nil {
+	if notice := c.options.Notice; notice != nil {
 		clone.warnOfTemplate = notice.Warn
 		return &clone
 	}
@@ -194,6 +195,8 @@ type coreClient struct{ client *Client }
 
 func (coreClient) Wrap(c *Client) coreInterface { return coreClient{client: c} }
 
+func (coreClient) With(queue *Client, options core.Options) *Client { return queue.with(options) }
+
 func (cc coreClient) ForTenant(tenant string) coreInterface {
 	return coreClient{client: cc.client.ForTenant(tenant)}
 }
@@ -204,6 +207,7 @@ func (cc coreClient) Pool() *pgxpool.Pool   { return cc.client.pool }
 func (cc coreClient) Log() *slog.Logger     { return cc.client.log }
 func (cc coreClient) HasPoolHook() bool     { return cc.client.hasPoolHook }
 func (cc coreClient) ReportEvents() bool    { return cc.client.cfg.ReportEvents }
+func (cc coreClient) AlwaysShares() bool    { return testmode.Get(&cc.client.cfg).AlwaysShare }
 func (cc coreClient) Users() core.Users     { return cc.client.users.Get() }
 func (cc coreClient) SetUsers(u core.Users) { cc.client.users.Set(u) }
 

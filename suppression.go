@@ -320,7 +320,8 @@ type suppressionWriter struct {
 
 // applyCap removes the entries that do not fit into the tenant's cap from the batch. An operator's client has no cap.
 func (w *suppressionWriter) applyCap(ctx context.Context) error {
-	fitting, err := w.client.store.SuppressionsWithinCap(ctx, w.tx, w.client.tenantName(), w.secret, w.batch)
+	c := w.client
+	fitting, err := c.store.SuppressionsWithinCap(ctx, w.tx, c.tenantName(), w.secret, w.batch, c.options.WithoutSuppressionCap)
 	w.refused += len(w.batch) - len(fitting)
 	w.batch = fitting
 	return err

@@ -2,7 +2,6 @@ package notifyq
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -407,8 +406,8 @@ func (s *similarJobs) verdict() (known bool, err error) {
 }
 
 // withNotice returns a client for one batch, if package users is scheduling a notice for several users.
-func (c *Client) withNotice(ctx context.Context, ns []Notification) *Client {
-	notice := core.NoticeOf(ctx)
+func (c *Client) withNotice(ns []Notification) *Client {
+	notice := c.options.Notice
 	if notice == nil || !slices.ContainsFunc(ns, func(n Notification) bool { return n.User != ns[0].User }) {
 		return c
 	}

@@ -32,6 +32,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 )
 
 // Options configures a [Handler].
@@ -60,7 +61,11 @@ type Options struct {
 
 	// Logger receives errors. The default is slog.Default().
 	Logger *slog.Logger
+
+	consoleOptions
 }
+
+type consoleOptions = core.Hidden[core.ConsoleOptions]
 
 // Viewer is an authenticated user of the console. Set either Tenant or AllTenants. With neither, the user sees every
 // tenant, and the console logs the warning console.viewer_unrestricted.
@@ -98,11 +103,12 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = guard.Logger(o.Logger)
 	b := newBackend(client)
 	s := &site{
-		backend: b,
-		options: o,
-		pages:   parsePages(),
-		mux:     http.NewServeMux(),
-		shared:  newSharedCache(b, o.Logger),
+		backend:          b,
+		options:          o,
+		pages:            parsePages(),
+		mux:              http.NewServeMux(),
+		shared:           newSharedCache(b, o.Logger),
+		onlyDefaultUsers: core.Of(&o).OnlyDefaultUsers,
 	}
 
 	for _, origin := range o.Origins {
@@ -130,6 +136,8 @@ type site struct {
 	mux         *http.ServeMux
 	crossOrigin http.CrossOriginProtection
 	shared      *sharedCache // use request.cache to read it
+
+	onlyDefaultUsers func(*http.Request) bool // see core.ConsoleOptions
 
 	warnedOfView   atomic.Bool
 	warnedOfReveal atomic.Bool

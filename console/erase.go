@@ -93,14 +93,14 @@ func (s *site) eraseJobRecipient(req *request) error {
 // holdsAllJobs reports whether it is certain that no other tenant has jobs for the recipient.
 func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool {
 	params := notifyq.EraseParams{Recipient: recipient, DryRun: true}
-	ctx := core.SkipCopies(req.ctx())
+	options := core.Options{SkipCopies: true}
 
-	own, err := tenant.Erase(ctx, params)
+	own, err := req.core.With(tenant, options).Erase(req.ctx(), params)
 	if err != nil {
 		return false
 	}
 
-	all, err := req.client.Erase(ctx, params)
+	all, err := req.core.With(req.client, options).Erase(req.ctx(), params)
 	if err != nil {
 		return false
 	}
@@ -136,10 +136,10 @@ func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, pa
 	page.Users = users
 
 	params.DryRun = !page.Done
-	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string {
+	maskUser := func(tenant, id string) string {
 		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
-	})
-	erased, err := client.Erase(ctx, params)
+	}
+	erased, err := req.core.With(client, core.Options{MaskUser: maskUser}).Erase(req.ctx(), params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)

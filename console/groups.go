@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	grouppolicy "github.com/notifyq/notifyq/internal/policy/group"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -49,7 +49,7 @@ func groupQuery(tenant, name string) string {
 }
 
 // selectedGroup returns the group that the URL names.
-func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
+func (req *request) selectedGroup(options core.Options) (notifyq.Group, *groupPage, error) {
 	query := req.r.URL.Query()
 	page := &groupPage{Name: query.Get("name"), Tenant: query.Get("tenant"), AllTenants: query.Get("all") == "true"}
 	if own := req.viewer.Tenant; own != nil {
@@ -60,7 +60,7 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 		page.Tenant = *own
 	}
 
-	group := req.client.Group(page.Name)
+	group := req.core.With(req.client, options).Group(page.Name)
 	switch {
 	case page.AllTenants && page.Tenant != "":
 		return group, nil, &pageError{
@@ -78,7 +78,7 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 
 // serveGroup serves a group's progress. Without the name of an existing group, it lists the groups that start with the name.
 func (s *site) serveGroup(req *request) error {
-	group, page, err := req.selectedGroup()
+	group, page, err := req.selectedGroup(core.Options{WithoutAdvice: true})
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (s *site) serveGroup(req *request) error {
 	ctx, cancel := context.WithTimeout(req.ctx(), progressTimeout)
 	defer cancel()
 
-	page.GroupProgress, err = group.Progress(grouppolicy.WithoutAdvice(ctx))
+	page.GroupProgress, err = group.Progress(ctx)
 	if errors.Is(err, notifyq.ErrNotFound) || isInvalid(err) {
 		s.listGroups(req, page)
 		req.render(http.StatusOK, "groups", "Groups", page)
@@ -215,7 +215,7 @@ func (s *site) cancelGroup(req *request) error {
 }
 
 func (req *request) changeGroup(change func(context.Context, notifyq.Group, notifyq.Operation) (notice string, err error)) error {
-	group, page, err := req.selectedGroup()
+	group, page, err := req.selectedGroup(core.Options{})
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (req *request) directory() person.Directory {
 
 // usersTenant returns the tenant whose users the viewer may see, or nil for all.
 func (req *request) usersTenant() *string {
-	if req.viewer.Tenant == nil && person.OnlyDefaultTenant(req.ctx()) {
+	if req.viewer.Tenant == nil && req.onlyDefaultUsers != nil && req.onlyDefaultUsers(req.r) {
 		return new("")
 	}
 	return req.viewer.Tenant
@@ -293,7 +293,7 @@ func (p *userPage) Badge(o person.Outcome) badge {
 
 func (u *userRequest) show(revealed bool) error {
 	cursor := u.r.URL.Query().Get("cursor")
-	p, err := u.users.Explain(diagnose.WithoutCaveat(u.ctx()), u.id, person.ExplainParams{Cursor: cursor}) // see Caveat
+	p, err := u.users.Explain(u.ctx(), u.id, person.ExplainParams{Cursor: cursor}) // see Caveat
 	if err != nil {
 		return err
 	}

@@ -167,7 +167,7 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 		}
 	}
 
-	scheduled, err := r.client.ScheduleMany(core.WithForwarded(ctx, details), notifications)
+	scheduled, err := r.core.With(r.client, core.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
 	if err != nil {
 		return err
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/suppressioncsv"
 )
@@ -347,7 +347,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (
 		client = client.ForTenant(call.Query.Get("tenant"))
 	}
 	if call.AllTenants {
-		ctx = store.WithoutCaps(ctx)
+		client = a.core.With(client, core.Options{WithoutSuppressionCap: true})
 	}
 
 	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(call.Body), opts)

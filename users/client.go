@@ -107,6 +107,8 @@ type Client struct {
 	tx       pgx.Tx        // from In
 	sqlTx    notifyq.SQLTx // from InSQL
 	setupErr error         // from ForTenant, In or InSQL; returned by every call
+
+	replayedAt time.Time // from forReplay
 }
 
 const (
@@ -171,6 +173,12 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	internals.SetUsers(added)
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
+}
+
+// queueWith returns the tenant's queue with options. It adds the time of a replay.
+func (c *Client) queueWith(options core.Options) *notifyq.Client {
+	options.ReplayedAt = c.replayedAt
+	return c.core.With(c.queue, options)
 }
 
 // templatesFor returns Config.Templates, except for the samples of -dev. It returns nil if there are none.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
@@ -240,6 +241,12 @@ func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string
 	}
 
 	return tenant, id, nil
+}
+
+func (d directory) Explain(ctx context.Context, id string, p ExplainParams) (Profile, error) {
+	c := *d.Client
+	c.queue = c.queueWith(core.Options{WithoutCaveat: true})
+	return c.Explain(ctx, id, p)
 }
 
 func (d directory) Reveal(ctx context.Context, id string, op notifyq.Operation) error {

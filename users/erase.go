@@ -8,7 +8,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
-	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -93,8 +92,8 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	}
 
 	// From here on, an error comes with the counts so far.
-	ctx = core.SkipCopies(ctx) // eraseAddresses searches once, for all addresses
-	total, err := c.queue.Erase(ctx, jobs)
+	queue := c.queueWith(core.Options{SkipCopies: true}) // eraseAddresses searches once, for all addresses
+	total, err := queue.Erase(ctx, jobs)
 	if err != nil {
 		return total, err
 	}
@@ -193,6 +192,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	slices.Sort(addresses)
 	addresses = slices.Compact(addresses)
 
+	queue := c.queueWith(core.Options{SkipCopies: true})
 	for _, address := range addresses {
 		shared, err := c.isShared(ctx, id, address)
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
@@ -203,7 +203,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		}
 
 		// A failed erasure also returns its counts so far.
-		erased, err := c.queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
+		erased, err := queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
 		total.Cancelled += erased.Cancelled
 		total.Erased += erased.Erased
 
@@ -216,7 +216,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		}
 	}
 
-	if store.ReplayedAt(ctx).IsZero() {
+	if c.replayedAt.IsZero() {
 		total.Warning = c.core.WarnOfCopies(ctx, &c.tenant, id, addresses)
 	}
 	return nil
@@ -236,9 +236,10 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 		return true, nil
 	}
 
+	queue := c.queueWith(core.Options{OnPrimary: true, SkipProviderIDs: true})
 	p := notifyq.ListParams{Search: address, Limit: jobPageSize}
 	for {
-		page, err := c.queue.List(core.SkipProviderIDs(replica.OnPrimary(ctx)), p)
+		page, err := queue.List(ctx, p)
 		if err != nil {
 			return true, err
 		}

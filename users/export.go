@@ -16,7 +16,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -36,8 +35,12 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 		return err
 	}
 
-	e := &export{client: c, out: bufio.NewWriter(w), Profile: Profile{User: user}}
-	ctx = replica.OnPrimary(ctx)
+	e := &export{
+		client:  c,
+		queue:   c.queueWith(core.Options{OnPrimary: true, SkipProviderIDs: true}),
+		out:     bufio.NewWriter(w),
+		Profile: Profile{User: user},
+	}
 
 	if err := e.writeUser(ctx); err != nil {
 		return err
@@ -81,6 +84,7 @@ func (c *Client) auditAndReadUser(ctx context.Context, action, id string, op not
 type export struct {
 	Profile
 	client    *Client
+	queue     *notifyq.Client
 	out       *bufio.Writer // keeps its first error, so Flush reports it
 	separator string
 	contacts  []Contact // the contacts that no other user has had
@@ -296,7 +300,7 @@ func (e *export) writeJobsTo(ctx context.Context, contact *Contact, written map[
 func (e *export) eachJob(ctx context.Context, p notifyq.ListParams, visit func(*notifyq.Job) error) error {
 	p.Limit = jobPageSize
 	for {
-		page, err := e.client.queue.List(core.SkipProviderIDs(ctx), p)
+		page, err := e.queue.List(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -344,11 +348,11 @@ func (e *export) loadDetails(ctx context.Context, j *notifyq.ArchivedJob) error 
 		return err
 	}
 
-	j.Attempts, err = e.client.queue.Attempts(ctx, j.Job.ID)
+	j.Attempts, err = e.queue.Attempts(ctx, j.Job.ID)
 	if err != nil {
 		return err
 	}
 
-	j.Reports, err = e.client.queue.Reports(ctx, j.Job.ID)
+	j.Reports, err = e.queue.Reports(ctx, j.Job.ID)
 	return err
 }

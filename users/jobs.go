@@ -10,7 +10,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
-	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -110,13 +109,15 @@ const expiryMargin = 10 * time.Second
 const maxBatchBytes = 16 << 20
 
 func (f *fanOut) scheduleJobs(ctx context.Context) error {
-	ctx = core.WithNotice(ctx, &core.Notice{Renders: f.payloads.canRender, Warn: f.payloads.noteMistake})
+	notice := &core.Notice{Renders: f.payloads.canRender, Warn: f.payloads.noteMistake}
+	queue := f.client.queueWith(core.Options{Notice: notice})
+
 	var waiting []plannedJob
 	for _, user := range f.toNotify {
 		waiting = append(waiting, user.jobs...)
 	}
 
-	worthSharing := len(f.toNotify) >= minSharers || testmode.Shares(ctx)
+	worthSharing := len(f.toNotify) >= minSharers || f.client.core.AlwaysShares()
 	if worthSharing && !f.notice.Sensitive && !f.avoidsCap(store.CapContentBytes) {
 		f.payloads.share = f.contentSharer(ctx)
 	}
@@ -128,7 +129,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 			return err
 		}
 
-		results, err := f.client.queue.ScheduleManyTx(ctx, f.unit, batch)
+		results, err := queue.ScheduleManyTx(ctx, f.unit, batch)
 		if err != nil {
 			return err
 		}

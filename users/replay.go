@@ -84,9 +84,18 @@ returning true`
 	replayChannelOnSQL = turnChannelOnSQL + ` and p.changed_at < $4::text::timestamptz returning true`
 )
 
+// forReplay returns a tenant's client that repeats an event from the given time.
+func (d directory) forReplay(tenant string, at time.Time) *Client {
+	c := d.ForTenant(tenant)
+	c.replayedAt = at
+	c.store = c.store.WithoutRestoreEvents()
+	c.queue = c.queueWith(core.Options{})
+	return c
+}
+
 // ReplayPreference implements core.Restorer.
 func (d directory) ReplayPreference(ctx context.Context, id string, event *journal.Event) (changed bool, err error) {
-	c := d.ForTenant(event.Tenant)
+	c := d.forReplay(event.Tenant, event.At)
 	if event.Type == journal.TimingChanged {
 		return c.replayTiming(ctx, id, event)
 	}
@@ -121,8 +130,8 @@ func (d directory) ReplayPreference(ctx context.Context, id string, event *journ
 }
 
 // ReplayErasure implements core.Restorer.
-func (d directory) ReplayErasure(ctx context.Context, tenant, id string, by store.By) error {
-	_, err := d.ForTenant(tenant).Erase(ctx, id, notifyq.Operation(by))
+func (d directory) ReplayErasure(ctx context.Context, id string, event *journal.Event, by store.By) error {
+	_, err := d.forReplay(event.Tenant, event.At).Erase(ctx, id, notifyq.Operation(by))
 	return err
 }
 
@@ -174,7 +183,7 @@ returning true`
 
 // ReplayRemoval implements core.Restorer.
 func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.Time) (changed bool, err error) {
-	c := d.ForTenant(k.Tenant)
+	c := d.forReplay(k.Tenant, at)
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		changed = false
 		err := c.queryRow(ctx, q, replayRemovalSQL, c.tenant, k.Ref, k.Channel, k.Canonical, at).Scan(&changed)
@@ -223,7 +232,7 @@ func (d directory) ReplayWithdrawal(
 	w store.Withdrawal,
 	keys map[uuid.UUID]string,
 ) (changed bool, err error) {
-	c := d.ForTenant(event.Tenant)
+	c := d.forReplay(event.Tenant, event.At)
 	var group, dueFrom string
 	if event.GroupHash != "" {
 		group = hex.EncodeToString(w.Scope[:])

@@ -13,6 +13,9 @@ import (
 // Client is all that a sibling package may use of a notifyq.Client, besides its public methods. Queue is notifyq.Client. The other
 // type parameters are the root package's types of the same names.
 type Client[Queue, Notification, Job, Policy any] interface {
+	// With returns a copy of queue that has these options instead of its own. queue may be scoped to a tenant.
+	With(queue *Queue, options Options) *Queue
+
 	// ForTenant is like the client's method.
 	ForTenant(tenant string) Client[Queue, Notification, Job, Policy]
 	// Tenant is nil unless the client came from ForTenant.
@@ -25,6 +28,8 @@ type Client[Queue, Notification, Job, Policy any] interface {
 	HasPoolHook() bool
 	// ReportEvents returns ClientConfig.ReportEvents.
 	ReportEvents() bool
+	// AlwaysShares returns testmode.Options.AlwaysShare.
+	AlwaysShares() bool
 	// SampleTemplates calls the function in [ClientStages], or else returns nil.
 	SampleTemplates(category, user string) Templates
 

@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 )
 
-// The values that packages pass to each other through the context of a public method.
+// A context carries only what belongs to the request. What changes a call's behavior belongs in [Options].
 
 // Warnings collects the warnings for the caller of notifyq.Client.WithWarnings.
 type Warnings struct {
@@ -65,51 +64,6 @@ func Warn(ctx context.Context, log *slog.Logger, action string, warnings ...stri
 	}
 }
 
-// Notice lets the validation of jobs call back into the notice that they belong to.
-type Notice struct {
-	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
-	Warn    func(text string)                         // gets a likely mistake in a template
-}
-
-type noticeKey struct{}
-
-// WithNotice says that the jobs scheduled with the returned context belong to one notice.
-func WithNotice(ctx context.Context, notice *Notice) context.Context {
-	return context.WithValue(ctx, noticeKey{}, notice)
-}
-
-// NoticeOf returns the argument of [WithNotice], or nil.
-func NoticeOf(ctx context.Context) *Notice {
-	notice, _ := ctx.Value(noticeKey{}).(*Notice)
-	return notice
-}
-
-// RequestMark and the tenant form the Reason of an event from package forward.
-//
-// The topic cannot be the mark, because applications may use any. A header or an ID would be lost when the caller sets its own. An
-// unexported field would make cmp.Diff panic on every event.
-const RequestMark = "\x01notifyq.forward:"
-
-// Forwarded is what package forward knows about one notification of a batch.
-type Forwarded struct {
-	Trace   string
-	Transit time.Duration // how long it has been due
-	Refusal error         // applies unless the notification repeats the request of an existing job
-}
-
-type forwardedKey struct{}
-
-// WithForwarded returns the context for one call of ScheduleMany, with an entry for each notification.
-func WithForwarded(ctx context.Context, batch []Forwarded) context.Context {
-	return context.WithValue(ctx, forwardedKey{}, batch)
-}
-
-// ForwardedOf returns the argument of [WithForwarded], or nil.
-func ForwardedOf(ctx context.Context) []Forwarded {
-	batch, _ := ctx.Value(forwardedKey{}).([]Forwarded)
-	return batch
-}
-
 // ReportHop is the place of one database among those at which a proxy repeats a vendor's request.
 type ReportHop struct {
 	Repeated bool // an earlier database has had the request
@@ -121,7 +75,8 @@ type ReportHop struct {
 
 type reportHopKey struct{}
 
-// WithReportHop returns the context for the calls of RecordReports that serve one request.
+// WithReportHop returns the context for the calls of RecordReports that serve one request. The hop comes from the request's
+// header. It cannot be an option, because the application may wrap the client in a reports.Recorder of its own.
 func WithReportHop(ctx context.Context, hop *ReportHop) context.Context {
 	return context.WithValue(ctx, reportHopKey{}, hop)
 }
@@ -145,39 +100,4 @@ func WithActor(ctx context.Context, actor string) context.Context {
 func ActorOf(ctx context.Context) string {
 	actor, _ := ctx.Value(actorKey{}).(string)
 	return actor
-}
-
-type skipCopiesKey struct{}
-
-// SkipCopies returns a context in which an erasure does not search other people's jobs for the address.
-func SkipCopies(ctx context.Context) context.Context {
-	return context.WithValue(ctx, skipCopiesKey{}, true)
-}
-
-// SkipsCopies reports whether ctx came from [SkipCopies].
-func SkipsCopies(ctx context.Context) bool { return ctx.Value(skipCopiesKey{}) != nil }
-
-type skipProviderIDsKey struct{}
-
-// SkipProviderIDs returns a context in which a search without a match does not go on to scan the history for a provider ID.
-func SkipProviderIDs(ctx context.Context) context.Context {
-	return context.WithValue(ctx, skipProviderIDsKey{}, true)
-}
-
-// SkipsProviderIDs reports whether ctx came from [SkipProviderIDs].
-func SkipsProviderIDs(ctx context.Context) bool { return ctx.Value(skipProviderIDsKey{}) != nil }
-
-type userMaskKey struct{}
-
-// WithUserMask limits the users that warnings name. mask returns the ID to show, or "" if the caller may not see the user.
-func WithUserMask(ctx context.Context, mask func(tenant, id string) string) context.Context {
-	return context.WithValue(ctx, userMaskKey{}, mask)
-}
-
-// MaskUser applies the function of [WithUserMask], if there is one.
-func MaskUser(ctx context.Context, tenant, id string) string {
-	if mask, ok := ctx.Value(userMaskKey{}).(func(tenant, id string) string); ok {
-		return mask(tenant, id)
-	}
-	return id
 }

@@ -5,6 +5,10 @@
 //
 //	r.core = core.InterfaceOf(client)
 //
+// It passes [Options] to change what a public method does:
+//
+//	r.core.With(client, core.Options{SkipCopies: true}).Erase(ctx, params)
+//
 // In the other direction, a sibling adds stages to a configuration, and the root package runs them:
 //
 //	core.Of(&workerConfig).Users = stages

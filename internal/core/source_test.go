@@ -29,6 +29,40 @@ func TestOnlyOnePlaceIdentifiesFunctions(t *testing.T) {
 	require.Equal(t, []string{"internal/core Pointer()"}, found, "see identity.go")
 }
 
+func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
+	t.Parallel()
+	allowed := []string{
+		// Facts about the request.
+		"cmd/internal/app traceKey",                 // its traceparent header
+		"internal/core actorKey",                    // its caller, for the audit log
+		"internal/core reportHopKey",                // its place in a proxy's chain, which crosses the application's Recorder
+		"internal/server/httpserver memoryKey",      // the budget of the server that received it
+		"internal/server/httpserver requestIDKey",   // its ID
+		"internal/server/httpserver trackedConnKey", // its connection
+		"internal/server/signin viewerKey",          // who has signed in
+
+		// What the request collects.
+		". readAgeKey",                        // the age of its reads
+		"internal/core warningsKey",           // its warnings
+		"internal/server/httpserver entryKey", // its log line
+		"internal/server/httpserver routeKey", // its route, for metrics
+
+		// The state of a delivery. It crosses the application's hook, which passes on only the context.
+		"internal/core s",                   // UserStages.Begin: the stages are already running
+		"internal/wire/content memoryKey",   // its worker's budget
+		"internal/wire/content unreadKey",   // its user's unread items
+		"internal/wire/content warningsKey", // what is recorded about its rendering
+
+		// A library takes these in no other way.
+		"cmd/internal/provider oauth2.HTTPClient", // the client for token requests
+		"providers/fcm oauth2.HTTPClient",         // likewise
+		"internal/store checksOwnConn",            // tells the pool's ShouldPing hook who is acquiring
+	}
+
+	found := search(t, ".", `context\.WithValue\([^,]+,\s*([\w.]*)`)
+	require.ElementsMatch(t, allowed, found, "pass what changes a call's behavior in Options, or as a parameter")
+}
+
 // search returns the directory and the first group of each match in the product's code under dir.
 func search(t *testing.T, dir, pattern string) []string {
 	t.Helper()

@@ -57,7 +57,7 @@ func (s *SharedUsers) Set(u Users) {
 type Restorer interface {
 	// ReplayPreference also replays a change of timing. It reports whether the event was newer than the user's stored choice.
 	ReplayPreference(ctx context.Context, id string, e *journal.Event) (bool, error)
-	ReplayErasure(ctx context.Context, tenant, id string, by store.By) error
+	ReplayErasure(ctx context.Context, id string, e *journal.Event, by store.By) error
 	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.TombstoneRef.
 	ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
 	// ReplayRemoval removes a contact unless it was registered after at.

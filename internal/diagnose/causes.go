@@ -2,7 +2,6 @@ package diagnose
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -547,13 +546,6 @@ var badEndings = map[CauseCode]string{
 
 // Unconfirmed is the caveat in the text of a sent job without a delivery report.
 const Unconfirmed = "This does not confirm that it reached the recipient."
-
-type withoutCaveatKey struct{}
-
-// WithoutCaveat returns a context in which Explain omits [Unconfirmed]. A page that lists many jobs says it once.
-func WithoutCaveat(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withoutCaveatKey{}, true)
-}
 
 func describeSent(state *jobState) Cause {
 	at := formatTime(state.Job.FinishedAt)

@@ -29,6 +29,9 @@ type Reader struct {
 
 	// Logger records a panic during a health check. Only Health needs it.
 	Logger *slog.Logger
+
+	// WithoutCaveat makes Explain omit [Unconfirmed].
+	WithoutCaveat bool
 }
 
 // Stored values that the rules read. The root package has their public constants.

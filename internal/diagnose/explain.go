@@ -18,7 +18,7 @@ import (
 // jobState is the input to the rules of Explain. The rules do no I/O.
 type jobState struct {
 	store.Situation
-	withoutCaveat bool // see WithoutCaveat
+	withoutCaveat bool // see Reader
 
 	// Set only if the job's fallback, primary or digest exists.
 	related *store.Job
@@ -56,7 +56,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 		return nil, nil, nil
 	}
 
-	state := &jobState{Situation: situation, withoutCaveat: ctx.Value(withoutCaveatKey{}) != nil}
+	state := &jobState{Situation: situation, withoutCaveat: r.WithoutCaveat}
 	if state.Job.Status == store.StatusPending {
 		state.Job.Warning = jobWarning(state.Job.Channel, servedChannels(state.Workers))
 	}

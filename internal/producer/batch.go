@@ -12,7 +12,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
@@ -20,6 +19,12 @@ import (
 
 // Batch is a set of requests that are stored in one transaction. It can be stored only once.
 type Batch struct {
+	// LockWait is how long Commit waits for keys that other transactions have locked. Zero means no limit.
+	LockWait time.Duration
+
+	// SkipTotalSize lifts the limit on the total size of the payloads that reference content.
+	SkipTotalSize bool
+
 	producer *Producer
 	results  []Result
 	jobs     []store.NewJob // valid jobs that have no result yet
@@ -68,12 +73,7 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 	}
 	defer b.unlockBacklogs()
 
-	var lockWait time.Duration
-	if core.ForwardedOf(ctx) != nil {
-		lockWait = store.ForwardedLockWait
-	}
-
-	if err := b.store(ctx, nil, lockWait); err != nil {
+	if err := b.store(ctx, nil, b.LockWait); err != nil {
 		return nil, err
 	}
 

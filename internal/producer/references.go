@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -47,7 +46,7 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 		return err
 	}
 
-	if total > maxExpandedBytes && core.NoticeOf(ctx) == nil { // a notice has its own limits
+	if total > maxExpandedBytes && !b.SkipTotalSize {
 		rule := fmt.Sprintf("must have at most %d bytes of payload in total, including referenced content", maxExpandedBytes)
 		return cfg.Invalid("Notifications", rule)
 	}

@@ -41,8 +41,8 @@ delete from @user_contacts c
  where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true) and coalesce(c.registered_at < $3::timestamptz, true)`)
 
 // EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs,
-// and so do the addresses.
-func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
+// and so do the addresses. Unless before is zero, newer contacts remain.
+func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string, before time.Time) error {
 	derived, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: addresses, Tenant: tenant})
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string
 		return err
 	}
 
-	_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant, optionalTime(ReplayedAt(ctx)))
+	_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant, optionalTime(before))
 	return err
 }
 

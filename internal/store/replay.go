@@ -21,18 +21,12 @@ import (
 
 // This file writes the events that a restore needs, and has the statements that apply them again.
 
-type replayKey struct{}
-
-// Replaying marks work that repeats an event from the given time. An erasure then keeps newer data. No restore event is written,
-// because its time would outrank the changes that followed the original.
-func Replaying(ctx context.Context, at time.Time) context.Context {
-	return context.WithValue(ctx, replayKey{}, at)
-}
-
-// ReplayedAt returns the time of [Replaying], or zero.
-func ReplayedAt(ctx context.Context) time.Time {
-	at, _ := ctx.Value(replayKey{}).(time.Time)
-	return at
+// WithoutRestoreEvents returns a view of s for work that repeats an event. A new event's time would outrank the changes that
+// followed the original.
+func (s *Store) WithoutRestoreEvents() *Store {
+	view := *s
+	view.RestoreEvents = false
+	return &view
 }
 
 // Format adds a fingerprint of the secret to a hash, because a hash from another schema would silently match nothing.
@@ -65,7 +59,7 @@ select id::uuid, topic, id, convert_to(body, 'UTF8') from (select unnest($1::tex
 
 // WriteRestoreEvents writes events to the outbox if RestoreEvents is set. It gives them their IDs and the database's time.
 func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*Secret) []journal.Event) error {
-	if !s.RestoreEvents || !ReplayedAt(ctx).IsZero() {
+	if !s.RestoreEvents {
 		return nil
 	}
 

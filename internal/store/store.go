@@ -24,6 +24,11 @@ type Store struct {
 	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
 	RestoreEvents bool
 
+	*schemaState
+}
+
+// schemaState is what a Store shares with its views.
+type schemaState struct {
 	schema       string
 	expander     *strings.Replacer
 	variants     map[statement]statement  // see UseDeliveries
@@ -41,11 +46,12 @@ type Store struct {
 
 // New renders the statements for a schema, whose name must pass schema.ValidName.
 func New(name string, guards Guards) *Store {
-	return &Store{
+	state := &schemaState{
 		schema:   name,
 		expander: newExpander(name, guards),
 		texts:    make([]atomic.Pointer[string], len(registry)),
 	}
+	return &Store{schemaState: state}
 }
 
 // Schema returns the name of the store's schema.

@@ -96,20 +96,12 @@ func (e *CapError) Error() string {
 // Is reports whether target is ErrCapReached.
 func (e *CapError) Is(target error) bool { return target == ErrCapReached }
 
-type withoutCapsKey struct{}
-
-// WithoutCaps returns a context for an operator's call through a tenant's client, to which that tenant's caps do not apply.
-func WithoutCaps(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withoutCapsKey{}, true)
-}
-
 var capRoomSQL = register(`select @cap_room($1::text, $2::text)`)
 
 // capRooms locks a cap of those tenants that have it, in name order, and returns the room of each.
 func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []string) (map[string]int64, error) {
-	exempt := ctx.Value(withoutCapsKey{}) != nil
 	anyNamed := slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" })
-	if exempt || !anyNamed {
+	if !anyNamed {
 		return nil, nil
 	}
 
@@ -209,15 +201,19 @@ select s.id from unnest($1::uuid[]) x (id) join @suppressions s on s.id = any(ar
  where coalesce(s.expires_at, 'infinity') > statement_timestamp()`)
 
 // SuppressionsWithinCap removes the new manual entries that do not fit into a tenant's cap. Earlier entries get the room. Without
-// manual entries it takes no lock, so an opt-out never waits for the cap.
+// manual entries it takes no lock, so an opt-out never waits for the cap. If exempt is set, it only checks that the
+// tenant is writable.
 func (s *Store) SuppressionsWithinCap(
-	ctx context.Context, tx Querier, tenant string, secret *Secret, entries []Suppression,
+	ctx context.Context, tx Querier, tenant string, secret *Secret, entries []Suppression, exempt bool,
 ) ([]Suppression, error) {
 	if !slices.ContainsFunc(entries, func(e Suppression) bool { return e.Reason == SuppressManual }) {
 		return entries, nil
 	}
 	if err := s.CheckWritable(ctx, tx, tenant); err != nil {
 		return nil, err
+	}
+	if exempt {
+		return entries, nil
 	}
 
 	rooms, err := s.capRooms(ctx, tx, CapSuppressions, []string{tenant})

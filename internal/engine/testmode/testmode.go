@@ -3,14 +3,13 @@
 package testmode
 
 import (
-	"context"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 )
 
-// Options override parts of a worker or relay. The zero value overrides nothing.
+// Options override parts of a client, worker or relay. The zero value overrides nothing.
 type Options struct {
 	// Retry wraps the configured retry policy.
 	Retry func(engine.RetryPolicy) engine.RetryPolicy
@@ -47,15 +46,18 @@ type Options struct {
 
 	// EndpointSync is how often a relay synchronizes endpoint state with the database.
 	EndpointSync time.Duration
+
+	// AlwaysShare makes a client's notices store their variables as shared content, however small their audience is.
+	AlwaysShare bool
 }
 
-// Slot is embedded in notifyq.WorkerConfig and notifyq.RelayConfig. It exports no field or method, so it is invisible
-// to users. The pointer keeps RelayConfig comparable.
+// Slot is embedded in the configurations of a client, a worker and a relay. It exports no field or method, so it is
+// invisible to users. The pointer keeps RelayConfig comparable.
 type Slot struct{ options *Options }
 
 func (s *Slot) slot() *Slot { return s }
 
-// Config is implemented by *notifyq.WorkerConfig and *notifyq.RelayConfig.
+// Config is implemented by *notifyq.ClientConfig, *notifyq.WorkerConfig and *notifyq.RelayConfig.
 type Config interface{ slot() *Slot }
 
 // Set replaces the options of cfg.
@@ -68,13 +70,3 @@ func Get(cfg Config) Options {
 	}
 	return Options{}
 }
-
-type sharingKey struct{}
-
-// WithSharing makes a notice store its variables as shared content, however small its audience is.
-func WithSharing(ctx context.Context) context.Context {
-	return context.WithValue(ctx, sharingKey{}, true)
-}
-
-// Shares reports whether ctx comes from [WithSharing].
-func Shares(ctx context.Context) bool { return ctx.Value(sharingKey{}) != nil }

@@ -21,13 +21,6 @@ const namesShown = 3
 // selectTenants is the advice that follows a list of other tenants.
 const selectTenants = "Select a tenant or all tenants (Go: InTenant or InAllTenants; HTTP: tenant or allTenants=true; CLI: -tenant or -all-tenants)."
 
-type withoutAdviceKey struct{}
-
-// WithoutAdvice returns a context in which a warning does not say how to select tenants. The console has links instead.
-func WithoutAdvice(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withoutAdviceKey{}, true)
-}
-
 // Target is the group that a caller addressed.
 type Target struct {
 	store.GroupKey
@@ -37,6 +30,9 @@ type Target struct {
 
 	// Defaulted means that such a caller chose no tenant, and so got the default tenant.
 	Defaulted bool
+
+	// WithoutAdvice keeps a warning from saying how to select tenants.
+	WithoutAdvice bool
 }
 
 // Match describes what a target selects.
@@ -47,7 +43,6 @@ type Match struct {
 	Tenants int
 
 	target       Target
-	advises      bool     // see WithoutAdvice
 	found        bool     // it has jobs, or inbox items that wait
 	otherTenants []string // some other tenants that have jobs in the group
 	ownPauses    []string // if the target is all tenants, those that are also paused alone
@@ -62,7 +57,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, target Target) (
 		return Match{}, err
 	}
 
-	m := Match{GroupState: state, target: target, advises: ctx.Value(withoutAdviceKey{}) == nil}
+	m := Match{GroupState: state, target: target}
 	switch {
 	case target.Tenant == store.AllTenants:
 		err = m.findAllTenants(ctx, s, q)
@@ -199,7 +194,7 @@ func (m *Match) Warning(action store.GroupAction) string {
 			add("This covers only the default tenant's jobs.")
 		}
 		add("Other tenants have this group: " + formatNames(m.otherTenants) + ".")
-		if m.advises {
+		if !m.target.WithoutAdvice {
 			add(selectTenants)
 		}
 	}

@@ -79,19 +79,12 @@ func New(primary, standby *pgxpool.Pool, log *slog.Logger) *Reads {
 	}
 }
 
-type onPrimaryKey struct{}
-
-// OnPrimary returns a context for reads that decide a write, and so must not be stale.
-func OnPrimary(ctx context.Context) context.Context {
-	return context.WithValue(ctx, onPrimaryKey{}, true)
-}
-
 // Do runs ask on the standby for at most limit. It falls back to the primary if the standby fails, or if ask returns
 // false because the result may be incomplete. If the primary is unreachable, the standby is used regardless of its last
 // known state, and gets more time. ask may be called up to five times.
 func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx context.Context, s Server) (complete bool, err error)) error {
 	primary := Server{Pool: r.primary}
-	if r.standby == nil || ctx.Value(onPrimaryKey{}) != nil {
+	if r.standby == nil {
 		_, err := ask(ctx, primary)
 		return err
 	}

@@ -171,20 +171,10 @@ type Directory interface {
 	// Locate returns the user whose [Ref] is ref, in any tenant.
 	Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error)
 	List(ctx context.Context, p ListParams) (UserPage, error)
+	// Explain omits diagnose.Unconfirmed, which the page says once.
 	Explain(ctx context.Context, id string, p ExplainParams) (Profile, error)
 	// Reveal only writes the audit entry.
 	Reveal(ctx context.Context, id string, op notifyq.Operation) error
 	Export(ctx context.Context, id string, w io.Writer, op notifyq.Operation) error
 	Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error)
 }
-
-type defaultTenantKey struct{}
-
-// WithDefaultTenant limits a console request to the users without a tenant. An API key for all tenants needs a further scope to
-// read the others.
-func WithDefaultTenant(ctx context.Context) context.Context {
-	return context.WithValue(ctx, defaultTenantKey{}, true)
-}
-
-// OnlyDefaultTenant reports whether ctx came from [WithDefaultTenant].
-func OnlyDefaultTenant(ctx context.Context) bool { return ctx.Value(defaultTenantKey{}) != nil }

@@ -19,7 +19,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
-	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -200,7 +199,7 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	if n.Channels != nil && !slices.Equal(n.Channels, channelsWithoutInbox(category)) { // the model narrows only the inbox
 		return nil
 	}
-	result, err := r.callNotify(testmode.WithSharing(ctx), s, n)
+	result, err := r.callNotify(ctx, s, n)
 	if err != nil {
 		return ignore(err, notifyq.ErrBacklogFull)
 	}

@@ -154,6 +154,7 @@ func (r *runner) reset(ctx context.Context) (err error) {
 	} else if r.needsHooks() {
 		set.Attach(&cfg)
 	}
+	testmode.Set(&cfg, testmode.Options{AlwaysShare: true})
 	if r.app, err = notifyq.NewClient(r.db.Pool, cfg); err != nil {
 		return err
 	}

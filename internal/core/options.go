@@ -1,0 +1,56 @@
+package core
+
+import "time"
+
+// Options change what a client's public methods do; see Client.With. The zero value changes nothing.
+type Options struct {
+	// Notice says that the jobs of ScheduleManyTx belong to one notice.
+	Notice *Notice
+
+	// Forwarded has an entry for each notification of one call of ScheduleMany.
+	Forwarded []Forwarded
+
+	// OnPrimary keeps reads off the replica. It does not apply to Get, whose calls share their queries.
+	OnPrimary bool
+
+	// SkipProviderIDs keeps List from scanning the history for a provider ID if a search has no other match.
+	SkipProviderIDs bool
+
+	// SkipCopies keeps Erase from searching other people's jobs for the address.
+	SkipCopies bool
+
+	// MaskUser limits the users that the warnings of Erase name. It returns the ID to show, or "" for a hidden user.
+	MaskUser func(tenant, id string) string
+
+	// ReplayedAt is the time of the event that the calls repeat after a restore. Erase then keeps newer data, and no call
+	// writes a restore event.
+	ReplayedAt time.Time
+
+	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
+	WithoutSuppressionCap bool
+
+	// WithoutAdvice keeps a group's warning from saying how to select tenants. The console has links instead.
+	WithoutAdvice bool
+
+	// WithoutCaveat makes Explain omit diagnose.Unconfirmed. A page that lists many jobs says it once.
+	WithoutCaveat bool
+}
+
+// Notice lets the validation of jobs call back into the notice that they belong to.
+type Notice struct {
+	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
+	Warn    func(text string)                         // gets a likely mistake in a template
+}
+
+// Forwarded is what package forward knows about one notification of a batch.
+type Forwarded struct {
+	Trace   string
+	Transit time.Duration // how long it has been due
+	Refusal error         // applies unless the notification repeats the request of an existing job
+}
+
+// RequestMark and the tenant form the Reason of an event from package forward.
+//
+// The topic cannot be the mark, because applications may use any. A header or an ID would be lost when the caller sets its own. An
+// unexported field would make cmp.Diff panic on every event.
+const RequestMark = "\x01notifyq.forward:"
