@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
+	"github.com/notifyq/notifyq/internal/base/syncmap"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -168,9 +169,9 @@ type Client struct {
 	redriveWakers *wakers // for background redrives
 	workers       *engine.LocalWorkers
 	producer      *producer.Producer
-	reads         *reads
+	reads         reads
 	channels      *diagnose.ChannelCache
-	reports       *reportCommits
+	reports       reportCommits
 	servers       *replica.Reads // routes reads to the replica or the primary
 
 	background  *dbpool.Background // for work on pool that no caller waits for
@@ -189,7 +190,7 @@ type Client struct {
 
 	ownValidators bool // cfg.Validate or cfg.ValidateSender may run the application's code
 
-	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
+	unusedConversions syncmap.Map  // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // RecordReports has warned of list mail without a category
 	warnedOfMove      *atomic.Bool // RecordReports has warned of a moved tenant's report
 	itemChecks        *itemChecks
@@ -261,7 +262,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		registrations:     new(atomic.Int32),
 		providerChecks:    cfg.findProviderChecks(),
 		ownValidators:     !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
-		unusedConversions: new(sync.Map),
+		unusedConversions: syncmap.New(),
 		warnedOfList:      new(atomic.Bool),
 		warnedOfMove:      new(atomic.Bool),
 		itemChecks:        new(itemChecks),

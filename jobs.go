@@ -40,7 +40,7 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 }
 
 // reads batches concurrent Get calls across tenants. Each call checks the tenant of its own result.
-type reads = groupcommit.Group[uuid.UUID, foundJob]
+type reads = groupcommit.Doer[uuid.UUID, foundJob]
 
 type readCall = groupcommit.Call[uuid.UUID, foundJob]
 
@@ -49,8 +49,8 @@ type foundJob struct {
 	server replica.Server
 }
 
-func newReads(c *Client) *reads {
-	return &reads{Run: c.readBatch, Name: "Get", Logger: c.log, Unshared: c.hasPoolHook}
+func newReads(c *Client) reads {
+	return &groupcommit.Group[uuid.UUID, foundJob]{Run: c.readBatch, Name: "Get", Logger: c.log, Unshared: c.hasPoolHook}
 }
 
 // readBatch completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.

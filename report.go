@@ -336,12 +336,12 @@ func (c *Client) commitReports(ctx context.Context, batch []deliveryreport.Repor
 
 // reportCommits lets concurrent calls share a transaction, because most vendors send one report per request.
 type (
-	reportCommits = groupcommit.Group[[]deliveryreport.Report, []deliveryreport.Report]
+	reportCommits = groupcommit.Doer[[]deliveryreport.Report, []deliveryreport.Report]
 	reportCall    = groupcommit.Call[[]deliveryreport.Report, []deliveryreport.Report]
 )
 
-func newReportCommits(c *Client) *reportCommits {
-	return &reportCommits{
+func newReportCommits(c *Client) reportCommits {
+	return &groupcommit.Group[[]deliveryreport.Report, []deliveryreport.Report]{
 		Run:      c.commitReportCalls,
 		Name:     "RecordReports",
 		Logger:   c.log,

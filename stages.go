@@ -184,20 +184,14 @@ type (
 	workerStages    = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
 )
 
-// What core.InterfaceOf takes and returns.
-type (
-	corePort      = core.Port[coreClient]
-	coreInterface = core.Client[Client, Notification, Job, Policy]
-)
+type corePort = core.Port[coreClient]
 
-// coreClient implements core.Client.
+// coreClient implements core.Client, and the functions that are declared beside it.
 type coreClient struct{ client *Client }
 
-func (coreClient) Wrap(c *Client) coreInterface { return coreClient{client: c} }
+func (coreClient) Wrap(c *Client) core.Client { return coreClient{client: c} }
 
-func (coreClient) With(queue *Client, options core.Options) *Client { return queue.with(options) }
-
-func (cc coreClient) ForTenant(tenant string) coreInterface {
+func (cc coreClient) ForTenant(tenant string) core.Client {
 	return coreClient{client: cc.client.ForTenant(tenant)}
 }
 
@@ -266,10 +260,12 @@ func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user stri
 	return cc.client.warnOfCopies(ctx, tenant, user, recipients)
 }
 
+func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }
+
+func (coreClient) With(c *Client, options core.Options) *Client { return c.with(options) }
+
 func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
 func (coreClient) Jobs(rows []store.Job) []Job { return fromRows(rows, jobFromRow) }
 
 func (coreClient) Rules(p *Policy) (category.Rules, error) { return p.toRules() }
-
-func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }

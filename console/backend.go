@@ -13,7 +13,7 @@ import (
 // backend is where pages read their data, for all tenants or for one.
 type backend struct {
 	client *notifyq.Client
-	core   core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
+	core   core.Client
 }
 
 func newBackend(client *notifyq.Client) backend {

@@ -95,12 +95,12 @@ func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool 
 	params := notifyq.EraseParams{Recipient: recipient, DryRun: true}
 	options := core.Options{SkipCopies: true}
 
-	own, err := req.core.With(tenant, options).Erase(req.ctx(), params)
+	own, err := core.With(tenant, options).Erase(req.ctx(), params)
 	if err != nil {
 		return false
 	}
 
-	all, err := req.core.With(req.client, options).Erase(req.ctx(), params)
+	all, err := core.With(req.client, options).Erase(req.ctx(), params)
 	if err != nil {
 		return false
 	}
@@ -139,7 +139,7 @@ func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, pa
 	maskUser := func(tenant, id string) string {
 		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
 	}
-	erased, err := req.core.With(client, core.Options{MaskUser: maskUser}).Erase(req.ctx(), params)
+	erased, err := core.With(client, core.Options{MaskUser: maskUser}).Erase(req.ctx(), params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)

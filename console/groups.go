@@ -60,7 +60,7 @@ func (req *request) selectedGroup(options core.Options) (notifyq.Group, *groupPa
 		page.Tenant = *own
 	}
 
-	group := req.core.With(req.client, options).Group(page.Name)
+	group := core.With(req.client, options).Group(page.Name)
 	switch {
 	case page.AllTenants && page.Tenant != "":
 		return group, nil, &pageError{

@@ -48,7 +48,7 @@ func Event(database string, n notifyq.Notification) (notifyq.Event, error) {
 	if err := checkForwardable(&n); err != nil {
 		return notifyq.Event{}, err
 	}
-	if err := core.InterfaceOf[*notifyq.Client](nil).Check(n); err != nil {
+	if err := core.Check[*notifyq.Client](n); err != nil {
 		return notifyq.Event{}, err
 	}
 

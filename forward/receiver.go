@@ -32,7 +32,7 @@ type Config struct {
 // Receiver turns requests into jobs of one database. It is safe for concurrent use, and any number can share a database.
 type Receiver struct {
 	client    *notifyq.Client
-	core      core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
+	core      core.Client
 	cfg       Config
 	retention retention
 }
@@ -167,7 +167,7 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 		}
 	}
 
-	scheduled, err := r.core.With(r.client, core.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
+	scheduled, err := core.With(r.client, core.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ type apiHandler struct {
 	http.Handler // mux, wrapped in middleware
 
 	cfg         Config
-	core        core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
+	core        core.Client
 	mux         *http.ServeMux
 	huma        huma.API
 	patterns    []string // registered in mux

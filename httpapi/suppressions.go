@@ -347,7 +347,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (
 		client = client.ForTenant(call.Query.Get("tenant"))
 	}
 	if call.AllTenants {
-		client = a.core.With(client, core.Options{WithoutSuppressionCap: true})
+		client = core.With(client, core.Options{WithoutSuppressionCap: true})
 	}
 
 	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(call.Body), opts)

@@ -34,5 +34,5 @@ func Jobs(ctx context.Context, db poolOrTx, schema, recipient string) ([]notifyq
 	}
 
 	slices.SortFunc(rows, func(a, b store.Job) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	return core.InterfaceOf[*notifyq.Client](nil).Jobs(rows), nil
+	return core.Jobs[*notifyq.Client](rows), nil
 }

@@ -62,7 +62,7 @@ type result struct {
 
 type handler struct {
 	client  Recorder
-	core    core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy] // nil with a custom Recorder
+	core    core.Client // nil with a custom Recorder
 	sources map[string]source
 	auth    authLog
 	probe   probe.Shared

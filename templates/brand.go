@@ -32,6 +32,9 @@ type Brand struct {
 // TextColor returns "#000000" or "#ffffff", whichever contrasts more with Color. Without a valid color, it is white.
 func (b Brand) TextColor() string { return brand.Brand(b).TextColor() }
 
+// brands keeps the embedded field unexported.
+type brands = brand.Source
+
 // newBrandCache returns nil if the application has no function.
 func newBrandCache(cfg Config) *brand.Cache {
 	if cfg.Brand == nil {
@@ -45,7 +48,7 @@ func newBrandCache(cfg Config) *brand.Cache {
 	return brand.NewCache(find, cfg.Logger)
 }
 
-// pageBrand implements core.Templates.Brand.
+// pageBrand implements brand.Of.
 func (s *Set) pageBrand(ctx context.Context, tenant string) brand.Brand {
 	l, _ := s.current()                                // the previous version will do
 	b, _ := s.brandCache.Get(ctx, tenant, l.brandFile) // the cache has logged the warning

@@ -38,7 +38,7 @@ func TestALayoutHasTheBrandAButtonAndAnAutomaticText(t *testing.T) {
 
 	d.Tenant = "acme"
 	require.Contains(t, send(t, set, d), "<h1>Acme &lt;&amp;&gt;</h1>")
-	require.Equal(t, brand.Brand{Name: "Acme <&>"}, core.InterfaceOf(set).Brand(t.Context(), "acme"), "fields are never merged")
+	require.Equal(t, brand.Brand{Name: "Acme <&>"}, brand.Of(t.Context(), set, "acme"), "fields are never merged")
 }
 
 func loadWithBrands(t *testing.T, find func(tenant string) (templates.Brand, error), pairs ...string) *templates.Set {
@@ -226,7 +226,7 @@ func TestABrokenBrandFileOnlyWarns(t *testing.T) {
 		require.Equal(t, "WARN notifyq-brand.json: is empty or cannot be read", findingsOf(set))
 	})
 
-	require.Equal(t, "App", core.InterfaceOf(load(t, brand.FileName, brandFile)).Brand(t.Context(), "").Name, "pages need no template")
+	require.Equal(t, "App", brand.Of(t.Context(), load(t, brand.FileName, brandFile), "").Name, "pages need no template")
 }
 
 func TestCheckCoversBrands(t *testing.T) {

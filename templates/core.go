@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/brand"
-	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -52,15 +50,4 @@ func (t coreTemplates) RenderItem(i *core.TemplateItem) ([]byte, error) {
 
 	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen, checkOnly: i.CheckOnly}
 	return t.set.render(n, options, false)
-}
-
-func (t coreTemplates) Brand(ctx context.Context, tenant string) brand.Brand {
-	return t.set.pageBrand(ctx, tenant)
-}
-
-func (t coreTemplates) Catalogue() (c *locale.Catalogue, defaultLocale string) {
-	if t.set.cfg.FS == nil { // the zero Set
-		return nil, ""
-	}
-	return t.set.currentCatalogue()
 }

@@ -64,6 +64,8 @@ type Config struct {
 
 // Set is a set of parsed templates. It is safe for concurrent use.
 type Set struct {
+	words  // for the unsubscribe and preference pages
+	brands // likewise
 	corePort
 
 	cfg        Config
@@ -76,6 +78,9 @@ type Set struct {
 	readAt  time.Time
 	logged  map[string]time.Time // by error
 }
+
+// words keeps the embedded field unexported.
+type words = locale.Source
 
 // New parses every file. Its error names the file and line of the first mistake.
 func New(cfg Config) (*Set, error) {
@@ -95,6 +100,8 @@ func New(cfg Config) (*Set, error) {
 	}
 
 	s := &Set{cfg: cfg, brandCache: newBrandCache(cfg)}
+	s.words = locale.NewSource(s.currentCatalogue)
+	s.brands = brand.NewSource(s.pageBrand)
 
 	if _, err := s.current(); err != nil {
 		return nil, fmt.Errorf("templates: %w", err)

@@ -23,7 +23,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
@@ -64,17 +63,10 @@ type Options struct {
 // [notifyq.Client.Suppressions]. Prepare hooks and custom providers receive the link as Delivery.UnsubscribeURL.
 func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
-
-	var set core.Templates
-	if o.Templates != nil {
-		set = core.InterfaceOf(o.Templates)
-	}
-
 	return &handler{
 		suppressions: client.Suppressions(),
 		options:      o,
-		senders:      linkpage.Senders{Name: o.SenderName, Templates: set},
-		templates:    set,
+		senders:      linkpage.Senders{Name: o.SenderName, Templates: o.Templates},
 		connections:  semaphore.NewWeighted(maxConnections),
 	}
 }
@@ -83,15 +75,14 @@ type handler struct {
 	suppressions notifyq.Suppressions
 	options      Options
 	senders      linkpage.Senders
-	templates    core.Templates // may be nil
 	connections  *semaphore.Weighted
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var catalogue *locale.Catalogue
 	var defaultLocale string
-	if h.templates != nil {
-		catalogue, defaultLocale = h.templates.Catalogue()
+	if set := h.options.Templates; set != nil {
+		catalogue, defaultLocale = locale.Of(set)
 	}
 
 	p := h.respond(w, r)

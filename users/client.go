@@ -86,7 +86,7 @@ type Client struct {
 	pool         *pgxpool.Pool
 	root         *notifyq.Client // for all tenants
 	queue        *notifyq.Client // scoped to tenant
-	core         core.Client[notifyq.Client, notifyq.Notification, notifyq.Job, notifyq.Policy]
+	core         core.Client
 	store        *store.Store
 	log          *slog.Logger
 	templates    core.Templates // nil without Config.Templates
@@ -178,7 +178,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 // queueWith returns the tenant's queue with options. It adds the time of a replay.
 func (c *Client) queueWith(options core.Options) *notifyq.Client {
 	options.ReplayedAt = c.replayedAt
-	return c.core.With(c.queue, options)
+	return core.With(c.queue, options)
 }
 
 // templatesFor returns Config.Templates, except for the samples of -dev. It returns nil if there are none.
@@ -187,12 +187,11 @@ func (c *Client) templatesFor(category, user string) core.Templates {
 }
 
 // setFor is like templatesFor, for the set's public methods.
-func (c *Client) setFor(category string) *templates.Set {
-	found, ok := c.templatesFor(category, "").(interface{ Unwrap() *templates.Set })
-	if !ok {
-		return nil
+func (c *Client) setFor(category, user string) *templates.Set {
+	if samples, ok := c.core.SampleTemplates(category, user).(interface{ Unwrap() *templates.Set }); ok {
+		return samples.Unwrap()
 	}
-	return found.Unwrap()
+	return c.cfg.Templates
 }
 
 // ForTenant returns a client for a tenant's users. The same ID in two tenants names two users. If the name is invalid, or c is

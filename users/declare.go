@@ -8,7 +8,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
+	"github.com/notifyq/notifyq/internal/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -76,7 +78,7 @@ func (c *Client) declareOne(
 	name string,
 	declaration Declaration,
 ) ([]string, error) {
-	rules, err := c.core.Rules(declaration.Policy)
+	rules, err := core.Rules[*notifyq.Client](declaration.Policy)
 	if err != nil {
 		return nil, err
 	}

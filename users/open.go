@@ -273,7 +273,7 @@ func (c *Client) checkPolicy(p *notifyq.Policy) error {
 		return invalid("Policy.Unsubscribe", "requires Config.URL, to which the links lead")
 	}
 
-	if _, err := c.core.Rules(p); err != nil {
+	if _, err := core.Rules[*notifyq.Client](p); err != nil {
 		return withFieldPrefix("Policy.", err)
 	}
 

@@ -66,8 +66,8 @@ func (h *handler) failPage(w http.ResponseWriter, r *http.Request, words locale.
 }
 
 func (h *handler) catalogue() (catalogue *locale.Catalogue, defaultLocale string) {
-	if set := h.client.templates; set != nil {
-		return set.Catalogue()
+	if set := h.client.cfg.Templates; set != nil {
+		return locale.Of(set)
 	}
 	return nil, ""
 }
@@ -123,7 +123,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, sess session
 		return err
 	}
 
-	senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.templatesFor("", sess.id)}
+	senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.setFor("", sess.id)}
 	v.Sender = senders.For(r.Context(), sess.tenant, form)
 
 	v.write(w, words)

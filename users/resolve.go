@@ -184,7 +184,7 @@ func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery, hook pre
 	}
 	content.SetLocale(ctx, locale)
 
-	set := h.client.setFor(delivery.Category)
+	set := h.client.setFor(delivery.Category, "")
 	choice := h.markChosen(ctx, delivery)
 	if choice != nil && set == nil && !digest.HasTemplates(delivery.Payload) {
 		return preparePlainDigest(ctx, delivery, choice, hook)

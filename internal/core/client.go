@@ -10,14 +10,10 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Client is all that a sibling package may use of a notifyq.Client, besides its public methods. Queue is notifyq.Client. The other
-// type parameters are the root package's types of the same names.
-type Client[Queue, Notification, Job, Policy any] interface {
-	// With returns a copy of queue that has these options instead of its own. queue may be scoped to a tenant.
-	With(queue *Queue, options Options) *Queue
-
+// Client is what a sibling package may use of a notifyq.Client, besides its public methods.
+type Client interface {
 	// ForTenant is like the client's method.
-	ForTenant(tenant string) Client[Queue, Notification, Job, Policy]
+	ForTenant(tenant string) Client
 	// Tenant is nil unless the client came from ForTenant.
 	Tenant() *string
 
@@ -54,14 +50,37 @@ type Client[Queue, Notification, Job, Policy any] interface {
 	// Canonicals returns those forms for all channels.
 	Canonicals(recipient string) []string
 
-	// The remaining methods also work for a nil client.
-
 	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
 	DatabaseError(what string, err error) error
-	// Check returns an error if no client would accept n.
-	Check(n Notification) error
-	// Jobs converts stored jobs.
-	Jobs(rows []store.Job) []Job
-	// Rules validates a policy, and returns its stored form.
-	Rules(p *Policy) (category.Rules, error)
+}
+
+// The rest of the interface needs the root package's types. They are functions, because a generic Client would add about 85
+// functions to every importer. C is *notifyq.Client, and A is its adapter.
+
+// With returns a copy of client that has these options instead of its own.
+func With[C hasPort[A], A interface{ With(C, Options) C }](client C, options Options) C {
+	var adapter A
+	return adapter.With(client, options)
+}
+
+// Check returns an error if no client would accept n.
+func Check[C hasPort[A], A interface{ Check(Notification) error }, Notification any](n Notification) error {
+	var adapter A
+	return adapter.Check(n)
+}
+
+// Jobs converts stored jobs.
+func Jobs[C hasPort[A], A interface{ Jobs([]store.Job) []Job }, Job any](rows []store.Job) []Job {
+	var adapter A
+	return adapter.Jobs(rows)
+}
+
+// Rules validates a policy, and returns its stored form.
+func Rules[C hasPort[A], A ruleMaker[Policy], Policy any](p *Policy) (category.Rules, error) {
+	var adapter A
+	return adapter.Rules(p)
+}
+
+type ruleMaker[Policy any] interface {
+	Rules(*Policy) (category.Rules, error)
 }

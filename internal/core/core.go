@@ -7,24 +7,26 @@
 //
 // It passes [Options] to change what a public method does:
 //
-//	r.core.With(client, core.Options{SkipCopies: true}).Erase(ctx, params)
+//	core.With(client, core.Options{SkipCopies: true}).Erase(ctx, params)
 //
 // In the other direction, a sibling adds stages to a configuration, and the root package runs them:
 //
 //	core.Of(&workerConfig).Users = stages
 //
 // The root package imports this one, so its types appear here as type parameters. Its side of the interface is in stages.go.
-// Avoid methods on generic structs, because every importer of the root package compiles them again.
+// Avoid methods on generic types, because every importer of the root package compiles them again.
 package core
 
 // Port gives a public type an internal interface, which the adapter A implements. The type embeds it under an unexported alias.
 type Port[A any] struct{}
 
-// adapter only lets [InterfaceOf] infer A.
+// adapter is never called. It lets the compiler infer A.
 func (*Port[A]) adapter(A) {}
 
+type hasPort[A any] interface{ adapter(A) }
+
 // InterfaceOf returns the [Client] of a *notifyq.Client, or the [Templates] of a *templates.Set.
-func InterfaceOf[V interface{ adapter(A) }, A interface{ Wrap(V) I }, I any](v V) I {
+func InterfaceOf[V hasPort[A], A interface{ Wrap(V) I }, I any](v V) I {
 	var adapter A
 	return adapter.Wrap(v)
 }

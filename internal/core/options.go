@@ -2,7 +2,7 @@ package core
 
 import "time"
 
-// Options change what a client's public methods do; see Client.With. The zero value changes nothing.
+// Options change what a client's public methods do; see [With]. The zero value changes nothing.
 type Options struct {
 	// Notice says that the jobs of ScheduleManyTx belong to one notice.
 	Notice *Notice

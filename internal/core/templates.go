@@ -5,12 +5,10 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/notifyq/notifyq/internal/base/brand"
-	"github.com/notifyq/notifyq/internal/base/locale"
 )
 
-// Templates is all that other packages may use of a templates.Set, besides its public methods.
+// Templates lets other packages look into a templates.Set. It has no brands or translations, because the root package would
+// link their dependencies.
 type Templates interface {
 	// Files returns, for each template, the channels that have a file in the default language. They are spelled as [Stem]
 	// returns them. The result must not be modified.
@@ -25,12 +23,6 @@ type Templates interface {
 	Display(ctx context.Context, j *TemplateJob) (payload []byte, version string, err error)
 	// RenderItem is like Set.Render, but a template that fails gives a *content.RenderError.
 	RenderItem(item *TemplateItem) ([]byte, error)
-
-	// Brand returns a tenant's brand for a page. It may wait a second for the application's function, so the caller must not hold
-	// a database connection. It never fails: the brand is then the tenant's last one, or empty.
-	Brand(ctx context.Context, tenant string) brand.Brand
-	// Catalogue returns the current translations for a page.
-	Catalogue() (c *locale.Catalogue, defaultLocale string)
 }
 
 // TemplateJob has the fields of a notifyq.Delivery that rendering reads.

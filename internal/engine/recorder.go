@@ -17,7 +17,7 @@ import (
 // recorder writes outcomes; see package writeback. While writes fail, claiming stops and the leases of unrecorded jobs
 // are renewed.
 type recorder struct {
-	*writeback.Writer[outcome]
+	writeback.Queue[outcome]
 	engine *Engine
 }
 
@@ -63,7 +63,7 @@ func (e *Engine) release(jobs []*Job, why string) {
 
 func newRecorder(e *Engine) *recorder {
 	r := &recorder{engine: e}
-	r.Writer = writeback.New(writeback.Config[outcome]{
+	r.Queue = writeback.New(writeback.Config[outcome]{
 		Write:      r.write,
 		Done:       r.finishBatch,
 		Strip:      stripProviderData,

@@ -23,12 +23,12 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/syncmap"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
@@ -78,9 +78,9 @@ type Producer struct {
 
 	// Concurrent calls share a transaction, because the commit dominates their cost. Tenants with limits have their own,
 	// so that checking the limits does not delay the others.
-	unlimited      *commitGroup
-	limited        *commitGroup
-	limitedTenants sync.Map // tenant name to backlogLock
+	unlimited      commitGroup
+	limited        commitGroup
+	limitedTenants syncmap.Map // tenant name to backlogLock
 }
 
 // Result is the outcome of one request. If the request succeeded, either New or Replayed is set.
@@ -100,7 +100,7 @@ type Result struct {
 }
 
 type (
-	commitGroup = groupcommit.Group[store.NewJob, Result]
+	commitGroup = groupcommit.Doer[store.NewJob, Result]
 	commitCall  = groupcommit.Call[store.NewJob, Result]
 )
 
@@ -110,7 +110,7 @@ const sharedLockWait = 50 * time.Millisecond
 
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
-	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
+	p := &Producer{cfg: cfg, references: references.New(cfg.Store), limitedTenants: syncmap.New()}
 	p.commits = &commitWatcher{wake: cfg.Wake, findEnded: p.endedTransactions}
 	p.eventCommits = &commitWatcher{wake: cfg.WakeRelays, findEnded: p.endedTransactions}
 	p.unlimited = p.newCommitGroup()
@@ -118,8 +118,8 @@ func New(cfg Config) *Producer {
 	return p
 }
 
-func (p *Producer) newCommitGroup() *commitGroup {
-	return &commitGroup{
+func (p *Producer) newCommitGroup() commitGroup {
+	return &groupcommit.Group[store.NewJob, Result]{
 		Run:      p.commitTogether,
 		Alone:    p.commitAlone,
 		Size:     func(job store.NewJob) int { return len(job.Payload) },

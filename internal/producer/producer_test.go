@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -15,7 +16,7 @@ func TestCallerMayReusePayloadAfterCancellation(t *testing.T) {
 	taken := make(chan bool)
 	reused := make(chan bool)
 	stored := make(chan string)
-	p.unlimited.Run = func(_ context.Context, calls []*commitCall) []*commitCall {
+	p.unlimited.(*groupcommit.Group[store.NewJob, Result]).Run = func(_ context.Context, calls []*commitCall) []*commitCall {
 		taken <- true
 		<-reused
 		stored <- string(calls[0].Request.Payload)

@@ -13,7 +13,7 @@ import (
 // recorder writes outcomes; see package writeback. An event stays in flight until its outcome is written, so claiming
 // stops while the database is unavailable.
 type recorder struct {
-	*writeback.Writer[outcome]
+	writeback.Queue[outcome]
 	relay *Relay
 }
 
@@ -41,7 +41,7 @@ const (
 
 func newRecorder(r *Relay) *recorder {
 	rec := &recorder{relay: r}
-	rec.Writer = writeback.New(writeback.Config[outcome]{
+	rec.Queue = writeback.New(writeback.Config[outcome]{
 		Write:      rec.write,
 		Done:       rec.finishBatch,
 		Strip:      stripErrorText,

@@ -2,6 +2,7 @@
 package brand
 
 import (
+	"context"
 	"math"
 	"net"
 	"net/url"
@@ -189,4 +190,20 @@ func urlRule(link string) string {
 		return "must be an https:// URL, or an http:// URL on loopback, without credentials or spaces"
 	}
 	return ""
+}
+
+// Source is embedded in templates.Set. It exports no field or method, so it is invisible to users.
+type Source struct {
+	find func(ctx context.Context, tenant string) Brand
+}
+
+// NewSource returns a Source for [Of].
+func NewSource(find func(ctx context.Context, tenant string) Brand) Source { return Source{find: find} }
+
+func (s *Source) brandSource() *Source { return s }
+
+// Of returns a tenant's brand from a *templates.Set, which must not be nil. It may wait a second for the application's function,
+// so the caller must not hold a database connection. It never fails: the brand is then the tenant's last one, or empty.
+func Of(ctx context.Context, set interface{ brandSource() *Source }, tenant string) Brand {
+	return set.brandSource().find(ctx, tenant)
 }

@@ -219,3 +219,21 @@ func (w Words) Text(key string, pairs ...string) string {
 	}
 	return strings.NewReplacer(pairs...).Replace(w.find(key, nil))
 }
+
+// Source is embedded in templates.Set. It exports no field or method, so it is invisible to users.
+type Source struct{ current func() (*Catalogue, string) }
+
+// NewSource returns a Source whose catalogue and default locale may change, when templates are reloaded.
+func NewSource(current func() (c *Catalogue, defaultLocale string)) Source {
+	return Source{current: current}
+}
+
+func (s *Source) source() *Source { return s }
+
+// Of returns the current catalogue and default locale of a *templates.Set, which must not be nil.
+func Of(holder interface{ source() *Source }) (*Catalogue, string) {
+	if s := holder.source(); s.current != nil {
+		return s.current()
+	}
+	return nil, ""
+}

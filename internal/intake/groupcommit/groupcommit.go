@@ -41,6 +41,12 @@ type Call[Q, A any] struct {
 	leave     func() // detaches the caller from its batch; nil until batched; guarded by the lock
 }
 
+// Doer is a [Group], as its callers see it. Use it for fields that a public type can reach. With a field of type Group, every
+// importer of that type compiles the group's methods again.
+type Doer[Q, A any] interface {
+	Do(ctx context.Context, request Q) (A, error)
+}
+
 // Group batches calls of one kind.
 type Group[Q, A any] struct {
 	// Run executes a batch and returns the calls that cannot be batched or would block later calls. Alone executes each

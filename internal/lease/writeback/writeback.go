@@ -74,6 +74,14 @@ const retryAfter = time.Second
 // batchSize limits one write. A transaction has a fixed cost of about a millisecond, mostly for the flush.
 const batchSize = 2000
 
+// Queue is a [Writer], as its owner sees it. With a field of type Writer, every importer of the owner compiles the writer's
+// methods again.
+type Queue[T any] interface {
+	Add(item T)
+	Loop(ctx context.Context)
+	Drain(deadline time.Time) int
+}
+
 // Writer queues items for Loop to write.
 type Writer[T any] struct {
 	cfg      Config[T]

@@ -12,7 +12,7 @@ import (
 	"net/url"
 
 	"github.com/notifyq/notifyq/internal/base/brand"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/templates"
 )
 
 //go:embed brand.html
@@ -31,7 +31,7 @@ type Sender struct{ brand.Brand }
 // Senders finds the senders of pages. Both fields may be nil.
 type Senders struct {
 	Name      func(ctx context.Context, tenant string) string
-	Templates core.Templates
+	Templates *templates.Set
 }
 
 // For returns the sender for a valid link of a tenant. It may wait for the application's function, so the caller must not hold
@@ -42,7 +42,7 @@ func (s Senders) For(ctx context.Context, tenant string, form url.Values) Sender
 
 	var sender Sender
 	if s.Templates != nil && !isOneClick {
-		sender.Brand = s.Templates.Brand(ctx, tenant)
+		sender.Brand = brand.Of(ctx, s.Templates, tenant)
 	}
 	if s.Name != nil {
 		sender.Name = cmp.Or(s.Name(ctx, tenant), sender.Name)

@@ -97,7 +97,7 @@ func TestSystemErasureReadsEachJobAFewTimes(t *testing.T) {
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["application_name"] = b.Schema })
 	client := b.newClient(pool, notifyq.ClientConfig{})
 	options := core.Options{SkipCopies: true} // that search has its own bound, which does not grow with the erasure
-	erased, err := core.InterfaceOf(client).With(client, options).EraseRecipient(t.Context(), "u@example.test")
+	erased, err := core.With(client, options).EraseRecipient(t.Context(), "u@example.test")
 	require.NoError(t, err)
 	require.Equal(t, notifyq.Erased{Erased: jobs}, erased)
 	pool.Close() // a session flushes its statistics when it ends

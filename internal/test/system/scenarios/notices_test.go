@@ -18,7 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -53,7 +53,7 @@ func flakyBrands() func(context.Context, string) (templates.Brand, error) {
 func loadBrands(ctx context.Context, set *templates.Set) error {
 	for tenant, want := range brandOf {
 		start := time.Now()
-		for core.InterfaceOf(set).Brand(ctx, tenant).Name != want {
+		for brand.Of(ctx, set, tenant).Name != want {
 			if waited := time.Since(start); waited < time.Second || waited > time.Minute {
 				return fmt.Errorf("one failed call cost the tenant %q its brand", tenant)
 			}
