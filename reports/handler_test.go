@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
@@ -236,4 +238,26 @@ func FuzzWebhook(f *testing.F) {
 			require.NotEmpty(t, genericKind(string(r.Kind)))
 		}
 	})
+}
+
+// movedRecorder stands for an application's wrapper around a client whose tenant has moved.
+type movedRecorder struct{}
+
+func (movedRecorder) RecordReports(ctx context.Context, _ []notifyq.Report) (notifyq.RecordedReports, error) {
+	core.ReportHopOf(ctx).Moved = true
+	return notifyq.RecordedReports{}, nil
+}
+
+func TestACustomRecorderCanSendReportsOnToTheNextDatabase(t *testing.T) {
+	t.Parallel()
+	h := must(New(Config{Client: movedRecorder{}, GenericTokens: []string{testSecret}}))
+
+	body := strings.NewReader(`{"kind":"bounced","channel":"EMAIL","address":"ann@example.test"}`)
+	r := httptest.NewRequest(http.MethodPost, "/generic", body)
+	r.Header.Set("Authorization", "Bearer "+testSecret)
+	r.Header.Set(hopHeader, "first")
+
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	require.Equal(t, http.StatusGone, w.Code)
 }
