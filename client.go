@@ -161,6 +161,7 @@ type Client struct {
 	store         *store.Store
 	cfg           ClientConfig
 	log           *slog.Logger
+	margins       timing.Margins
 	hasCustomKeys bool    // the caller supplied RecipientKey
 	tenant        *string // nil means all tenants
 	scopeErr      error   // error from ForTenant, returned by every call
@@ -247,9 +248,11 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 
+	margins := timing.MarginsOf(&cfg)
 	c := &Client{
 		pool:              pool,
-		store:             newStore(cfg.Schema),
+		store:             newStore(cfg.Schema, margins),
+		margins:           margins,
 		cfg:               cfg,
 		log:               cfg.Logger,
 		hasCustomKeys:     ownKeys,
@@ -295,18 +298,20 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 
 	c.reads = newReads(c)
 	c.reports = newReportCommits(c)
-	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
+	c.servers = replica.New(pool, cfg.Reads, cfg.Logger, margins.Timeout)
 
 	return c, nil
 }
 
 const schemaRule = "must match [a-z_][a-z0-9_]*, be at most 63 bytes and not begin with pg_"
 
-func newStore(name string) *store.Store {
-	return store.New(name, store.Guards{
+func newStore(name string, margins timing.Margins) *store.Store {
+	s := store.New(name, store.Guards{
 		Cancel:  sourcesOf(operatorTransitions, StatusCancelled),
 		Redrive: sourcesOf(operatorTransitions, StatusPending),
 	})
+	s.Margin = margins.Timeout
+	return s
 }
 
 // ForTenant returns a tenant-scoped client, which schedules jobs for that tenant and cannot see other tenants' jobs.
@@ -584,7 +589,7 @@ func (c *Client) read(
 	}
 
 	var server replica.Server
-	err := c.servers.Do(ctx, timeout+timing.TestMargin, func(ctx context.Context, from replica.Server) (bool, error) {
+	err := c.servers.Do(ctx, timeout+c.margins.Timeout, func(ctx context.Context, from replica.Server) (bool, error) {
 		server = from
 		return query(ctx, from)
 	})

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/store"
@@ -220,7 +221,7 @@ func passerOn(t *testing.T, db *dbtest.DB) *passer {
 	t.Helper()
 	p := &passer{t: t, db: db}
 	var err error
-	p.client, err = NewClient(p.db.Pool, ClientConfig{Schema: p.db.Schema})
+	p.client, err = NewClient(p.db.Pool, dbtest.WithMargins(ClientConfig{Schema: p.db.Schema}))
 	require.NoError(t, err)
 	p.conn, err = pgx.Connect(t.Context(), p.db.URL)
 	require.NoError(t, err)
@@ -371,7 +372,7 @@ func TestWakeUpWorksInEveryModeAndForEveryRole(t *testing.T) {
 			pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 			require.NoError(t, err)
 			t.Cleanup(pool.Close)
-			p.client, err = NewClient(pool, ClientConfig{Schema: p.db.Schema})
+			p.client, err = NewClient(pool, dbtest.WithMargins(ClientConfig{Schema: p.db.Schema}))
 			require.NoError(t, err)
 			p.client.Wake()
 			require.ElementsMatch(t, []string{"jobs", "events"}, p.notified())
@@ -409,7 +410,7 @@ func TestWakeUpDoesNotWaitForStandby(t *testing.T) {
 func TestClientWakesWorkersForDueJobs(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	c, err := NewClient(db.Pool, ClientConfig{Schema: db.Schema})
+	c, err := NewClient(db.Pool, dbtest.WithMargins(ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	acme := c.ForTenant("acme")
 	woken := 0
@@ -509,7 +510,7 @@ func offlineClient(t *testing.T) *Client {
 	pool, err := pgxpool.New(t.Context(), "host="+t.TempDir())
 	require.NoError(t, err)
 	pool.Close()
-	c, err := NewClient(pool, ClientConfig{})
+	c, err := NewClient(pool, dbtest.WithMargins(ClientConfig{}))
 	require.NoError(t, err)
 	return c
 }
@@ -578,4 +579,24 @@ func TestOnlyTheApplicationsPrepareHookSeesEveryJob(t *testing.T) {
 	require.False(t, seesEveryJob(attach))
 	require.True(t, seesEveryJob(setHook, attach))
 	require.True(t, seesEveryJob(attach, setHook))
+}
+
+func TestWorkersAndRelaysInheritTheMarginsOfTheirClient(t *testing.T) {
+	t.Parallel()
+	pool, err := pgxpool.New(t.Context(), "postgres://127.0.0.1:1/unused")
+	require.NoError(t, err)
+	defer pool.Close()
+
+	var cfg ClientConfig
+	timing.SetMargins(&cfg, timing.Margins{Timeout: time.Minute})
+	client, err := NewClient(pool, cfg)
+	require.NoError(t, err)
+
+	publisher := PublisherFunc(func(context.Context, Event) error { return nil })
+	worker, err := NewWorker(pool, WorkerConfig{Client: client, Publisher: publisher})
+	require.NoError(t, err)
+
+	require.Equal(t, time.Minute, worker.store.Margin)
+	require.Equal(t, time.Minute, worker.engineConfig(pool, nil).Margin)
+	require.Equal(t, time.Minute, worker.relay.engineConfig(pool).Margin)
 }

@@ -21,7 +21,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/mask"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
@@ -159,7 +158,7 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		Tenant:    tenant,
 		User:      user,
 		MaxJobs:   maxCopySearch,
-		Within:    copySearchTime + timing.TestMargin,
+		Within:    copySearchTime + c.margins.Timeout,
 	})
 	if err != nil { // the erasure itself has succeeded
 		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))

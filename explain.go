@@ -302,7 +302,7 @@ func (c *Client) warn(ctx context.Context, action string, target diagnose.Target
 		reader.Tenant = list.Tenant
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.margins.Warning)
 	defer cancel()
 
 	found, err := reader.Warnings(ctx, target)

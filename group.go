@@ -221,7 +221,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 
 	// Skip this check in a caller's transaction, which may hold the pool's last connection.
 	if change == store.CancelGroup && tx == nil {
-		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
+		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.margins.Warning)
 		defer cancel()
 
 		if warning := match.CancelWarning(checkCtx, c.store, c.pool); warning != "" {

@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/store"
@@ -287,7 +286,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	}
 
 	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, defaultHealthTimeout+timing.TestMargin))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, defaultHealthTimeout+c.margins.Timeout))
 	defer cancel()
 
 	// The report is valid even with an error: it names the checks that did not complete.

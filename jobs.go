@@ -14,7 +14,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/mask"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -61,7 +60,7 @@ func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*
 		missing[call.Request] = true
 	}
 
-	err := c.servers.Do(ctx, readTimeout+timing.TestMargin, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := c.servers.Do(ctx, readTimeout+c.margins.Timeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		// Rows are valid even if their read-only transaction then fails to end.
 		ids := slices.Collect(maps.Keys(missing))
 		rows, err := c.store.Jobs(ctx, from.Pool, nil, ids...)

@@ -159,7 +159,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 		return nil, invalid("Topics", err.Error())
 	}
 
-	s := newStore(cfg.Schema)
+	s := newStore(cfg.Schema, marginsOf(&cfg, cfg.Client))
 	s.DetailedEvents = cfg.EventDetails
 
 	r := &Relay{
@@ -441,6 +441,7 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Lease:           r.cfg.Lease,
 		SampleInterval:  r.cfg.SampleInterval,
 		ShutdownTimeout: r.cfg.ShutdownTimeout,
+		Margin:          marginsOf(&r.cfg, r.cfg.Client).Timeout,
 		Retention:       r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,
 		MaxAttempts:     r.cfg.MaxAttempts,

@@ -117,7 +117,7 @@ func (c lostClaim) byTheRule() (Status, string) {
 func TestRecoveryMatchesRetryPolicy(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := NewClient(db.Pool, ClientConfig{Schema: db.Schema})
+	client, err := NewClient(db.Pool, dbtest.WithMargins(ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	cases := make(map[uuid.UUID]lostClaim)
 	for i := range 32 {

@@ -18,7 +18,7 @@ func BenchmarkScheduleTx(b *testing.B) {
 	for _, tenant := range []string{"", "acme"} {
 		b.Run("tenant="+tenant, func(b *testing.B) {
 			db, ctx := dbtest.New(b), b.Context()
-			client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+			client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 			require.NoError(b, err)
 			if tenant != "" {
 				client = client.ForTenant(tenant)

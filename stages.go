@@ -195,15 +195,16 @@ func (cc coreClient) ForTenant(tenant string) core.Client {
 	return coreClient{client: cc.client.ForTenant(tenant)}
 }
 
-func (cc coreClient) Tenant() *string       { return cc.client.tenant }
-func (cc coreClient) Store() *store.Store   { return cc.client.store }
-func (cc coreClient) Pool() *pgxpool.Pool   { return cc.client.pool }
-func (cc coreClient) Log() *slog.Logger     { return cc.client.log }
-func (cc coreClient) HasPoolHook() bool     { return cc.client.hasPoolHook }
-func (cc coreClient) ReportEvents() bool    { return cc.client.cfg.ReportEvents }
-func (cc coreClient) AlwaysShares() bool    { return testmode.Get(&cc.client.cfg).AlwaysShare }
-func (cc coreClient) Users() core.Users     { return cc.client.users.Get() }
-func (cc coreClient) SetUsers(u core.Users) { cc.client.users.Set(u) }
+func (cc coreClient) Tenant() *string         { return cc.client.tenant }
+func (cc coreClient) Store() *store.Store     { return cc.client.store }
+func (cc coreClient) Pool() *pgxpool.Pool     { return cc.client.pool }
+func (cc coreClient) Log() *slog.Logger       { return cc.client.log }
+func (cc coreClient) HasPoolHook() bool       { return cc.client.hasPoolHook }
+func (cc coreClient) ReportEvents() bool      { return cc.client.cfg.ReportEvents }
+func (cc coreClient) Margins() timing.Margins { return cc.client.margins }
+func (cc coreClient) AlwaysShares() bool      { return testmode.Get(&cc.client.cfg).AlwaysShare }
+func (cc coreClient) Users() core.Users       { return cc.client.users.Get() }
+func (cc coreClient) SetUsers(u core.Users)   { cc.client.users.Set(u) }
 
 func (cc coreClient) SampleTemplates(category, user string) core.Templates {
 	if find := cc.client.stages.SampleTemplates; find != nil {
@@ -233,7 +234,7 @@ func (cc coreClient) Canonicals(recipient string) []string {
 }
 
 func (cc coreClient) ServedChannels(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+cc.client.margins.Warning)
 	defer cancel()
 	return cc.client.channels.Served(ctx, cc.client.store, cc.client.pool)
 }

@@ -302,7 +302,7 @@ type observedDB struct {
 func newObservedDB(t *testing.T) observedDB {
 	db := observedDB{DB: dbtest.New(t), t: t}
 	var err error
-	db.client, err = NewClient(db.Pool, ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	db.client, err = NewClient(db.Pool, dbtest.WithMargins(ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)}))
 	require.NoError(t, err)
 	db.exec(`
 		create table @history (n serial, id uuid, status smallint);

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -97,7 +96,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 
 // deadRows reads DeadRows and SnapshotAge from the primary. The timeout is short because Stats is useful without them.
 func (c *Client) deadRows(ctx context.Context) (rows, age int64) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second+timing.TestMargin)
+	ctx, cancel := context.WithTimeout(ctx, time.Second+c.margins.Timeout)
 	defer cancel()
 
 	rows, age, err := c.store.Dead(ctx, c.pool)

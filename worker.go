@@ -62,6 +62,7 @@ type Worker struct {
 	pool        *pgxpool.Pool
 	store       *store.Store
 	log         *slog.Logger
+	margins     timing.Margins
 	retry       engine.RetryPolicy
 	allowed     allowlist.Check
 	hooks       *resolve.Check                  // nil before Run
@@ -94,12 +95,14 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		return nil, err
 	}
 
+	margins := marginsOf(&cfg, cfg.Client)
 	w := &Worker{
-		cfg:   cfg,
-		pool:  pool,
-		store: newStore(cfg.Schema),
-		log:   cfg.Logger.With("workerId", cfg.ID),
-		retry: cfg.decide,
+		cfg:     cfg,
+		pool:    pool,
+		store:   newStore(cfg.Schema, margins),
+		margins: margins,
+		log:     cfg.Logger.With("workerId", cfg.ID),
+		retry:   cfg.decide,
 	}
 
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
@@ -345,7 +348,7 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	}
 	defer dbpool.Within(time.Second, events.Wait) // the drain records events too
 
-	stopRequestEvents := startRequestEvents(ctx, requests)
+	stopRequestEvents := w.startRequestEvents(ctx, requests)
 	defer stopRequestEvents()
 
 	stuck, unrecorded := e.Run(ctx)
@@ -390,7 +393,7 @@ func (w *Worker) requestEvents(cfg *engine.Config, notifyRelays func()) *mainten
 }
 
 // startRequestEvents runs task, which may be nil, until stop is called. stop also writes the events of the last deliveries.
-func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (stop func()) {
+func (w *Worker) startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (stop func()) {
 	if task == nil {
 		return func() {}
 	}
@@ -403,7 +406,7 @@ func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (s
 		cancelRun()
 		wg.Wait()
 
-		stepCtx, cancelStep := context.WithTimeout(context.WithoutCancel(ctx), time.Second+timing.TestMargin)
+		stepCtx, cancelStep := context.WithTimeout(context.WithoutCancel(ctx), time.Second+w.margins.Timeout)
 		defer cancelStep()
 		task.Step(stepCtx)
 	}
@@ -554,6 +557,7 @@ func (w *Worker) engineConfig(ownPool *pgxpool.Pool, notifyRelays func()) engine
 		Lease:            w.cfg.Lease,
 		RecoveryInterval: w.cfg.RecoveryInterval,
 		ShutdownTimeout:  w.cfg.ShutdownTimeout,
+		Margin:           w.margins.Timeout,
 		Retention:        w.cfg.Retention,
 		EventRetention:   w.cfg.EventRetention,
 		AuditRetention:   w.cfg.AuditRetention,

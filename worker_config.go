@@ -260,6 +260,14 @@ type WorkerConfig struct {
 
 type testOptions = testmode.Slot
 
+// marginsOf returns the margins of a worker or a relay. client may be nil.
+func marginsOf(cfg timing.HasMargins, client *Client) timing.Margins {
+	if client == nil {
+		return timing.MarginsOf(cfg)
+	}
+	return cmp.Or(timing.MarginsOf(cfg), client.margins)
+}
+
 // DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
 // affects only speed, and requires PostgreSQL's own heap storage.
 type DatabaseHints string
@@ -299,6 +307,7 @@ func (cfg *WorkerConfig) relayConfig(field string, relayCfg RelayConfig) (RelayC
 	relayCfg.PollOnly = true // the worker listens for both
 	relayCfg.clock = cfg.clock
 	relayCfg.ShutdownTimeout = cmp.Or(relayCfg.ShutdownTimeout, cfg.ShutdownTimeout)
+	timing.SetMargins(&relayCfg, marginsOf(cfg, cfg.Client))
 	return relayCfg, nil
 }
 

@@ -59,7 +59,7 @@ func newBundle(t *testing.T) *bundle {
 	t.Helper()
 	b := &bundle{DB: dbtest.New(t), t: t}
 	var err error
-	b.client, err = notifyq.NewClient(b.Pool, notifyq.ClientConfig{Schema: b.Schema, Logger: b.logger()})
+	b.client, err = notifyq.NewClient(b.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: b.Schema, Logger: b.logger()}))
 	require.NoError(t, err)
 	return b
 }

@@ -66,7 +66,7 @@ func TestRelayedEventIsTheSameOnEveryAttempt(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(publisher.CloseIdleConnections)
 	logger := slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: logger})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: logger}))
 	require.NoError(t, err)
 	_, err = client.Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Recipient: "u", Channel: notifyq.ChannelSMS, Payload: []byte(`{"b":1.0,"a":  "x","z":{"y":2,"x":1e2}}`),
@@ -136,7 +136,7 @@ func TestWebhooksAreSignedWithDatabaseTime(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(publisher.CloseIdleConnections)
 		logger := slog.New(slog.DiscardHandler)
-		client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: logger})
+		client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: logger}))
 		require.NoError(t, err)
 		require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 			_, err := client.PublishTx(t.Context(), tx, notifyq.Event{Topic: "order.paid", Body: []byte(`{}`)})

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -14,14 +15,21 @@ import (
 type backend struct {
 	client *notifyq.Client
 	core   core.Client
+	parts  partConfig
 }
 
-func newBackend(client *notifyq.Client) backend {
-	return backend{client: client, core: core.InterfaceOf(client)}
+func newBackend(client *notifyq.Client, log *slog.Logger) backend {
+	b := backend{client: client, core: core.InterfaceOf(client), parts: partConfig{log: log}}
+	if client != nil { // assets and refusals need no client
+		b.parts.margin = b.core.Margins().Timeout
+	}
+	return b
 }
 
 func (b backend) forTenant(tenant string) backend {
-	return backend{client: b.client.ForTenant(tenant), core: b.core.ForTenant(tenant)}
+	b.client = b.client.ForTenant(tenant)
+	b.core = b.core.ForTenant(tenant)
+	return b
 }
 
 func (b backend) recentReports(ctx context.Context) (reports store.RecentReports, err error) {

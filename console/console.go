@@ -31,7 +31,6 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -101,13 +100,13 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	}
 
 	o.Logger = guard.Logger(o.Logger)
-	b := newBackend(client)
+	b := newBackend(client, o.Logger)
 	s := &site{
 		backend:          b,
 		options:          o,
 		pages:            parsePages(),
 		mux:              http.NewServeMux(),
-		shared:           newSharedCache(b, o.Logger),
+		shared:           newSharedCache(b),
 		onlyDefaultUsers: core.Of(&o).OnlyDefaultUsers,
 	}
 
@@ -315,7 +314,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		}
 
 		s.warnIfUnrestricted(r.Context(), viewer)
-		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout+timing.TestMargin)
+		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout+s.parts.margin)
 		defer cancel()
 
 		req := &request{site: s, w: w, viewer: viewer, backend: s.backend}

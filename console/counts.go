@@ -2,12 +2,10 @@ package console
 
 import (
 	"context"
-	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // countsWait is how long a page waits for new counts before it shows the previous ones.
@@ -17,7 +15,7 @@ const countsWait = 500 * time.Millisecond
 // have failed.
 type countsCache struct {
 	query func(ctx context.Context) (notifyq.Stats, error)
-	log   *slog.Logger
+	cfg   partConfig
 
 	mu         sync.Mutex
 	last       part[notifyq.Stats]
@@ -25,8 +23,8 @@ type countsCache struct {
 	refreshing chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
-func newCountsCache(query func(ctx context.Context) (notifyq.Stats, error), log *slog.Logger) *countsCache {
-	return &countsCache{query: query, log: log, last: part[notifyq.Stats]{Unavailable: true}}
+func newCountsCache(query func(ctx context.Context) (notifyq.Stats, error), cfg partConfig) *countsCache {
+	return &countsCache{query: query, cfg: cfg, last: part[notifyq.Stats]{Unavailable: true}}
 }
 
 // latest returns the most recent successful counts, and starts a refresh if they have expired.
@@ -43,7 +41,7 @@ func (c *countsCache) latest(ctx context.Context) part[notifyq.Stats] {
 	if refreshing != nil {
 		select {
 		case <-refreshing:
-		case <-time.After(countsWait + timing.TestMargin):
+		case <-time.After(countsWait + c.cfg.margin):
 		}
 	}
 
@@ -55,7 +53,7 @@ func (c *countsCache) latest(ctx context.Context) part[notifyq.Stats] {
 
 func (c *countsCache) refresh(ctx context.Context) {
 	started := time.Now()
-	counted := loadInBackground(ctx, c.log, c.query)
+	counted := loadInBackground(ctx, c.cfg, c.query)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

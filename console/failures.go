@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"net/http"
 	"time"
 
@@ -61,14 +60,14 @@ func (s *site) serveFailures(req *request) error {
 // latestFailures uses the cache unless the viewer is limited to one tenant.
 func (s *site) latestFailures(req *request) part[notifyq.Failures] {
 	if req.viewer.Tenant != nil {
-		return loadFailures(req.ctx(), req.client, s.options.Logger)
+		return req.loadFailures(req.ctx())
 	}
 	return req.cache().failures.latest(req.ctx())
 }
 
-func loadFailures(ctx context.Context, client *notifyq.Client, log *slog.Logger) part[notifyq.Failures] {
-	return loadOne(ctx, log, func(ctx context.Context) (notifyq.Failures, error) {
-		return client.Failures(ctx, notifyq.FailuresParams{})
+func (b backend) loadFailures(ctx context.Context) part[notifyq.Failures] {
+	return loadOne(ctx, b.parts, func(ctx context.Context) (notifyq.Failures, error) {
+		return b.client.Failures(ctx, notifyq.FailuresParams{})
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -28,13 +29,13 @@ func (b *browser) refused(tenant string, n int) (ids []uuid.UUID) {
 		require.NoError(b.t, err)
 		ids = append(ids, made.ID)
 	}
-	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.db.Pool, notifyq.WorkerConfig{
+	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: b.db.Schema, Client: b.client, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {
 			Provider: notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 				return notifyq.Receipt{}, notifyq.Permanent(fmt.Errorf("550 5.1.1 <%s>: unknown", d.Recipient))
 			}),
 		}},
-	}))
+	})))
 	return ids
 }
 

@@ -114,7 +114,7 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 		key.Tenant = store.AllTenants
 	}
 
-	return loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (store.Cancellations, error) {
+	return loadOne(req.ctx(), req.parts, func(ctx context.Context) (store.Cancellations, error) {
 		counts, err := req.core.Store().GroupCancellations(ctx, req.core.Pool(), key)
 		return counts, req.core.DatabaseError("group cancellations", err)
 	})
@@ -130,10 +130,10 @@ func (s *site) listGroups(req *request, page *groupPage) {
 
 	page.Browse = params.Prefix != "" || params.Cursor != "" || query.Get("tenant") != ""
 	if !page.Browse {
-		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
+		page.Recent = loadOne(req.ctx(), req.parts, req.recentGroups)
 	}
 
-	page.Listed = loadOne(req.ctx(), s.options.Logger, func(ctx context.Context) ([]notifyq.GroupSummary, error) {
+	page.Listed = loadOne(req.ctx(), req.parts, func(ctx context.Context) ([]notifyq.GroupSummary, error) {
 		groups, next, err := req.client.ListGroups(ctx, params)
 		if isInvalid(err) { // no group has such a name
 			return nil, nil

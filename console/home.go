@@ -62,7 +62,7 @@ func (s *site) serveHome(req *request) error {
 	case page.down:
 		status = http.StatusServiceUnavailable
 	case req.viewer.Tenant != nil:
-		loads := newLoader(s.options.Logger)
+		loads := newLoader(req.parts)
 		startLoad(req.ctx(), loads, &page.Stats, req.client.Stats)
 		startLoad(req.ctx(), loads, &page.Reports, req.recentReports)
 		startLoad(req.ctx(), loads, &page.Cancellations, req.cancellations)

@@ -272,7 +272,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		page.maskPersonalData()
 	}
 
-	page.Timeline = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]timelineEntry, error) {
+	page.Timeline = loadOne(req.ctx(), req.parts, func(ctx context.Context) ([]timelineEntry, error) {
 		return req.timeline(ctx, job, revealed != nil)
 	})
 

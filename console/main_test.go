@@ -46,7 +46,7 @@ func open(t *testing.T, o console.Options) *browser {
 	b := &browser{t: t, db: dbtest.New(t)}
 	silent := slog.New(slog.DiscardHandler)
 	var err error
-	b.client, err = notifyq.NewClient(b.db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: b.db.Schema, Logger: silent})
+	b.client, err = notifyq.NewClient(b.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: b.db.Schema, Logger: silent}))
 	require.NoError(t, err)
 	if o.Viewer == nil {
 		o.Viewer = operator
@@ -139,7 +139,7 @@ func (b *browser) deliver(response error) {
 	provider := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{ProviderID: "msg-1", Warning: "cc carl@example.com was refused"}, response
 	})
-	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.db.Pool, notifyq.WorkerConfig{
+	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: b.db.Schema, Client: b.client, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
-	}))
+	})))
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
@@ -39,7 +40,7 @@ func (b *browser) withTemplates(html string) *templatedApp {
 	require.NoError(t, err)
 	cfg := notifyq.ClientConfig{Schema: b.db.Schema, Logger: slog.New(slog.DiscardHandler)}
 	set.Attach(&cfg)
-	a.client, err = notifyq.NewClient(b.db.Pool, cfg)
+	a.client, err = notifyq.NewClient(b.db.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	a.users, err = users.New(b.db.Pool, a.client, users.Config{Templates: set, URL: "https://app.example"})
 	require.NoError(t, err)
@@ -67,7 +68,7 @@ func (a *templatedApp) work() []notifyq.Delivery {
 	cfg := notifyq.WorkerConfig{Schema: a.db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": {Provider: p}, "SMS": {Provider: p}}}
 	a.users.Attach(&cfg)
 	require.NoError(a.t, notifyqtest.Advance(a.t.Context(), a.db.Pool, a.db.Schema, 2*time.Hour))
-	require.NoError(a.t, notifyqtest.RunDue(a.t.Context(), a.db.Pool, cfg))
+	require.NoError(a.t, notifyqtest.RunDue(a.t.Context(), a.db.Pool, dbtest.WithMargins(cfg)))
 	return p.Deliveries()
 }
 
@@ -136,10 +137,10 @@ func TestATenantsViewerSeesNoWrittenReason(t *testing.T) {
 	t.Parallel()
 	b := open(t, acmeViewer(false))
 	job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "acme"})
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.db.Pool, notifyq.WorkerConfig{
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: b.db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": {Provider: &notifyqtest.Provider{}}},
 		Prepare: func(context.Context, *notifyq.Delivery) error { return notifyq.Skip("suspected fraud") },
-	}))
+	})))
 	for _, page := range []string{b.get("activity"), b.get("jobs/" + job.ID.String())} {
 		require.Contains(t, page, "Cancelled on request")
 		require.NotContains(t, page, "fraud")

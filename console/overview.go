@@ -8,7 +8,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -35,16 +34,16 @@ func checkHealth(ctx context.Context, client *notifyq.Client, log *slog.Logger) 
 	return o
 }
 
-func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger) *overview {
-	o := checkHealth(ctx, client, log)
+func (b backend) loadOverview(ctx context.Context) *overview {
+	o := checkHealth(ctx, b.client, b.parts.log)
 	if o.down {
 		return o
 	}
 
-	loads := newLoader(log)
-	startLoad(ctx, loads, &o.Holds, client.Holds)
-	startLoad(ctx, loads, &o.Workers, client.Workers)
-	startLoad(ctx, loads, &o.Endpoints, client.Endpoints)
+	loads := newLoader(b.parts)
+	startLoad(ctx, loads, &o.Holds, b.client.Holds)
+	startLoad(ctx, loads, &o.Workers, b.client.Workers)
+	startLoad(ctx, loads, &o.Endpoints, b.client.Endpoints)
 	loads.wait()
 	return o
 }
@@ -60,40 +59,37 @@ func (req *request) overview() *overview {
 // cache returns the data that operators share. If the pool's hook may select what a request sees, each request loads its own.
 func (req *request) cache() *sharedCache {
 	if req.core.HasPoolHook() {
-		return newSharedCache(req.backend, req.options.Logger)
+		return newSharedCache(req.backend)
 	}
 	return req.shared
 }
 
 // sharedCache caches the data that is the same for all operators, because many of them reload it during an incident.
 type sharedCache struct {
-	overview      cached[*overview]
-	failures      cached[part[notifyq.Failures]]
+	overview      *cached[*overview]
+	failures      *cached[part[notifyq.Failures]]
 	outcomes      map[timeRange]*cached[part[[]notifyq.Outcomes]]
 	counts        *countsCache
-	reports       cached[part[store.RecentReports]]
-	cancellations cached[part[store.Cancellations]]
+	reports       *cached[part[store.RecentReports]]
+	cancellations *cached[part[store.Cancellations]]
 }
 
-func newSharedCache(b backend, log *slog.Logger) *sharedCache {
-	s := &sharedCache{counts: newCountsCache(b.client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
-	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, b.client, log) }
-	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, b.client, log) }
-	s.reports.load = func(ctx context.Context) part[store.RecentReports] {
-		return loadOne(ctx, log, b.recentReports)
-	}
-
-	s.cancellations.load = func(ctx context.Context) part[store.Cancellations] {
-		return loadOne(ctx, log, b.cancellations)
+func newSharedCache(b backend) *sharedCache {
+	maxAge := overviewAge + b.parts.margin
+	s := &sharedCache{
+		overview:      newCached(maxAge, b.loadOverview),
+		failures:      newCached(maxAge, b.loadFailures),
+		outcomes:      map[timeRange]*cached[part[[]notifyq.Outcomes]]{},
+		counts:        newCountsCache(b.client.Stats, b.parts),
+		reports:       newCachedPart(maxAge, b.parts, b.recentReports),
+		cancellations: newCachedPart(maxAge, b.parts, b.cancellations),
 	}
 
 	for _, period := range timeRanges {
 		query := func(ctx context.Context) ([]notifyq.Outcomes, error) {
 			return b.client.Outcomes(ctx, notifyq.OutcomesParams{Since: period.start(time.Now()), Step: period.step})
 		}
-		s.outcomes[period] = &cached[part[[]notifyq.Outcomes]]{
-			load: func(ctx context.Context) part[[]notifyq.Outcomes] { return loadOne(ctx, log, query) },
-		}
+		s.outcomes[period] = newCachedPart(maxAge, b.parts, query)
 	}
 	return s
 }
@@ -107,17 +103,26 @@ func (s *sharedCache) invalidate() {
 	s.cancellations.invalidate()
 }
 
-// cached holds a value for overviewAge. Concurrent callers share one load.
+// cached holds a value for maxAge. Concurrent callers share one load.
 type cached[T any] struct {
 	load    func(ctx context.Context) T
+	maxAge  time.Duration
 	mu      sync.Mutex
 	started time.Time
 	last    func() T
 }
 
+func newCached[T any](maxAge time.Duration, load func(context.Context) T) *cached[T] {
+	return &cached[T]{load: load, maxAge: maxAge}
+}
+
+func newCachedPart[T any](maxAge time.Duration, cfg partConfig, query func(context.Context) (T, error)) *cached[part[T]] {
+	return newCached(maxAge, func(ctx context.Context) part[T] { return loadOne(ctx, cfg, query) })
+}
+
 func (c *cached[T]) latest(ctx context.Context) T {
 	c.mu.Lock()
-	if c.last == nil || time.Since(c.started) >= overviewAge+timing.TestMargin {
+	if c.last == nil || time.Since(c.started) >= c.maxAge {
 		c.started = time.Now()
 		c.last = sync.OnceValue(func() T { return c.load(context.WithoutCancel(ctx)) }) // outlives the request that started it
 	}

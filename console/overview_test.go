@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
@@ -33,15 +33,15 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 		pool, err := pgxpool.NewWithConfig(t.Context(), config)
 		require.NoError(t, err)
 		defer pool.Close()
-		client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+		client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{}))
 		require.NoError(t, err)
 
 		// The requests run in sequence, because the fake clock cannot advance while one waits on sync.Once.
-		o, start := newSharedCache(newBackend(client), slog.New(slog.DiscardHandler)), time.Now()
+		o, start := newSharedCache(newBackend(client, slog.New(slog.DiscardHandler))), time.Now()
 		for range 5 {
 			require.Equal(t, "Unknown", o.overview.latest(t.Context()).Level().Text)
 		}
-		require.Equal(t, 3*time.Second+timing.TestMargin, time.Since(start), "one health check")
+		require.Equal(t, 3*time.Second+dbtest.Margins().Timeout, time.Since(start), "one health check")
 	})
 }
 
@@ -51,7 +51,7 @@ func TestPageLimitsConcurrentQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var started atomic.Int32
 		release := make(chan struct{})
-		parts, g := make([]part[int], 10), newLoader(slog.Default())
+		parts, g := make([]part[int], 10), newLoader(partConfig{log: slog.Default()})
 		for i := range parts {
 			startLoad(t.Context(), g, &parts[i], func(context.Context) (int, error) {
 				started.Add(1)
@@ -72,14 +72,14 @@ func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	var logged bytes.Buffer
-	log := slog.New(slog.NewTextHandler(&logged, nil))
+	cfg := partConfig{log: slog.New(slog.NewTextHandler(&logged, nil)), margin: dbtest.Margins().Timeout}
 	query := func(context.Context) (notifyq.Stats, error) { panic("canary") }
 	var p part[notifyq.Stats]
-	g := newLoader(log)
+	g := newLoader(cfg)
 	startLoad(t.Context(), g, &p, query)
 	g.wait()
 	require.True(t, p.Unavailable)
-	synctest.Test(t, func(t *testing.T) { require.True(t, newCountsCache(query, log).latest(t.Context()).Unavailable) })
+	synctest.Test(t, func(t *testing.T) { require.True(t, newCountsCache(query, cfg).latest(t.Context()).Unavailable) })
 	require.Equal(t, 2, strings.Count(logged.String(), "panic.recovered"))
 	require.NotContains(t, logged.String(), "canary")
 }
@@ -89,7 +89,7 @@ func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var failure error
-		c := newCountsCache(func(context.Context) (notifyq.Stats, error) { return notifyq.Stats{}, failure }, slog.Default())
+		c := newCountsCache(func(context.Context) (notifyq.Stats, error) { return notifyq.Stats{}, failure }, partConfig{log: slog.Default()})
 		for _, step := range []struct {
 			err error
 			age time.Duration

@@ -10,7 +10,6 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // part holds the data for one section of a page. If its query fails or times out, Unavailable is set and the page
@@ -21,6 +20,12 @@ type part[T any] struct {
 
 	// At is when the data was current, allowing for replication lag. It is zero if the lag is unknown.
 	At time.Time
+}
+
+// partConfig says how parts are loaded.
+type partConfig struct {
+	log    *slog.Logger
+	margin time.Duration // 0 except in tests; see timing.Margins
 }
 
 // readPart runs a query and records the age of its result.
@@ -36,18 +41,18 @@ func readPart[T any](ctx context.Context, query func(ctx context.Context) (T, er
 }
 
 // loadOne reads an optional part within partTimeout.
-func loadOne[T any](ctx context.Context, log *slog.Logger, query func(ctx context.Context) (T, error)) part[T] {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout+timing.TestMargin)
+func loadOne[T any](ctx context.Context, cfg partConfig, query func(ctx context.Context) (T, error)) part[T] {
+	ctx, cancel := context.WithTimeout(ctx, partTimeout+cfg.margin)
 	defer cancel()
 	p, err := readPart(ctx, query)
-	logMissing(log, err)
+	logMissing(cfg.log, err)
 	return p
 }
 
 // loadInBackground is loadOne for the console's own goroutines, where net/http does not recover from a panic.
-func loadInBackground[T any](ctx context.Context, log *slog.Logger, query func(ctx context.Context) (T, error)) part[T] {
+func loadInBackground[T any](ctx context.Context, cfg partConfig, query func(ctx context.Context) (T, error)) part[T] {
 	p := part[T]{Unavailable: true}
-	guard.Run(log, "console", func() { p = loadOne(ctx, log, query) })
+	guard.Run(cfg.log, "console", func() { p = loadOne(ctx, cfg, query) })
 	return p
 }
 
@@ -62,19 +67,19 @@ const maxConcurrentLoads = 3
 
 // loader loads several parts concurrently.
 type loader struct {
-	log   *slog.Logger
+	cfg   partConfig
 	slots chan struct{}
 	group sync.WaitGroup
 }
 
-func newLoader(log *slog.Logger) *loader {
-	return &loader{log: log, slots: make(chan struct{}, maxConcurrentLoads)}
+func newLoader(cfg partConfig) *loader {
+	return &loader{cfg: cfg, slots: make(chan struct{}, maxConcurrentLoads)}
 }
 
 // startLoad starts loading a part. Waiting for a slot counts toward its timeout.
 func startLoad[T any](ctx context.Context, loads *loader, into *part[T], query func(ctx context.Context) (T, error)) {
 	loads.group.Go(func() {
-		*into = loadInBackground(ctx, loads.log, func(ctx context.Context) (T, error) {
+		*into = loadInBackground(ctx, loads.cfg, func(ctx context.Context) (T, error) {
 			loads.slots <- struct{}{}
 			defer func() { <-loads.slots }()
 			return query(ctx)

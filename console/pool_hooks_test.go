@@ -35,7 +35,7 @@ func TestRequestsShareNoDataIfThePoolHasAnAcquireHook(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 	silent := slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, Logger: silent})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: silent}))
 	require.NoError(t, err)
 	require.NoError(t, client.PauseChannel(t.Context(), "canary", notifyq.Operation{Actor: "ann"}))
 	_, err = db.Pool.Exec(t.Context(), `do $$ declare name text; begin

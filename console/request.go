@@ -108,7 +108,7 @@ func (req *request) render(status int, page, title string, data any) {
 }
 
 func (req *request) loadTagger() tagger {
-	return loadOne(req.ctx(), req.options.Logger, req.client.RecipientTagger)
+	return loadOne(req.ctx(), req.parts, req.client.RecipientTagger)
 }
 
 // notices holds the confirmation messages. URLs carry only the key, so a crafted link cannot inject text.

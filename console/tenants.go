@@ -10,7 +10,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -120,7 +119,7 @@ func (req *request) showTenant(name string, form limitsForm) error {
 	}
 
 	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
-	err = page.loadUsage(req.ctx(), req.client)
+	err = page.loadUsage(req.ctx(), req.backend)
 	logMissing(req.options.Logger, err)
 	page.NoUsage = err != nil
 	page.Summary = req.tenantSummary(name)
@@ -134,15 +133,15 @@ func (req *request) showTenant(name string, form limitsForm) error {
 }
 
 // loadUsage reads the usage of this month and the last.
-func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout+timing.TestMargin)
+func (p *tenantPage) loadUsage(ctx context.Context, b backend) error {
+	ctx, cancel := context.WithTimeout(ctx, partTimeout+b.parts.margin)
 	defer cancel()
 
 	today := time.Now().UTC().Truncate(24 * time.Hour)
 	month := today.AddDate(0, 0, 1-today.Day())
 	params := notifyq.UsageParams{Tenant: p.Limits.Tenant, From: month.AddDate(0, -1, 0)}
 	for {
-		page, err := client.Usage(ctx, params)
+		page, err := b.client.Usage(ctx, params)
 		if err != nil {
 			return err
 		}
@@ -296,7 +295,7 @@ func (req *request) listTenants() error {
 }
 
 func (req *request) tenantSummary(name string) part[[]notifyq.TenantSummary] {
-	return loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]notifyq.TenantSummary, error) {
+	return loadOne(req.ctx(), req.parts, func(ctx context.Context) ([]notifyq.TenantSummary, error) {
 		found, _, err := req.client.Tenants(ctx, notifyq.TenantParams{Tenant: name})
 		return found, err
 	})

@@ -140,7 +140,7 @@ func BenchmarkUserPageAmongAMillion(b *testing.B) {
 	db, ctx := dbtest.New(b), b.Context()
 	_, err := db.Pool.Exec(ctx, strings.ReplaceAll(millionUsersSQL, "@", db.Schema+"."))
 	require.NoError(b, err)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(b, err)
 	people, err := users.New(db.Pool, client, users.Config{})
 	require.NoError(b, err)

@@ -54,7 +54,7 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 
 	var waits part[map[uuid.UUID]diagnose.Wait]
 	if len(unfinished) > 0 {
-		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
+		waits = loadOne(req.ctx(), req.parts, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
 			reader := diagnose.Reader{
 				Store:  req.core.Store(),
 				Pool:   req.core.Pool(),

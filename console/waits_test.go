@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -106,9 +107,9 @@ func TestListsDoNotBlameTheChannelOfAFallbackThatWaitsForItsPrimary(t *testing.T
 	})
 	done := make(chan error)
 	go func() {
-		done <- notifyqtest.RunDue(t.Context(), b.db.Pool, notifyq.WorkerConfig{
+		done <- notifyqtest.RunDue(t.Context(), b.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 			Schema: b.db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": {Provider: provider}},
-		})
+		}))
 	}()
 	defer func() {
 		close(release)

@@ -27,7 +27,7 @@ func TestProxyWithoutABackendIsAnOutage(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(pool.Close)
 
-		client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema})
+		client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 		require.NoError(t, err)
 		receiver, err := NewReceiver(client, Config{MaxAge: time.Hour})
 		require.NoError(t, err)

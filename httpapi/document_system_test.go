@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/users"
@@ -60,15 +61,15 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	ctx, hooks := t.Context(), webhooktest.Config()
 	hooks.Sender = tenant
 	quiet := slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, RestoreEvents: true, Logger: quiet})
+	client, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, RestoreEvents: true, Logger: quiet}))
 	require.NoError(t, err)
 	endpoints := client.ForTenant("acme").WebhookEndpoints()
 	_, _, err = endpoints.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test"}, notifyq.Operation{})
 	require.NoError(t, err)
-	worker, err := notifyq.NewWorker(s.db.Pool, notifyq.WorkerConfig{
+	worker, err := notifyq.NewWorker(s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: s.db.Schema, Client: client, Publisher: operator, TenantWebhooks: hooks, RequestEvents: true, PollInterval: 50 * time.Millisecond,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}}, Logger: quiet,
-	})
+	}))
 	require.NoError(t, err)
 	ended := make(chan error, 1)
 	go func() { ended <- worker.Run(ctx) }()

@@ -25,7 +25,7 @@ func embed(t *testing.T) *server {
 	t.Helper()
 	s := &server{db: dbtest.New(t), logs: &logs{}}
 	var err error
-	s.client, err = notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema})
+	s.client, err = notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema}))
 	require.NoError(t, err)
 	users := map[string]httpapi.Identity{
 		"admin":      {Actor: "admin", AllTenants: true, Scopes: everyScope},

@@ -15,7 +15,6 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -105,15 +104,17 @@ func New(cfg Config) (http.Handler, error) {
 }
 
 func newAPI(cfg Config) *apiHandler {
+	internals := core.InterfaceOf(cfg.Client)
+
 	cfg.Channels = slices.Clone(cfg.Channels)
-	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout+timing.TestMargin)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout+internals.Margins().Timeout)
 	cfg.MaxMemoryBytes = cmp.Or(cfg.MaxMemoryBytes, defaultMaxMemoryBytes)
 	cfg.MaxRequests = cmp.Or(cfg.MaxRequests, defaultMaxRequests)
 	cfg.PoolSize = cmp.Or(cfg.PoolSize, defaultPoolSize)
 
 	a := &apiHandler{
 		cfg:    cfg,
-		core:   core.InterfaceOf(cfg.Client),
+		core:   internals,
 		mux:    http.NewServeMux(),
 		quotas: newQuotas(&cfg),
 	}

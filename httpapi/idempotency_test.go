@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
@@ -63,9 +64,9 @@ func TestSameRequestIsReplayedUnderOtherSettings(t *testing.T) {
 	before := serve(t, nil)
 	after := serveOn(t, before.db, func(c *standalone.Config) {
 		var err error
-		c.Client, err = notifyq.NewClient(before.db.Pool, notifyq.ClientConfig{
+		c.Client, err = notifyq.NewClient(before.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{
 			Schema: before.db.Schema, MaxAttempts: 9, OnAmbiguous: notifyq.AmbiguousPark,
-		})
+		}))
 		require.NoError(t, err)
 	})
 	for key, servers := range map[string][2]*server{`"old first"`: {before, after}, `"new first"`: {after, before}} {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -60,9 +61,9 @@ func (byName) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, e
 // deliver runs all due jobs to completion.
 func (s *server) deliver(t *testing.T) {
 	t.Helper()
-	require.NoError(t, notifyqtest.RunDue(t.Context(), s.db.Pool, notifyq.WorkerConfig{
+	require.NoError(t, notifyqtest.RunDue(t.Context(), s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: s.db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}},
-	}))
+	})))
 }
 
 func (s *server) made(t *testing.T, key, recipient string, more ...string) string {

@@ -33,9 +33,9 @@ func checkAddress(recipient string) (string, error) {
 func serveWithAddressCheck(t *testing.T) *server {
 	t.Helper()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: db.Schema, Recipients: map[notifyq.Channel]func(string) (string, error){"EMAIL": checkAddress},
-	})
+	}))
 	require.NoError(t, err)
 	return serveOn(t, db, func(c *standalone.Config) { c.Client = client })
 }

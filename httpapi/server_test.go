@@ -63,7 +63,7 @@ func serveOn(t *testing.T, db *dbtest.DB, change func(*standalone.Config)) *serv
 	s := &server{db: db, logs: &logs{}}
 	logger := slog.New(slog.NewJSONHandler(s.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	var err error
-	s.client, err = notifyq.NewClient(db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: logger})
+	s.client, err = notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: logger}))
 	require.NoError(t, err)
 	cfg := standalone.Config{Docs: true, Config: httpapi.Config{
 		Client: s.client, Logger: logger,

@@ -25,9 +25,9 @@ func TestSystemSlowValidationIsNotBlamedOnTheDatabase(t *testing.T) {
 	t.Parallel()
 	const timeout = time.Second
 	db := dbtest.New(t)
-	slow, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Payloads: map[notifyq.Channel]func(json.RawMessage) error{
+	slow, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Payloads: map[notifyq.Channel]func(json.RawMessage) error{
 		notifyq.ChannelEmail: func(json.RawMessage) error { time.Sleep(timeout + timeout/4); return nil },
-	}})
+	}}))
 	require.NoError(t, err)
 	id, err := slow.StoreContent(t.Context(), "news")
 	require.NoError(t, err)
@@ -90,7 +90,7 @@ func TestSystemHealthTimeoutIsCriticalAlthoughTheDatabaseResponds(t *testing.T) 
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	s := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout = client, time.Second })
 	stalled.on.Store(true)

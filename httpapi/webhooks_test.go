@@ -86,7 +86,7 @@ func TestCreatingAWebhookEndpointNeedsEncryptionKeys(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	s := serveOn(t, db, func(c *standalone.Config) { c.Client = client })
 	s.post(t, hooksPath, crmHook).requireProblem(t, http.StatusConflict, "not_configured")

@@ -60,7 +60,7 @@ func TestCitusClusterCreatesADistributedSchema(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	pool, name := clusterSchema(t)
-	_, err := migrate.Up(t.Context(), withSetting(t, pool, "citus.enable_schema_based_sharding", "on"), migrate.Options{Schema: name, GrantTo: name})
+	_, err := migrate.QuickUp(t.Context(), withSetting(t, pool, "citus.enable_schema_based_sharding", "on"), migrate.Options{Schema: name, GrantTo: name})
 	require.NoError(t, err)
 	requireDistributed(t, pool, name)
 }
@@ -69,7 +69,7 @@ func TestCitusClusterDistributesAMigratedSchema(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	pool, name := clusterSchema(t)
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: name, GrantTo: name})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{Schema: name, GrantTo: name})
 	require.NoError(t, err)
 	exec(t, pool, "select citus_schema_distribute('%s')", name)
 	requireDistributed(t, pool, name)
@@ -86,7 +86,7 @@ func TestCitusClusterUpgradesADistributedSchema(t *testing.T) {
 	exec(t, pool, "select %s.schedule('old', 'ann@example.com', 'EMAIL', '{}')", name)
 	for range 2 { // an interrupted migration repeats its steps
 		exec(t, pool, "update %s.schema_version set version = %d", name, released)
-		result, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: name})
+		result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{Schema: name})
 		require.NoError(t, err)
 		require.Equal(t, migrate.Result{From: released, To: schema.Version}, result)
 	}

@@ -23,7 +23,7 @@ func checkCitusUpgrades(t *testing.T, versions ...int) {
 		pool := atVersion(t, version)
 		exec(t, pool, `do $$ begin if current_setting('citus.version', true) is null then
 			execute format('alter database %%I set citus.version = ''none, but a test''''s''', current_database()); end if; end $$`)
-		result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+		result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 		require.NoError(t, err)
 		require.Equal(t, migrate.Result{From: version, To: schema.Version}, result)
 		require.Equal(t, want, text(t, pool, definitions), "from version %d", version)

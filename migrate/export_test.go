@@ -9,8 +9,12 @@ import (
 	"github.com/jackc/tern/v2/migrate"
 )
 
-// ShortenWaits must be called before any test starts.
-func ShortenWaits() { lockPause, progressEvery = 50*time.Millisecond, 100*time.Millisecond }
+// QuickUp is Up with short waits between tries and between progress messages.
+func QuickUp(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
+	opts.lockPause = 50 * time.Millisecond
+	opts.progressEvery = 100 * time.Millisecond
+	return Up(ctx, pool, opts)
+}
 
 // LockKey is for tests that hold the schema's lock.
 func LockKey(schemaName string) int64 { return lockKey(schemaName) }

@@ -136,7 +136,7 @@ func TestSQLMakesASchemaThatUpAndValidateAccept(t *testing.T) {
 	pool := open(t, url)
 	before := fingerprint(t, pool)
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: schema.Version, To: schema.Version}, result)
 	require.Equal(t, before, fingerprint(t, pool))

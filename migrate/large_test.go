@@ -49,7 +49,7 @@ func TestSystemLargeOutboxIsMigratedDuringWrites(t *testing.T) {
 	list := watch(ctx, pool, `select from notifyq.outbox_events where parked_at is not null and endpoint = 'receiver-1' order by id limit 100`)
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	started := time.Now()
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{Logger: log})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{Logger: log})
 	took := time.Since(started)
 	stop()
 	writes, lists := <-write, <-list

@@ -51,7 +51,7 @@ func TestWaitForPausedLockHolderTimesOut(t *testing.T) {
 	require.Zero(t, count(t, pool, "select count(*) from pg_namespace where nspname = 'notifyq'"))
 
 	// Another schema's migration has a lock of its own.
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: "another"})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{Schema: "another"})
 	require.NoError(t, err)
 }
 
@@ -73,7 +73,7 @@ func TestUpDoesNotBlockForeverWhenHostHoldsTernLock(t *testing.T) {
 	require.NoError(t, wait())
 
 	hold(t, pool, ternLock)
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{LockTimeout: time.Millisecond})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{LockTimeout: time.Millisecond})
 	require.NoError(t, err, "where nothing is to do no lock is needed")
 }
 
@@ -107,7 +107,7 @@ func TestSystemMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancelled := make(chan error, 1)
 	go func() {
-		_, err := migrate.Up(ctx, pool, migrate.Options{})
+		_, err := migrate.QuickUp(ctx, pool, migrate.Options{})
 		cancelled <- err
 	}()
 	waitUntil(t, "Up is inside a migration", func() bool { return count(t, pool, stuck) == 1 })
@@ -118,7 +118,7 @@ func TestSystemMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, state.Current)
 	terminate(t, pool, holder)
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: 0, To: schema.Version}, result)
 }

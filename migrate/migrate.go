@@ -14,6 +14,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,6 +54,10 @@ type Options struct {
 
 	// Logger records progress, lock waits, and warnings of a newer schema or of excess privileges. Nil disables logging.
 	Logger *slog.Logger
+
+	// Tests shorten these waits.
+	lockPause     time.Duration
+	progressEvery time.Duration
 }
 
 // Result holds the schema version before and after [Up]. The two are equal if no migration ran.
@@ -92,6 +97,9 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+
+	o.lockPause = cmp.Or(o.lockPause, lockPause)
+	o.progressEvery = cmp.Or(o.progressEvery, progressEvery)
 	return o, nil
 }
 

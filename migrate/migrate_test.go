@@ -18,7 +18,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	migrate.ShortenWaits()
 	dbtest.Main(m)
 }
 
@@ -39,7 +38,7 @@ func checkConcurrentMigrators(t *testing.T, rounds int) {
 			pool := open(t, url)
 			wg.Go(func() {
 				<-start
-				results[i], errs[i] = migrate.Up(t.Context(), pool, migrate.Options{})
+				results[i], errs[i] = migrate.QuickUp(t.Context(), pool, migrate.Options{})
 			})
 		}
 		close(start)
@@ -61,13 +60,13 @@ func checkConcurrentMigrators(t *testing.T, rounds int) {
 func TestUpMakesTheSameSchemaAsSQLAndASecondRunChangesNothing(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: 0, To: schema.Version}, result)
 	require.Equal(t, newDefinitions(t), text(t, pool, definitions))
 	before := fingerprint(t, pool)
 
-	result, err = migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err = migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: schema.Version, To: schema.Version}, result)
 	require.Equal(t, before, fingerprint(t, pool))
@@ -97,12 +96,12 @@ func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
 	pool := open(t, dbtest.NewDatabase(t)) // not shared: the fingerprint covers the whole database
 	log := &logged{}
 	opts := migrate.Options{Logger: log.logger()}
-	_, err := migrate.Up(t.Context(), pool, opts)
+	_, err := migrate.QuickUp(t.Context(), pool, opts)
 	require.NoError(t, err)
 	exec(t, pool, "update %s.schema_version set version = 9999", "notifyq")
 	before := fingerprint(t, pool)
 
-	result, err := migrate.Up(t.Context(), pool, opts)
+	result, err := migrate.QuickUp(t.Context(), pool, opts)
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: 9999, To: 9999}, result)
 	require.Equal(t, 1, log.count("the schema is ahead of this release"))
@@ -136,7 +135,7 @@ func TestSystemTwoSchemasLiveInOneDatabase(t *testing.T) {
 	var wg sync.WaitGroup
 	errs := make([]error, len(names))
 	for i, name := range names {
-		wg.Go(func() { _, errs[i] = migrate.Up(t.Context(), pool, migrate.Options{Schema: name}) })
+		wg.Go(func() { _, errs[i] = migrate.QuickUp(t.Context(), pool, migrate.Options{Schema: name}) })
 	}
 	wg.Wait()
 	for i, name := range names {
@@ -228,7 +227,7 @@ func open(t *testing.T, url string) *pgxpool.Pool {
 
 func upError(t *testing.T, pool *pgxpool.Pool, opts migrate.Options) error {
 	t.Helper()
-	result, err := migrate.Up(t.Context(), pool, opts)
+	result, err := migrate.QuickUp(t.Context(), pool, opts)
 	require.Error(t, err)
 	require.Zero(t, result)
 	return err
@@ -256,7 +255,7 @@ func background(t *testing.T, pool *pgxpool.Pool, opts migrate.Options) (wait fu
 	t.Helper()
 	done := make(chan error, 1)
 	go func() {
-		_, err := migrate.Up(t.Context(), pool, opts)
+		_, err := migrate.QuickUp(t.Context(), pool, opts)
 		done <- err
 	}()
 	return func() error {

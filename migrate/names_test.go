@@ -172,7 +172,7 @@ func TestInstallationResumesBesideHarmlessNames(t *testing.T) {
 		create domain public.users_id as int`)
 
 	opts := migrate.Options{Schema: "public"}
-	_, err := migrate.Up(t.Context(), pool, opts)
+	_, err := migrate.QuickUp(t.Context(), pool, opts)
 	require.NoError(t, err)
 	require.NoError(t, migrate.Validate(t.Context(), pool, opts))
 }
@@ -185,13 +185,13 @@ func TestSystemInstallationThatSharesNamesStillUpgrades(t *testing.T) {
 	exec(t, pool, "%s", strings.TrimPrefix(upTo(t, 58), upTo(t, 1)))
 	exec(t, pool, "begin; %s rollback", upgradeSQL(t, 58, false))
 
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: 58, To: schema.Version}, result)
 
 	for _, lose := range []string{"delete from", "drop table"} {
 		exec(t, pool, "%s notifyq.schema_version", lose)
-		result, err = migrate.Up(t.Context(), pool, migrate.Options{})
+		result, err = migrate.QuickUp(t.Context(), pool, migrate.Options{})
 		require.NoError(t, err)
 		require.Equal(t, schema.Version, result.From)
 	}

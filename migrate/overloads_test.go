@@ -51,7 +51,7 @@ func requireUpBesideOverloads(t *testing.T, admin, pool *pgxpool.Pool, role stri
 	t.Helper()
 	before := text(t, admin, overloadsSQL)
 
-	result, err := migrate.Up(t.Context(), admin, migrate.Options{Schema: "public", GrantTo: role})
+	result, err := migrate.QuickUp(t.Context(), admin, migrate.Options{Schema: "public", GrantTo: role})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: from, To: schema.Version}, result)
 	require.Equal(t, before, text(t, admin, overloadsSQL))
@@ -122,13 +122,13 @@ func TestSystemLaterOverloadsBreakNeitherUpNorGrants(t *testing.T) {
 
 	var log strings.Builder
 	logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: "public", Logger: logger})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{Schema: "public", Logger: logger})
 	require.NoError(t, err)
 	require.Empty(t, log.String(), "everybody may execute only the application's record_erasure")
 
 	const erasure = "public.record_erasure(text[], text, text, text, integer)"
 	exec(t, admin, "grant execute on function %s to public", erasure)
-	_, err = migrate.Up(t.Context(), admin, migrate.Options{Schema: "public"})
+	_, err = migrate.QuickUp(t.Context(), admin, migrate.Options{Schema: "public"})
 	require.NoError(t, err)
 	require.Zero(t, count(t, admin, "select has_function_privilege('public', $1::text, 'execute')::int", erasure))
 

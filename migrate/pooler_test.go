@@ -154,7 +154,7 @@ func TestSystemIndexBuildBehindAProxyIsLoggedAndTimesOut(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err = migrate.Up(ctx, pool, migrate.Options{Logger: onMessage("an index is being built", cancel)})
+	_, err = migrate.QuickUp(ctx, pool, migrate.Options{Logger: onMessage("an index is being built", cancel)})
 	require.ErrorIs(t, err, context.Canceled)
 
 	exec(t, admin, "select pg_terminate_backend(pid, 30000) from (%s) l", advisoryLocksSQL)
@@ -203,7 +203,7 @@ func TestFailureInSessionModeKeepsNothing(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 
-		_, err := migrate.Up(ctx, pool, migrate.Options{Logger: onMessage(message, cancel)})
+		_, err := migrate.QuickUp(ctx, pool, migrate.Options{Logger: onMessage(message, cancel)})
 		require.ErrorIs(t, err, context.Canceled)
 		require.Equal(t, before, backendStates(t, pooler, 2), message)
 	}
@@ -399,7 +399,7 @@ func TestUpAsksForAFreshPassword(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 }
 
@@ -407,7 +407,7 @@ func urlOf(pool *pgxpool.Pool) string { return pool.Config().ConnString() }
 
 func requireUp(t *testing.T, pool *pgxpool.Pool, opts migrate.Options, want migrate.Result) {
 	t.Helper()
-	result, err := migrate.Up(t.Context(), pool, opts)
+	result, err := migrate.QuickUp(t.Context(), pool, opts)
 	require.NoError(t, err)
 	require.Equal(t, want, result)
 }

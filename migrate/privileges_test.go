@@ -42,7 +42,7 @@ func TestSystemUpgradeGivesUsersOnlyToRolesThatNeedThem(t *testing.T) {
 	var log strings.Builder
 	up := func() {
 		log.Reset()
-		_, err := migrate.Up(t.Context(), admin, migrate.Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+		_, err := migrate.QuickUp(t.Context(), admin, migrate.Options{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 		require.NoError(t, err)
 	}
 	exec(t, admin, "grant select on notifyq.suppressions to %s", role)
@@ -83,10 +83,10 @@ func TestPublicLosesPrivilegedFunctionsAfterARestoreWithoutPrivileges(t *testing
 
 	exec(t, admin, restore)
 	var log logged
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{Logger: log.logger()})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{Logger: log.logger()})
 	require.NoError(t, err, "the service still starts")
 	require.Equal(t, 1, log.count("every role may execute privileged functions"))
-	_, err = migrate.Up(t.Context(), admin, migrate.Options{GrantTo: role})
+	_, err = migrate.QuickUp(t.Context(), admin, migrate.Options{GrantTo: role})
 	require.NoError(t, err)
 	require.Empty(t, privileged("public"))
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
-// progressEvery is the interval between progress log messages. Tests shorten it.
-var progressEvery = 5 * time.Second
+// progressEvery is the interval between progress log messages.
+const progressEvery = 5 * time.Second
 
 // An index build can take minutes on a large table, and longer if it waits for another transaction.
 const progressSQL = `
@@ -44,7 +44,7 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 // watchIndexBuild logs the progress of the backend pid until ctx ends. It connects for each message, because
 // idle_session_timeout could end a connection that waits.
 func watchIndexBuild(ctx context.Context, pool *pgxpool.Pool, pid uint32, opts Options, s step) {
-	for sleep(ctx, progressEvery) == nil {
+	for sleep(ctx, opts.progressEvery) == nil {
 		other, err := connect(ctx, pool, opts)
 		if err != nil {
 			return

@@ -34,7 +34,7 @@ func TestSystemDuplicateReceiversAreMerged(t *testing.T) {
 	exec(t, pool, "insert into notifyq.webhook_endpoints (name, target, enabled_at) values ('a', 'x', now())")
 	exec(t, pool, "update pg_index set indisready = true where indexrelid = 'notifyq.webhook_endpoints_pkey'::regclass")
 	require.Equal(t, 4, count(t, pool, "select count(*) from notifyq.webhook_endpoints"))
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, "a x true, a y false, b x false", text(t, pool, `select string_agg(concat_ws(' ', name, target,
 		case when enabled_at is null then 'false' else 'true' end), ', ' order by name, target) from notifyq.webhook_endpoints`))
@@ -48,14 +48,14 @@ func TestSystemCustomVacuumSettingsArePreserved(t *testing.T) {
 	require.Equal(t, "autovacuum_vacuum_cost_limit=2000", text(t, db.Pool, strings.Replace(options, "notifyq", db.Schema, 1)))
 	pool := atVersion(t, beforeVacuumSettings)
 	exec(t, pool, "alter table notifyq.notifications set (autovacuum_vacuum_cost_delay = 7)")
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, "autovacuum_vacuum_cost_delay=7", text(t, pool, options))
 
 	pool = atVersion(t, beforeVacuumSettings)
 	exec(t, pool, "do $$ begin execute format('alter database %%I set vacuum_cost_limit = 5000', current_database()); end $$")
 	pool.Reset()
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Zero(t, count(t, pool, "select count(*) from pg_class where oid = 'notifyq.notifications'::regclass and reloptions is not null"))
 }
@@ -70,7 +70,7 @@ func TestSystemVacuumSettingsDoNotWaitForAVacuum(t *testing.T) {
 	defer func() { _ = tx.Rollback(context.WithoutCancel(t.Context())) }()
 	_, err = tx.Exec(t.Context(), "lock table notifyq.notifications in share update exclusive mode")
 	require.NoError(t, err)
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{LockTimeout: time.Second})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{LockTimeout: time.Second})
 	require.ErrorIs(t, err, migrate.ErrLocked)
 	require.ErrorContains(t, err, "015_contents.sql", "adding a column is the first step that needs the lock")
 	const limited = "select count(*) from pg_class where oid = 'notifyq.%s'::regclass and 'autovacuum_vacuum_cost_limit=2000' = any(reloptions)"
@@ -85,7 +85,7 @@ func TestSystemErrorNamesViewThatBlocksMigration(t *testing.T) {
 	exec(t, pool, "create view public.receivers as select name from notifyq.webhook_endpoints")
 	require.ErrorContains(t, upError(t, pool, migrate.Options{}), "view public.receivers depends on column")
 	exec(t, pool, "drop view public.receivers")
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 }
 
@@ -96,7 +96,7 @@ func TestSystemUpgradeTruncatesBloatedClaimMarks(t *testing.T) {
 	exec(t, pool, `
 		insert into notifyq.claim_marks (channel, priority, marked_at, next_attempt_at, id)
 		select 'EMAIL', 1, now(), now(), gen_random_uuid() from generate_series(1, 200000)`) // above the 10 MB threshold
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Zero(t, count(t, pool, "select count(*) from notifyq.claim_marks"))
 }
@@ -108,7 +108,7 @@ func TestSystemUpgradeLetsOnlyAuditLogWritersErase(t *testing.T) {
 		admin, role, _ := withRole(t)
 		_, err := admin.Exec(t.Context(), upTo(t, 11)+"; grant "+privilege+" on notifyq.operations to "+role)
 		require.NoError(t, err)
-		_, err = migrate.Up(t.Context(), admin, migrate.Options{})
+		_, err = migrate.QuickUp(t.Context(), admin, migrate.Options{})
 		require.NoError(t, err)
 		require.Equal(t, want, text(t, admin, "select has_function_privilege('"+role+"', 'notifyq.record_erasure'::regproc, 'execute')::text"))
 	}
@@ -119,7 +119,7 @@ func TestSystemDownRemovesEverythingAndUpRecreatesIt(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	pool := open(t, url)
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 
 	conn, err := pgx.Connect(t.Context(), url)
@@ -140,7 +140,7 @@ func TestSystemDownRemovesEverythingAndUpRecreatesIt(t *testing.T) {
 		  from pg_namespace n where n.nspname = 'notifyq'`
 	require.Zero(t, count(t, pool, left))
 
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: 0, To: schema.Version}, result)
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))

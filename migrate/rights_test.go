@@ -42,7 +42,7 @@ func TestRoleMigratesInASchemaMadeForIt(t *testing.T) {
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, "create schema notifyq authorization %s", role)
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
 }
@@ -50,7 +50,7 @@ func TestRoleMigratesInASchemaMadeForIt(t *testing.T) {
 func TestRoleWithGrantsWorksAndCreatesNothing(t *testing.T) {
 	t.Parallel()
 	admin, role, pool := withRole(t)
-	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), admin, migrate.Options{})
 	require.NoError(t, err)
 	// The test must not depend on PUBLIC's default privileges.
 	exec(t, admin, "revoke execute on all functions in schema notifyq from public")
@@ -61,7 +61,7 @@ func TestRoleWithGrantsWorksAndCreatesNothing(t *testing.T) {
 	}
 	before := fingerprint(t, admin)
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: schema.Version, To: schema.Version}, result)
 	require.Equal(t, before, fingerprint(t, admin))
@@ -83,7 +83,7 @@ func TestUpGrants(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
-	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), admin, migrate.Options{})
 	require.NoError(t, err)
 	require.ErrorContains(t, migrate.Validate(t.Context(), pool, migrate.Options{}), "; run the grants")
 	var waits []func() error
@@ -96,7 +96,7 @@ func TestUpGrants(t *testing.T) {
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
 
 	var logs logged
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{GrantTo: role, Logger: logs.logger()})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{GrantTo: role, Logger: logs.logger()})
 	require.NoError(t, err, "it has all that it needs")
 	require.Positive(t, logs.count("PostgreSQL warns"), "and can't give it")
 }
@@ -115,7 +115,7 @@ func TestMissingPrivilegeErrorNamesTable(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
-	_, err := migrate.Up(t.Context(), admin, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), admin, migrate.Options{})
 	require.NoError(t, err)
 	require.ErrorContains(t, migrate.Validate(t.Context(), pool, migrate.Options{}),
 		"role "+role+" lacks the USAGE privilege on schema notifyq")
@@ -149,7 +149,7 @@ func TestValidateReportsWhatIsMissing(t *testing.T) {
 	require.ErrorContains(t, validate(), "schema notifyq does not exist; run the migrations")
 	exec(t, pool, "create schema notifyq")
 	require.ErrorContains(t, validate(), "table notifyq.schema_version does not exist; run the migrations")
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.NoError(t, validate())
 	exec(t, pool, "update notifyq.schema_version set version = version - 1")
@@ -165,7 +165,7 @@ func TestValidateAcceptsRoleWithoutDeleteOnRedrives(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
-	_, err := migrate.Up(t.Context(), admin, migrate.Options{GrantTo: role})
+	_, err := migrate.QuickUp(t.Context(), admin, migrate.Options{GrantTo: role})
 	require.NoError(t, err)
 	exec(t, admin, "revoke delete on notifyq.redrives from %s", role)
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
@@ -189,7 +189,7 @@ func TestValidateWorksInEveryQueryMode(t *testing.T) {
 		require.NoError(t, migrate.Validate(t.Context(), pool, opts), mode)
 		_, err = migrate.Status(t.Context(), pool, opts)
 		require.NoError(t, err, mode)
-		_, err = migrate.Up(t.Context(), pool, opts)
+		_, err = migrate.QuickUp(t.Context(), pool, opts)
 		require.NoError(t, err, mode)
 	}
 }
@@ -216,7 +216,7 @@ func checkRoleSetting(t *testing.T, set string) {
 		alter role %[1]s set %[2]s`, role, set)
 	const decoys = `select count(*) from pg_class where relnamespace = 'other'::regnamespace and relkind = 'r'`
 	before := count(t, admin, decoys)
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: 0, To: schema.Version}, result)
 	require.Equal(t, before, count(t, admin, decoys))

@@ -57,7 +57,7 @@ func checkLostVersion(t *testing.T, version int, lose string) {
 	pool := atVersion(t, version)
 	exec(t, pool, "%s", lose)
 	require.ErrorContains(t, migrate.Validate(t.Context(), pool, migrate.Options{}), "schema-only dump")
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: version, To: schema.Version}, result)
 	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))

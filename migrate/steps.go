@@ -23,8 +23,8 @@ const (
 	extraLockWait = 500 * time.Millisecond
 )
 
-// lockPause lets blocked workers catch up between tries. Tests shorten it.
-var lockPause = 2 * time.Second
+// lockPause lets blocked workers catch up between tries.
+const lockPause = 2 * time.Second
 
 var (
 	stepMarkPattern = regexp.MustCompile(`(?m)^---- step: (.+) ----$`)
@@ -136,7 +136,7 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 		)
 
 		remaining := max(time.Until(deadline), 0)
-		if err := sleep(ctx, min(lockPause, remaining)); err != nil {
+		if err := sleep(ctx, min(opts.lockPause, remaining)); err != nil {
 			return err
 		}
 	}

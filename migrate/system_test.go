@@ -103,7 +103,7 @@ func TestSystemUpResumesAfterFailureInAnyCommand(t *testing.T) {
 		end $$;
 		create event trigger fail on ddl_command_end execute function public.fail()`)
 	for {
-		_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+		_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 		if err == nil {
 			break
 		}
@@ -154,7 +154,7 @@ func TestSystemIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancelled := make(chan error, 1)
 	go func() {
-		_, err := migrate.Up(ctx, pool, migrate.Options{})
+		_, err := migrate.QuickUp(ctx, pool, migrate.Options{})
 		cancelled <- err
 	}()
 	waitUntil(t, "the build waits", func() bool { return count(t, pool, "select count(*) "+builder) == 1 })
@@ -163,7 +163,7 @@ func TestSystemIndexWhoseBuildFailedIsBuiltAgain(t *testing.T) {
 
 	require.ErrorIs(t, upError(t, pool, migrate.Options{LockTimeout: 100 * time.Millisecond}), migrate.ErrLocked)
 	require.NoError(t, tx.Rollback(t.Context()))
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Zero(t, count(t, pool, unfinished))
 	require.Equal(t, newDefinitions(t), text(t, pool, definitions))

@@ -64,7 +64,7 @@ func newDefinitions(t *testing.T) string {
 
 func checkUpgrade(t *testing.T, version int) {
 	pool := atVersion(t, version)
-	result, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, migrate.Result{From: version, To: schema.Version}, result)
 	require.Equal(t, newDefinitions(t), text(t, pool, definitions))
@@ -101,7 +101,7 @@ func TestSystemStepsAreIdempotent(t *testing.T) {
 	exec(t, pool, "insert into notifyq.claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), gen_random_uuid())")
 	before := text(t, pool, files)
 	exec(t, pool, "update notifyq.schema_version set version = %d", lastInOneTransaction)
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	require.Equal(t, before, text(t, pool, files))
 	require.Equal(t, 1, count(t, pool, "select count(*) from notifyq.claim_marks"))

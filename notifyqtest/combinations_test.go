@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -105,7 +106,7 @@ func TestPrimaryAndFallbackCountOnceAgainstACategoryLimit(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	var err error
-	w.client, err = notifyq.NewClient(w.Pool, notifyq.ClientConfig{Schema: w.Schema, RecipientKey: func(notifyq.Channel, string) string { return "ann" }})
+	w.client, err = notifyq.NewClient(w.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: w.Schema, RecipientKey: func(notifyq.Channel, string) string { return "ann" }}))
 	require.NoError(t, err)
 	w.setPolicy(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour, Drop: true}}})
 	w.failEmail(notifyq.Permanent(errors.New("rejected")))

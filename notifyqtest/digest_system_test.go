@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -138,7 +139,7 @@ func TestSystemItemsWaitForTheirTenantsQuota(t *testing.T) {
 
 // runUntil runs a worker even if RunDue would find nothing to wait for.
 func (w *world) runUntil(done func() bool) {
-	worker, err := notifyq.NewWorker(w.Pool, w.cfg)
+	worker, err := notifyq.NewWorker(w.Pool, dbtest.WithMargins(w.cfg))
 	require.NoError(w.t, err)
 	ctx, stop := context.WithCancel(w.t.Context())
 	stopped := make(chan error, 1)
@@ -167,7 +168,7 @@ func TestSystemBuildersAndAdmissionsShareALimit(t *testing.T) {
 	w.advance(time.Hour)
 	var workers sync.WaitGroup
 	for range 3 {
-		workers.Go(func() { assert.NoError(t, notifyqtest.RunDue(t.Context(), w.Pool, w.cfg)) })
+		workers.Go(func() { assert.NoError(t, notifyqtest.RunDue(t.Context(), w.Pool, dbtest.WithMargins(w.cfg))) })
 	}
 	workers.Wait()
 	w.after(time.Minute)

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
@@ -110,7 +111,7 @@ func TestDigestsAreSeparate(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	var err error
-	w.client, err = notifyq.NewClient(w.Pool, notifyq.ClientConfig{Schema: w.Schema, RecipientKey: func(notifyq.Channel, string) string { return "ann" }})
+	w.client, err = notifyq.NewClient(w.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: w.Schema, RecipientKey: func(notifyq.Channel, string) string { return "ann" }}))
 	require.NoError(t, err)
 	w.schedule("a", hourly)
 	w.schedule("named", hourly, func(n *notifyq.Notification) { n.Recipient = "Ann <Ann@example.com>" })
@@ -266,7 +267,7 @@ func TestWorkersBuildOneDigestPerWindow(t *testing.T) {
 	defer stop()
 	w.cfg.BatchSize, w.cfg.Logger = 30, slog.New(slog.DiscardHandler)
 	for range 3 {
-		worker, err := notifyq.NewWorker(w.Pool, w.cfg)
+		worker, err := notifyq.NewWorker(w.Pool, dbtest.WithMargins(w.cfg))
 		require.NoError(t, err)
 		workers.Go(func() { assert.NoError(t, worker.Run(ctx)) })
 	}

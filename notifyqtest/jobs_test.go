@@ -17,7 +17,7 @@ func TestJobsShowsWhatATransactionHasScheduled(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 
 	tx, err := db.Pool.Begin(ctx)
@@ -65,10 +65,10 @@ func TestJobsFindsARecipientKey(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema:       db.Schema,
 		RecipientKey: func(notifyq.Channel, string) string { return "ann@example.test" },
-	})
+	}))
 	require.NoError(t, err)
 
 	_, err = client.Schedule(t.Context(), notifyq.Notification{

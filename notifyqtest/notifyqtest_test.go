@@ -26,7 +26,7 @@ func TestRunDueCompletesAllJobsInOrder(t *testing.T) {
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	schedule := func(recipient string, change func(*notifyq.Notification)) notifyq.Scheduled {
 		n := notifyq.Notification{
@@ -53,9 +53,9 @@ func TestRunDueCompletesAllJobsInOrder(t *testing.T) {
 		}
 		return notifyq.Receipt{}, nil
 	}}
-	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, notifyq.WorkerConfig{
+	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
-	}))
+	})))
 
 	for _, want := range []struct {
 		job      notifyq.Scheduled
@@ -86,7 +86,7 @@ func TestSystemRunDueDeadLettersJobThatAlwaysFails(t *testing.T) {
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	for _, key := range []string{"a", "b", "c", "d"} {
 		_, err := client.Schedule(ctx, notifyq.Notification{
@@ -97,9 +97,9 @@ func TestSystemRunDueDeadLettersJobThatAlwaysFails(t *testing.T) {
 	provider := &notifyqtest.Provider{Answer: func(notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{}, errors.New("away")
 	}}
-	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, notifyq.WorkerConfig{
+	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
-	}))
+	})))
 	page, err := client.List(ctx, notifyq.ListParams{Status: notifyq.StatusDeadLettered})
 	require.NoError(t, err)
 	require.Len(t, page.Jobs, 4)
@@ -111,7 +111,7 @@ func TestRunDuePublishesOutcomeEvents(t *testing.T) {
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	job, err := client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "k", Recipient: "u", Channel: notifyq.ChannelSMS, Payload: []byte(`{}`),
@@ -127,10 +127,10 @@ func TestRunDuePublishesOutcomeEvents(t *testing.T) {
 		}
 		return nil
 	}}
-	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, notifyq.WorkerConfig{
+	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: db.Schema, Publisher: publisher,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
-	}))
+	})))
 	require.Len(t, publisher.Of("order.paid"), 3)
 	sent := publisher.Of(notifyq.TopicSent)
 	require.Len(t, sent, 3)
@@ -142,7 +142,7 @@ func TestRunDueStopsWhenContextEnds(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	_, err = client.Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Recipient: "u", Channel: notifyq.ChannelSMS, Payload: []byte(`{}`),
@@ -154,9 +154,9 @@ func TestRunDueStopsWhenContextEnds(t *testing.T) {
 		cancel()
 		return notifyq.Receipt{}, notifyq.Misconfigured(errors.New("bad credentials")) // so the job stays due
 	}}
-	err = notifyqtest.RunDue(ctx, db.Pool, notifyq.WorkerConfig{
+	err = notifyqtest.RunDue(ctx, db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: provider}},
-	})
+	}))
 	require.ErrorIs(t, err, context.Canceled)
 }
 

@@ -16,7 +16,7 @@ func TestSchemaDefaultsToTheClients(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	people, err := users.New(db.Pool, client, users.Config{})
 	require.NoError(t, err)
@@ -32,7 +32,7 @@ func TestSchemaDefaultsToTheClients(t *testing.T) {
 		n := notifyq.Notification{IdempotencyKey: name, Channel: notifyq.ChannelSMS, Recipient: "+12025550100", Payload: []byte(`{}`)}
 		_, err = client.Schedule(t.Context(), n)
 		require.NoError(t, err)
-		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, cfg), name)
+		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, dbtest.WithMargins(cfg)), name)
 
 		job, err := client.GetByKey(t.Context(), name)
 		require.NoError(t, err)

@@ -33,7 +33,7 @@ func newWorld(t *testing.T) *world {
 		notifyq.ChannelEmail: {Provider: &w.provider}, notifyq.ChannelSMS: {Provider: &w.provider},
 	}}
 	var err error
-	w.client, err = notifyq.NewClient(w.Pool, notifyq.ClientConfig{Schema: w.Schema})
+	w.client, err = notifyq.NewClient(w.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: w.Schema}))
 	require.NoError(t, err)
 	t.Cleanup(func() { w.exec(`drop table if exists @notifyqtest_advances`) }) // so that the schema can be reused
 	return w
@@ -68,7 +68,7 @@ func (w *world) after(d time.Duration) []notifyq.Delivery {
 	before := len(w.provider.Deliveries())
 	ctx, cancel := context.WithTimeout(w.t.Context(), 2*time.Minute) // only to end a test that hangs
 	defer cancel()
-	require.NoError(w.t, notifyqtest.RunDue(ctx, w.Pool, w.cfg))
+	require.NoError(w.t, notifyqtest.RunDue(ctx, w.Pool, dbtest.WithMargins(w.cfg)))
 	return w.provider.Deliveries()[before:]
 }
 

@@ -24,7 +24,7 @@ func TestSystemTimeoutIsBlamedOnlyOnADatabaseThatDoesNotRespond(t *testing.T) {
 	late, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	respond := func(pool *pgxpool.Pool) string {
-		client := must(notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema}))
+		client := must(notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema})))
 		h := must(New(Config{Client: client})).(*handler)
 		_, err := h.record(late, "generic", notifyq.ChannelEmail, []notifyq.Report{{Kind: notifyq.ReportBounced, Address: "ann@example.test"}})
 		require.Error(t, err)

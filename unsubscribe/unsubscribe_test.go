@@ -52,7 +52,7 @@ func open(t *testing.T) *shop {
 	t.Parallel()
 	s := &shop{T: t, db: dbtest.New(t)}
 	var err error
-	s.client, err = notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, Logger: silent, ReportEvents: true})
+	s.client, err = notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, Logger: silent, ReportEvents: true}))
 	require.NoError(t, err)
 	require.NoError(t, s.client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{}))
 	s.worker = notifyq.WorkerConfig{
@@ -274,7 +274,7 @@ func TestUnavailableDatabaseIsNotAcknowledged(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), s.db.Pool.Config())
 	require.NoError(t, err)
 	pool.Close()
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: s.db.Schema})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema}))
 	require.NoError(t, err)
 	s.handler = unsubscribe.Handler(client, unsubscribe.Options{Logger: silent})
 	s.request("POST", s.send(mail{})[0].UnsubscribeURL, oneClick, 503)

@@ -153,7 +153,7 @@ func TestOpenCanKeepRefusedMailboxesAndStillRemoveDeadDevices(t *testing.T) {
 		require.NoError(t, a.AddDevice(ctx, "ann", users.Device{Channel: "PUSH.ios", Token: "phone"}))
 		require.NoError(t, a.AddDevice(ctx, "ben", users.Device{Channel: "PUSH.ios", Token: "tablet"}))
 		a.notify(news("a", "ann", "ben"))
-		require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, opened.WorkerConfig()))
+		require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, dbtest.WithMargins(opened.WorkerConfig())))
 		var suppressed []string
 		for _, entry := range a.listed(notifyq.SuppressionFilter{}) {
 			suppressed = append(suppressed, entry.Address)

@@ -65,7 +65,7 @@ func newSite(t *testing.T, via ...Via) *site {
 	t.Helper()
 	s := &site{t: t, ctx: t.Context(), db: dbtest.New(t), provider: &notifyqtest.Provider{}, logs: &lockedBuffer{}}
 	log := slog.New(slog.NewJSONHandler(s.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	queue, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, Logger: log, ReportEvents: true})
+	queue, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, Logger: log, ReportEvents: true}))
 	require.NoError(t, err)
 	s.all, err = New(s.db.Pool, queue, Config{URL: siteURL, Origins: []string{appOrigin}})
 	require.NoError(t, err)
@@ -134,7 +134,7 @@ func (s *site) work(after time.Duration) []notifyq.Delivery {
 	s.all.Attach(&cfg)
 	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
 	defer cancel()
-	require.NoError(s.t, notifyqtest.RunDue(ctx, s.db.Pool, cfg))
+	require.NoError(s.t, notifyqtest.RunDue(ctx, s.db.Pool, dbtest.WithMargins(cfg)))
 	return s.provider.Deliveries()[before:]
 }
 

@@ -316,7 +316,7 @@ func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, t
 		each = func() error { return nil }
 	}
 
-	return store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+	return c.store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, targets, each)
 		return err
 	})
@@ -335,7 +335,7 @@ func (r optionalRow) Scan(targets ...any) error { return r(targets) }
 
 // exec is query for a statement whose rows are not needed.
 func (c *Client) exec(ctx context.Context, q store.Querier, sql string, args ...any) error {
-	return store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+	return c.store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
 		rows.Close()
 		return rows.Err()
 	})

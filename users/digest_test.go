@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -48,7 +49,7 @@ func (a *app) restart(sources files) {
 	}
 
 	a.templates = cfg.Templates
-	a.queue, err = notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: quiet})
+	a.queue, err = notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, Logger: quiet}))
 	require.NoError(a.t, err)
 	a.Client, err = users.New(a.pool, a.queue, cfg)
 	require.NoError(a.t, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
@@ -88,7 +89,7 @@ func TestAUserWithARefusedAddressIsTriedAgain(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
 	a.put(person("ann", home, "+14155550100"))
-	strict, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{
+	strict, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler),
 		Recipients: map[notifyq.Channel]func(string) (string, error){email: func(to string) (string, error) {
 			if to == home {
@@ -96,7 +97,7 @@ func TestAUserWithARefusedAddressIsTriedAgain(t *testing.T) {
 			}
 			return to, nil
 		}},
-	})
+	}))
 	require.NoError(t, err)
 	a.Client, err = users.New(a.pool, strict, users.Config{})
 	require.NoError(t, err)

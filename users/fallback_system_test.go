@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
@@ -188,7 +189,7 @@ func TestSystemARefusedDeviceLeavesItsPlaceToTheNext(t *testing.T) {
 		{Channel: email, Fallback: push}: {"bad@example.com [a]", "dead [a]", "ok [a]"},
 	} {
 		a := withDevices(t, via, "refused", "dead", "refused2", "ok")
-		queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{
+		queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{
 			Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler),
 			Recipients: map[notifyq.Channel]func(string) (string, error){push: func(token string) (string, error) {
 				if strings.HasPrefix(token, "refused") {
@@ -196,7 +197,7 @@ func TestSystemARefusedDeviceLeavesItsPlaceToTheNext(t *testing.T) {
 				}
 				return token, nil
 			}},
-		})
+		}))
 		require.NoError(t, err)
 		strict, err := users.New(a.pool, queue, users.Config{Templates: a.templates})
 		require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/fcm"
@@ -143,7 +144,7 @@ func TestSystemEraseDoesNotTrustAReplica(t *testing.T) {
 	a := newApp(t)
 	a.put(person("ann", "ann@example.com"))
 	reads := connect(t, a.db, func(*pgx.ConnConfig) {})
-	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Reads: reads})
+	queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, Reads: reads}))
 	require.NoError(t, err)
 	people, err := users.New(a.pool, queue, users.Config{})
 	require.NoError(t, err)
@@ -322,7 +323,7 @@ func TestSystemRealProvidersAcceptWhatNotifyBuilds(t *testing.T) {
 	require.NoError(t, err)
 	cfg := notifyq.ClientConfig{Schema: a.db.Schema, Payloads: checks}
 	set.Attach(&cfg)
-	a.queue, err = notifyq.NewClient(a.pool, cfg)
+	a.queue, err = notifyq.NewClient(a.pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set})
 	require.NoError(t, err)

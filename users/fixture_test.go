@@ -81,7 +81,7 @@ func newAppOn(t *testing.T, db *dbtest.DB, pool *pgxpool.Pool, via ...users.Via)
 	}})
 	require.NoError(t, err)
 	a := &app{t: t, db: db, pool: pool, provider: &notifyqtest.Provider{}, templates: set}
-	a.queue, err = notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, Logger: quiet, ReportEvents: true})
+	a.queue, err = notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: quiet, ReportEvents: true}))
 	require.NoError(t, err)
 	a.Client, err = users.New(pool, a.queue, users.Config{Templates: set, URL: "https://example.com"})
 	require.NoError(t, err)

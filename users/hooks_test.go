@@ -152,7 +152,7 @@ func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {
 		for _, step := range steps {
 			step(&cfg)
 		}
-		queue, err := notifyq.NewClient(db.Pool, cfg)
+		queue, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(cfg))
 		require.NoError(t, err)
 		payload, err := templates.Payload("news", "", json.RawMessage(data))
 		require.NoError(t, err)
@@ -178,7 +178,7 @@ func TestAClientWithoutTemplatesBlamesTheWholePayload(t *testing.T) {
 	refusal := func(check func(json.RawMessage) error) *notifyq.InvalidError {
 		cfg := notifyq.ClientConfig{Schema: db.Schema}
 		cfg.Payloads = map[notifyq.Channel]func(json.RawMessage) error{email: check}
-		queue, err := notifyq.NewClient(db.Pool, cfg)
+		queue, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(cfg))
 		require.NoError(t, err)
 		_, err = queue.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: "k", Channel: email, Recipient: "ann@example.com", Payload: payload})
 		var broken *notifyq.InvalidError

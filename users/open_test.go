@@ -46,7 +46,7 @@ func newSetup(t *testing.T, db *dbtest.DB, edits ...func(*users.Setup, *users.De
 	p := notifyq.ProviderConfig{Provider: new(notifyqtest.Provider)}
 	s := users.Setup{
 		Config:     users.Config{Templates: set, URL: "https://example.com"},
-		Client:     notifyq.ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)},
+		Client:     dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)}),
 		Worker:     notifyq.WorkerConfig{Providers: providersByChannel{email: p, "PUSH.ios": p}},
 		Categories: map[string]users.Declaration{},
 	}
@@ -336,7 +336,7 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 	a.put(person("ann", "ann@example.com"))
 	a.put(person("cy", "cy@example.com")) // her misplaced devices would add to the warnings of a notice
 	var logs bytes.Buffer
-	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.NewJSONHandler(&logs, nil))})
+	queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.NewJSONHandler(&logs, nil))}))
 	require.NoError(t, err)
 	misplaced, err := users.New(a.pool, queue, users.Config{URL: "https://example.com/me/"})
 	require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
@@ -28,7 +29,7 @@ func (a *app) runUntil(done func() bool) {
 	cfg.PollInterval = 20 * time.Millisecond
 	cfg.RecoveryInterval = 100 * time.Millisecond
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	worker, err := notifyq.NewWorker(a.pool, cfg)
+	worker, err := notifyq.NewWorker(a.pool, dbtest.WithMargins(cfg))
 	require.NoError(a.t, err)
 	ctx, stop := context.WithCancel(a.t.Context())
 	ended := make(chan error, 1)
@@ -163,7 +164,7 @@ func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 	sent, outbox := endpoints{"https://acme.example": {}, "https://bolt.example": {}}, &notifyqtest.Publisher{}
 	hooks := &notifyq.TenantWebhooks{EncryptionKeys: []string{base64.StdEncoding.EncodeToString(make([]byte, 32))}, Sender: sent}
 	hooks.Relay.PollInterval, hooks.Relay.EventDetails = 20*time.Millisecond, true
-	admin, err := notifyq.NewClient(root.pool, notifyq.ClientConfig{Schema: root.db.Schema, TenantWebhooks: hooks, Logger: slog.New(slog.DiscardHandler)})
+	admin, err := notifyq.NewClient(root.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: root.db.Schema, TenantWebhooks: hooks, Logger: slog.New(slog.DiscardHandler)}))
 	require.NoError(t, err)
 	for _, tenant := range []string{"acme", "bolt"} {
 		_, _, err := admin.ForTenant(tenant).WebhookEndpoints().Create(ctx, "main", notifyq.WebhookSettings{URL: "https://" + tenant + ".example"}, op)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/ses"
 	"github.com/notifyq/notifyq/providers/twilio"
@@ -36,7 +37,7 @@ func (a *app) withFiles(files map[string]string) *bytes.Buffer {
 		},
 	}
 	set.Attach(&cfg)
-	a.queue, err = notifyq.NewClient(a.pool, cfg)
+	a.queue, err = notifyq.NewClient(a.pool, dbtest.WithMargins(cfg))
 	require.NoError(a.t, err)
 	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set})
 	require.NoError(a.t, err)
@@ -246,11 +247,11 @@ func TestNotifyWarnsOfTheChannelsThatItLeftOut(t *testing.T) {
 	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push}, users.Via{Channel: email, Delay: time.Hour})
 	a.put(person("ann", home, "+12025550123"))
 	a.addDevice("ann", "token")
-	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{
+	queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler), Recipients: map[notifyq.Channel]func(string) (string, error){
 			sms: func(number string) (string, error) { return "", errors.New(number + " is a landline") },
 		},
-	})
+	}))
 	require.NoError(t, err)
 	a.Client, err = users.New(a.pool, queue, users.Config{})
 	require.NoError(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
@@ -297,7 +298,7 @@ func TestReplayErasesOnlyOlderData(t *testing.T) {
 
 	restore()
 	a.queueMail("plain", "new", notifyq.Notification{})
-	withoutUsers, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	withoutUsers, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)}))
 	require.NoError(t, err)
 	require.Equal(t, 1, replayTwice(t, withoutUsers, events).Erasures.Failed)
 	require.Empty(t, replayTwice(t, root, events).Failed)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -57,7 +58,7 @@ func (a *app) deploy(changes map[string]string) {
 	set, err := templates.New(templates.Config{FS: files})
 	require.NoError(a.t, err)
 	cfg := notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)}
-	a.queue, err = notifyq.NewClient(a.pool, cfg)
+	a.queue, err = notifyq.NewClient(a.pool, dbtest.WithMargins(cfg))
 	require.NoError(a.t, err)
 	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set, URL: "https://example.com"})
 	require.NoError(a.t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
@@ -205,11 +206,11 @@ func TestSystemValidatorsOfAGeneralChannelAreNotIgnored(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	var log bytes.Buffer
-	client, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{
+	client, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: a.db.Schema, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Payloads:   map[notifyq.Channel]func(json.RawMessage) error{push: func(json.RawMessage) error { return errors.New("no") }, web: nil},
 		Recipients: map[notifyq.Channel]func(string) (string, error){push: func(string) (string, error) { return "converted", nil }},
-	})
+	}))
 	require.NoError(t, err)
 	schedule := func(channel notifyq.Channel, user string) (notifyq.Job, error) {
 		job, err := client.Schedule(t.Context(), notifyq.Notification{

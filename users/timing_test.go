@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
@@ -142,12 +143,12 @@ func TestANoticeThatCannotWaitIsSentNormally(t *testing.T) {
 			_ = a.SetCategory(a.t.Context(), "news", users.Category{Via: []users.Via{{Channel: email}}})
 		},
 		"validator": func(a *app, _ *users.Notice) {
-			queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Validate: func(n notifyq.Notification) error {
+			queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, Validate: func(n notifyq.Notification) error {
 				if n.Digest != nil {
 					return &notifyq.InvalidError{Field: "Digest", Rule: "is not wanted"}
 				}
 				return nil
-			}})
+			}}))
 			require.NoError(a.t, err)
 			a.Client, err = users.New(a.pool, queue, users.Config{Templates: a.templates})
 			require.NoError(a.t, err)

@@ -83,7 +83,7 @@ func (c *Client) warnOfWaits(ctx context.Context, action string, names ...string
 	}
 	if !c.inCallerTx() { // a timeout would end the caller's transaction
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timing.WarningTimeout)
+		ctx, cancel = context.WithTimeout(ctx, timing.WarningTimeout+c.core.Margins().Warning)
 		defer cancel()
 	}
 

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/chatwebhook"
 	"github.com/notifyq/notifyq/templates"
@@ -83,7 +84,7 @@ func newChatApp(t *testing.T, via users.Via) *chatApp {
 	require.NoError(t, err)
 	opened, err := users.Open(t.Context(), c.pool, users.Setup{
 		Config: users.Config{Templates: set},
-		Client: notifyq.ClientConfig{Schema: c.db.Schema, Logger: slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelDebug}))},
+		Client: dbtest.WithMargins(notifyq.ClientConfig{Schema: c.db.Schema, Logger: slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelDebug}))}),
 		Worker: notifyq.WorkerConfig{Providers: providersByChannel{chat: {Provider: provider, Timeout: time.Hour}}, RecordEvents: true},
 
 		Categories: map[string]users.Declaration{"news": {Via: []users.Via{via}, Policy: &notifyq.Policy{}}},

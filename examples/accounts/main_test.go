@@ -118,6 +118,8 @@ func newFixture(t *testing.T) *fixture {
 
 	s, err := newService(t.Context(), pool)
 	require.NoError(t, err)
+	s.client, err = notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{}))
+	require.NoError(t, err)
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -51,7 +51,7 @@ The weekly report
 func TestLoginCodeCanBeRepeatedAndANewsletterCanExceedOneBatch(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	s, l := studio{client}, login{id: "1", code: "123456", customer: guest, expiresAt: time.Now().Add(time.Hour)}
 	for _, replayed := range []bool{false, true} {
@@ -67,7 +67,7 @@ func TestLoginCodeCanBeRepeatedAndANewsletterCanExceedOneBatch(t *testing.T) {
 func TestReportIsScheduledOnceAWeekAtNineAllYear(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	zone, err := time.LoadLocation("America/New_York")
 	require.NoError(t, err)
@@ -86,7 +86,7 @@ func TestReportIsScheduledOnceAWeekAtNineAllYear(t *testing.T) {
 func TestEachCustomerGetsAReport(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	now := time.Now()
 	for _, owner := range []customer{guest, {id: "8", email: "other@example.com"}} {

@@ -87,7 +87,14 @@ func TestOrderIsConfirmedAndEveryRouteWorks(t *testing.T) {
 		health, err := s.client.Health(t.Context(), notifyq.HealthParams{})
 		return err == nil && health.Level == notifyq.HealthOK
 	}, time.Minute, 50*time.Millisecond)
-	s.request("GET", s.private+"/status", "", "", http.StatusOK)
+	require.Eventually(t, func() bool { // the program's client has no margins, so a stall can fail one check
+		response, err := http.Get(s.private + "/status")
+		if err != nil {
+			return false
+		}
+		defer response.Body.Close()
+		return response.StatusCode == http.StatusOK
+	}, time.Minute, 50*time.Millisecond)
 	require.Contains(t, s.request("GET", s.private+"/metrics", "", "", http.StatusOK),
 		`notifyq_provider_call_duration_seconds_count{channel="EMAIL"} 1`)
 
@@ -163,7 +170,7 @@ func start(t *testing.T) *shop {
 	s.pool, err = pgxpool.New(t.Context(), env["DATABASE_URL"])
 	require.NoError(t, err)
 	t.Cleanup(s.pool.Close)
-	s.client, err = notifyq.NewClient(s.pool, notifyq.ClientConfig{})
+	s.client, err = notifyq.NewClient(s.pool, dbtest.WithMargins(notifyq.ClientConfig{}))
 	require.NoError(t, err)
 
 	ctx, cancel := context.WithCancel(t.Context())

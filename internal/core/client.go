@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -24,6 +25,8 @@ type Client interface {
 	HasPoolHook() bool
 	// ReportEvents returns ClientConfig.ReportEvents.
 	ReportEvents() bool
+	// Margins are zero except in tests.
+	Margins() timing.Margins
 	// AlwaysShares returns testmode.Options.AlwaysShare.
 	AlwaysShares() bool
 	// SampleTemplates calls the function in [ClientStages], or else returns nil.

@@ -51,6 +51,7 @@ type Config struct {
 	RecoveryInterval time.Duration
 	RecoveryGrace    time.Duration // 0 except in tests
 	ShutdownTimeout  time.Duration
+	Margin           time.Duration // 0 except in tests; see timing.Margins
 	Retention        time.Duration // 0 keeps finished jobs
 	EventRetention   time.Duration // 0 keeps published events
 	AuditRetention   time.Duration // 0 keeps audit entries
@@ -263,7 +264,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	deadline := began.Add(e.cfg.ShutdownTimeout)
 
 	// An unresponsive database must not block shutdown: a claim and two writes could take 45 s.
-	timer := time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace+timing.TestMargin, cancelCalls)
+	timer := time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace+e.cfg.Margin, cancelCalls)
 	defer timer.Stop()
 
 	// Stop taking jobs, and release those that have not started.
@@ -276,7 +277,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	// Let the running jobs finish, and record their outcomes.
 	stuck = e.awaitRunning(deadline)
 	cancelDeliveries(e.cfg.CancelCause)
-	unrecorded = e.recorder.Drain(deadline.Add(recordGrace + timing.TestMargin))
+	unrecorded = e.recorder.Drain(deadline.Add(recordGrace + e.cfg.Margin))
 
 	tasks.Wait() // awaited last, so that a running recovery does not delay the drain
 	cancelLate()

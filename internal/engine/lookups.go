@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -363,7 +362,7 @@ func (c *claimer) closeAccounts(ctx context.Context) {
 
 	select {
 	case <-done:
-	case <-time.After(time.Second + timing.TestMargin):
+	case <-time.After(time.Second + c.engine.cfg.Margin):
 	}
 }
 
@@ -371,7 +370,7 @@ func (c *claimer) closeAccounts(ctx context.Context) {
 // context.
 func (e *Engine) lookUp(ctx context.Context, ch *channelState, entry *lookup) {
 	began := time.Now()
-	callCtx, cancel := context.WithTimeout(ctx, lookupTimeout+timing.TestMargin)
+	callCtx, cancel := context.WithTimeout(ctx, lookupTimeout+e.cfg.Margin)
 	defer cancel()
 
 	update := func(change func()) {

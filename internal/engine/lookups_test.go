@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -150,7 +149,7 @@ func TestABadLookupDelaysOnlyItsTenant(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, "shared", l.route("good"))
 
-		time.Sleep(time.Minute + timing.TestMargin)
+		time.Sleep(time.Minute)
 		require.Equal(t, "failing", l.route("0"))
 		require.EqualValues(t, maxQuickLookups, stuck.Load(), "a tenant has one call at a time")
 	})

@@ -34,6 +34,7 @@ type Config struct {
 	Lease           time.Duration
 	SampleInterval  time.Duration
 	ShutdownTimeout time.Duration
+	Margin          time.Duration // 0 except in tests; see timing.Margins
 	Retention       time.Duration // 0 keeps published events
 	ParkedRetention time.Duration // 0 keeps parked events
 	MaxAttempts     int           // 0: no limit
@@ -193,7 +194,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	deadline := began.Add(r.cfg.ShutdownTimeout)
 
 	// An unresponsive database must not block shutdown.
-	timer := time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace+timing.TestMargin, cancelCalls)
+	timer := time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace+r.cfg.Margin, cancelCalls)
 	defer timer.Stop()
 
 	// Let the last claim and the running sends finish, and record their outcomes.
@@ -201,7 +202,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	intake.Wait()
 	stuck = r.awaitSends(deadline)
 	cancelSends(r.cfg.CancelCause)
-	unrecorded = r.recorder.Drain(deadline.Add(recordGrace + timing.TestMargin))
+	unrecorded = r.recorder.Drain(deadline.Add(recordGrace + r.cfg.Margin))
 	periodic.Wait()
 
 	// Other relays would find these heads only by a sweep.

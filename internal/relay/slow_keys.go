@@ -145,7 +145,7 @@ func (r *Relay) slowKeyCall(ctx context.Context, call func(ctx context.Context) 
 	}
 	defer r.slowKeys.calls.Release(1)
 
-	wait, cancel := context.WithTimeout(ctx, maxBackgroundWait+timing.TestMargin)
+	wait, cancel := context.WithTimeout(ctx, maxBackgroundWait+r.cfg.Margin)
 	defer cancel()
 
 	if r.background.Acquire(wait, 1) == nil {

@@ -99,7 +99,7 @@ func (s *Store) LockPolicy(ctx context.Context, tx Querier, key PolicyKey) (p Po
 // DefaultPolicy returns a category's default policy. Its Rules are empty if there is none.
 func (s *Store) DefaultPolicy(ctx context.Context, q Querier, category string) (Policy, error) {
 	args := policyKeyColumns.args([]PolicyKey{{Category: category}}, false)
-	found, err := collectWithForcedPlan(ctx, q, s.sql(policiesSQL), args, scanPolicy)
+	found, err := collectWithForcedPlan(ctx, s, q, s.sql(policiesSQL), args, scanPolicy)
 	if err != nil {
 		return Policy{}, err
 	}

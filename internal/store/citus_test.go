@@ -26,7 +26,7 @@ func nestedInserts(sql string) int {
 }
 
 func citusStore(db *dbtest.DB) *Store {
-	s := New(db.Schema, Guards{Cancel: []int16{StatusPending}, Redrive: []int16{StatusFailed, StatusDeadLettered}})
+	s := newStore(db.Schema, Guards{Cancel: []int16{StatusPending}, Redrive: []int16{StatusFailed, StatusDeadLettered}})
 	s.useCitus()
 	return s
 }

@@ -12,8 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // Cursor is a position in the order of due jobs.
@@ -519,9 +517,9 @@ select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_time
   from unnest($1::bigint[]) k`)
 
 // claimLockTimeout returns a claim's lock timeout, which leaves time to claim without the lock.
-func claimLockTimeout(ctx context.Context) time.Duration {
+func (s *Store) claimLockTimeout(ctx context.Context) time.Duration {
 	const deadlineDivisor = 3 // the wait may use a third of the remaining time
-	maxTimeout := 3*time.Second + timing.TestMargin
+	maxTimeout := 3*time.Second + s.Margin
 
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -540,7 +538,7 @@ func (s *Store) queueClaimLocks(ctx context.Context, b *pgx.Batch, lanes []Lane,
 	}
 	slices.Sort(keys)
 
-	timeout := claimLockTimeout(ctx)
+	timeout := s.claimLockTimeout(ctx)
 	b.Queue(statementTimeoutSQL, strconv.FormatInt(timeout.Milliseconds(), 10))
 
 	b.Queue(s.sql(claimLocksSQL), keys).QueryRow(func(row pgx.Row) error {

@@ -28,7 +28,7 @@ type marking struct {
 func newMarking(t *testing.T) *marking {
 	t.Helper()
 	db := dbtest.New(t)
-	return &marking{DB: db, t: t, store: New(db.Schema, Guards{}), start: time.Now().Add(-time.Hour).UTC().Truncate(time.Second)}
+	return &marking{DB: db, t: t, store: newStore(db.Schema, Guards{}), start: time.Now().Add(-time.Hour).UTC().Truncate(time.Second)}
 }
 
 // keepMarks makes claims follow a mark for an hour instead of a second, so that none expires between two steps of a test.
@@ -194,7 +194,7 @@ func TestMarksAreBoundedAndPruned(t *testing.T) {
 func TestClaimsOfOneChannelAreSerialized(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s, pool := New(db.Schema, Guards{}), db.Pool
+	s, pool := newStore(db.Schema, Guards{}), db.Pool
 	before := holdClaimLock(t, s, pool, "EMAIL")
 	done := make(chan error, 1)
 	var locked ClaimLock
@@ -230,10 +230,10 @@ func (c timeLeft) Deadline() (time.Time, bool) { return time.Now().Add(c.left), 
 func TestClaimReportsChannelLockTimeout(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s, pool := New(db.Schema, Guards{}), db.Pool
+	s, pool := newStore(db.Schema, Guards{}), db.Pool
 	holdClaimLock(t, s, pool, "EMAIL")
 	ctx := timeLeft{Context: t.Context(), left: 2 * time.Second} // shorter than the lock wait
-	require.Less(t, claimLockTimeout(ctx), ctx.left/2, "time remains for a claim without the lock")
+	require.Less(t, s.claimLockTimeout(ctx), ctx.left/2, "time remains for a claim without the lock")
 
 	_, _, err := s.ClaimWithLock(ctx, pool, claimant(), oneJobLane("EMAIL"))
 	require.True(t, IsBusy(err), err)
@@ -245,7 +245,7 @@ func TestClaimReportsChannelLockTimeout(t *testing.T) {
 func TestLockTimeoutCoversAllChannelsTogether(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s, pool := New(db.Schema, Guards{}), db.Pool
+	s, pool := newStore(db.Schema, Guards{}), db.Pool
 	var lanes []Lane
 	held := make(map[int64]pgx.Tx)
 	for _, channel := range []string{"A", "B", "C", "D", "E", "F"} {
@@ -309,7 +309,7 @@ func TestClaimsOmitRowLocationsOnOtherStorageEngines(t *testing.T) {
 	_, err = pool.Exec(t.Context(), sql)
 	require.NoError(t, err)
 
-	s := New("notifyq", Guards{})
+	s := newStore("notifyq", Guards{})
 	job := claimOne(t, s, pool)
 	require.False(t, job.Location.Valid)
 	engine, err := s.Engine(t.Context(), pool)
@@ -321,7 +321,7 @@ func TestCTIDFastPathCanBeForced(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	for ctidMode, located := range map[CTIDMode]bool{CTIDOn: true, CTIDOff: false} {
-		s := New(db.Schema, Guards{})
+		s := newStore(db.Schema, Guards{})
 		s.SetCTIDMode(ctidMode)
 		_, err := s.Engine(t.Context(), db.Pool) // must not override the setting
 		require.NoError(t, err)

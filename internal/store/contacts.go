@@ -32,7 +32,7 @@ func (s *Store) UsersOfAddresses(
 ) ([]UserKey, error) {
 	var all []UserKey
 	args := []any{addresses, tenant, limit}
-	err := Query(ctx, q, s.sql(usersOfAddressesSQL), args, collectInto(&all, pgx.RowToStructByPos[UserKey]))
+	err := s.Query(ctx, q, s.sql(usersOfAddressesSQL), args, collectInto(&all, pgx.RowToStructByPos[UserKey]))
 	return all, err
 }
 
@@ -145,7 +145,7 @@ func (s *Store) keepOptOuts(
 	ctx context.Context, q Querier, addresses []string, tenant *string, selects func(ref uuid.UUID, e *Suppression) bool,
 ) error {
 	args := []any{addresses, tenant, selects != nil}
-	owners, err := collectWithForcedPlan(ctx, q, s.sql(addressOwnersSQL), args, scanAddressOwner)
+	owners, err := collectWithForcedPlan(ctx, s, q, s.sql(addressOwnersSQL), args, scanAddressOwner)
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func (s *Store) keepOptOuts(
 		return nil
 	}
 
-	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, skipRows)
+	return s.Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, skipRows)
 }
 
 // addressOwner is a user who has or had an address.

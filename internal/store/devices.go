@@ -88,7 +88,7 @@ func (s *Store) hideLongDeadDevices(ctx context.Context, q Querier, added []Supp
 		return nil
 	}
 
-	return Query(ctx, q, s.sql(hideDevicesSQL), deathColumns.args(deaths), skipRows)
+	return s.Query(ctx, q, s.sql(hideDevicesSQL), deathColumns.args(deaths), skipRows)
 }
 
 // WebhookDevicePrefix starts the name of a user's chat webhook, which is the recipient of its jobs.

@@ -115,7 +115,7 @@ func TestEveryWriteToStandbyFailsAsReadOnly(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	db := server.New(t)
-	s := New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})
+	s := newStore(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})
 	job := []NewJob{aJob()}
 	writes := map[string]func(ctx context.Context) error{
 		"InsertCommitted": func(ctx context.Context) error {

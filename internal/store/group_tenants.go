@@ -16,9 +16,9 @@ import (
 const AllTenants = "\n"
 
 // collectWithForcedPlan returns the rows of a statement with a forced plan. With a pool, the statement must be read-only.
-func collectWithForcedPlan[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) ([]T, error) {
+func collectWithForcedPlan[T any](ctx context.Context, s *Store, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) ([]T, error) {
 	var out []T
-	err := Query(ctx, q, sql, args, collectInto(&out, scan))
+	err := s.Query(ctx, q, sql, args, collectInto(&out, scan))
 	return out, err
 }
 
@@ -38,7 +38,7 @@ select (select n.group_name from @notifications n where n.group_name = any(array
 // GroupState reads the state of a group.
 func (s *Store) GroupState(ctx context.Context, q Querier, group GroupKey) (GroupState, error) {
 	var state GroupState
-	err := Query(ctx, q, s.sql(groupStateSQL), []any{group.Tenant, group.Name}, func(rows pgx.Rows) error {
+	err := s.Query(ctx, q, s.sql(groupStateSQL), []any{group.Tenant, group.Name}, func(rows pgx.Rows) error {
 		return scanOptional(rows, &state.HasJobs, timeScanner{&state.PausedAt}, timeScanner{&state.PausedInAllTenantsAt})
 	})
 	return state, err
@@ -67,7 +67,7 @@ select f.tenant, (select g.paused_at from @groups g where g.tenant = f.tenant an
 // GroupTenants returns the first tenants that have jobs in a group, in name order.
 func (s *Store) GroupTenants(ctx context.Context, q Querier, name string, limit int) ([]GroupTenant, error) {
 	args := []any{name, limit}
-	return collectWithForcedPlan(ctx, q, s.sql(groupTenantsSQL), args, func(row pgx.CollectableRow) (GroupTenant, error) {
+	return collectWithForcedPlan(ctx, s, q, s.sql(groupTenantsSQL), args, func(row pgx.CollectableRow) (GroupTenant, error) {
 		var t GroupTenant
 		err := row.Scan(&t.Name, &t.Paused)
 		return t, err
@@ -122,7 +122,7 @@ func (s *Store) GroupSpellings(ctx context.Context, q Querier, group GroupKey) (
 		st = groupSpellingsSQL
 	}
 
-	return collectWithForcedPlan(ctx, q, s.sql(st), []any{group.Tenant, cases}, pgx.RowTo[string])
+	return collectWithForcedPlan(ctx, s, q, s.sql(st), []any{group.Tenant, cases}, pgx.RowTo[string])
 }
 
 const listGroupsTemplate = `
@@ -175,7 +175,7 @@ func (s *Store) ListGroups(
 	}
 
 	args := []any{tenant, from.Name, from.Tenant, prefix, limit}
-	return collectWithForcedPlan(ctx, pool, s.sql(st), args, func(row pgx.CollectableRow) (ListedGroup, error) {
+	return collectWithForcedPlan(ctx, s, pool, s.sql(st), args, func(row pgx.CollectableRow) (ListedGroup, error) {
 		var g ListedGroup
 		err := row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
 		return g, err
@@ -236,7 +236,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		steps = []statement{resumeLostPausesSQL}
 	}
 	for _, step := range steps {
-		if _, err := collectWithForcedPlan(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
+		if _, err := collectWithForcedPlan(ctx, s, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
 			return Swept{}, err
 		}
 	}
@@ -269,7 +269,7 @@ func (s *Store) setPauseInAllTenants(ctx context.Context, tx Querier, name strin
 		return false, err
 	}
 
-	ended, err := collectWithForcedPlan(ctx, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
+	ended, err := collectWithForcedPlan(ctx, s, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
 	if err != nil {
 		return false, err
 	}

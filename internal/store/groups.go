@@ -120,7 +120,7 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 
 	if action == ResumeGroup {
 		args := []any{[]string{group.Tenant}, group.Name}
-		if _, err := collectWithForcedPlan(ctx, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string]); err != nil {
+		if _, err := collectWithForcedPlan(ctx, s, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string]); err != nil {
 			return Swept{}, err
 		}
 	}
@@ -177,7 +177,7 @@ select d.id::text
 // Such a digest has no group, so a cancellation does not find it.
 func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, group GroupKey, jobs int) (int, error) {
 	args := []any{group.Tenant, group.Name, jobs}
-	ids, err := collectWithForcedPlan(ctx, q, s.sql(mixedDigestsInFlightSQL), args, pgx.RowTo[string])
+	ids, err := collectWithForcedPlan(ctx, s, q, s.sql(mixedDigestsInFlightSQL), args, pgx.RowTo[string])
 	if err != nil {
 		return 0, err
 	}

@@ -37,7 +37,7 @@ type testStore struct {
 func newTestStore(t *testing.T) *testStore {
 	t.Helper()
 	db := dbtest.New(t)
-	return &testStore{db, t, New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})}
+	return &testStore{db, t, newStore(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})}
 }
 
 func (b *testStore) sql(text string) string { return strings.ReplaceAll(text, "@", b.Schema+".") }
@@ -110,4 +110,11 @@ func must[T any](v T, err error) T {
 		panic(err)
 	}
 	return v
+}
+
+// newStore is New with the tests' margin.
+func newStore(schema string, guards Guards) *Store {
+	s := New(schema, guards)
+	s.Margin = dbtest.Margins().Timeout
+	return s
 }

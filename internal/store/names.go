@@ -76,7 +76,7 @@ func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (m
 		return err
 	}
 
-	err := Query(ctx, q, sql, []any{tenants}, read)
+	err := s.Query(ctx, q, sql, []any{tenants}, read)
 	return found, err
 }
 

@@ -86,7 +86,7 @@ func (s *Store) CountWaitingItems(ctx context.Context, q Querier, filter ItemFil
 }
 
 func (s *Store) countWithForcedPlan(ctx context.Context, q Querier, st statement, args []any) (int, error) {
-	counts, err := collectWithForcedPlan(ctx, q, s.sql(st), args, pgx.RowTo[int])
+	counts, err := collectWithForcedPlan(ctx, s, q, s.sql(st), args, pgx.RowTo[int])
 	if err != nil {
 		return 0, err
 	}
@@ -129,7 +129,7 @@ func (s *Store) dropItems(
 		dueFrom time.Time
 	}
 
-	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), filter.args(keep, limit), func(row pgx.CollectableRow) (dropped, error) {
+	byTenant, err := collectWithForcedPlan(ctx, s, tx, s.sql(st), filter.args(keep, limit), func(row pgx.CollectableRow) (dropped, error) {
 		var d dropped
 		err := row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
 		return d, err
@@ -170,7 +170,7 @@ select true from @user_notices n where n.key = any(array[$2::text]) and n.tenant
 
 // IsNotice reports whether a user of the tenant has a notice with the key.
 func (s *Store) IsNotice(ctx context.Context, tx Querier, tenant, key string) (bool, error) {
-	found, err := collectWithForcedPlan(ctx, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
+	found, err := collectWithForcedPlan(ctx, s, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
 	if err != nil {
 		return false, err
 	}

@@ -234,7 +234,7 @@ func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resul
 	// The statement with options counts the jobs of groups, so it needs a forced plan.
 	if AnyHasOptions(jobs) {
 		sql = s.sql(insertWithOptionsSQL)
-		run = queryWithForcedPlan
+		run = s.queryWithForcedPlan
 	}
 
 	var out []Inserted
@@ -498,7 +498,7 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 
 	pool, own := q.(*pgxpool.Pool)
 	if !own {
-		err := queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
+		err := s.queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
 		return existing, err
 	}
 

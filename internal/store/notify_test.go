@@ -17,7 +17,7 @@ import (
 func TestOnlyEventListenersAreNotifiedOfEvents(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := New(db.Schema, Guards{})
+	s := newStore(db.Schema, Guards{})
 	for _, events := range []bool{false, true} {
 		conn, err := pgx.Connect(t.Context(), db.URL)
 		require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestOnlyEventListenersAreNotifiedOfEvents(t *testing.T) {
 func TestNotifySkipsClosedConnections(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := New(db.Schema, Guards{})
+	s := newStore(db.Schema, Guards{})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 
@@ -112,6 +112,6 @@ func TestNotifyDoesNotKeepReconnecting(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 
-	require.Error(t, New(db.Schema, Guards{}).Notify(t.Context(), pool, KindJobs))
+	require.Error(t, newStore(db.Schema, Guards{}).Notify(t.Context(), pool, KindJobs))
 	require.EqualValues(t, 1, pool.Stat().NewConnsCount())
 }

@@ -158,7 +158,7 @@ func (s *Store) readOptOuts(
 		pgUUID(before.ID),
 		limit,
 	}
-	return collectWithForcedPlan(ctx, q, s.sql(st), args, scanOptOut)
+	return collectWithForcedPlan(ctx, s, q, s.sql(st), args, scanOptOut)
 }
 
 func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
@@ -389,7 +389,7 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 		return nil
 	}
 
-	return Query(ctx, q, s.sql(contactsSinceSQL), []any{addresses}, func(rows pgx.Rows) error {
+	return s.Query(ctx, q, s.sql(contactsSinceSQL), []any{addresses}, func(rows pgx.Rows) error {
 		var address, tenant, channel string
 		var since time.Time
 		var user sparedUser

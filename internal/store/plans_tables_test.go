@@ -40,7 +40,7 @@ func newPlanTables(t *testing.T) *planTables {
 	t.Cleanup(pool.Close)
 	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
-	p := &planTables{pool: pool, store: New("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}), token: uuid.New()}
+	p := &planTables{pool: pool, store: newStore("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}), token: uuid.New()}
 	p.store.detected.Store(true) // the plans are PostgreSQL's, even if the server looks like Citus
 	require.NoError(t, dbtest.DisableAutovacuum(t.Context(), pool, "notifyq"))
 	return p

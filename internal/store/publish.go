@@ -168,7 +168,7 @@ func (s *Store) Publish(ctx context.Context, q Querier, events ...NewEvent) (ids
 	st, args := publishStatement(events)
 	run := query
 	if st == publishOrderedSQL || st == forwardWithOrderedSQL {
-		run = queryWithForcedPlan
+		run = s.queryWithForcedPlan
 	}
 
 	err = run(ctx, q, s.sql(st), args, func(rows pgx.Rows) (err error) {

@@ -22,7 +22,7 @@ import (
 func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	statements := textsOf(New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}))
+	statements := textsOf(newStore(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}))
 	require.Greater(t, len(statements), 50)
 	role := "r_" + db.Schema
 	grants, err := migrate.Grants(db.Schema, role)

@@ -20,7 +20,7 @@ func underSnapshot(t *testing.T) *testStore {
 		t.Skip("the coordinator has no statistics of the rows that a node reads")
 	}
 	db := dbtest.New(t)
-	b := &testStore{db, t, New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})}
+	b := &testStore{db, t, newStore(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})}
 	b.store.detected.Store(true) // the statements are PostgreSQL's, even if the server looks like Citus
 	conn := must(pgx.Connect(t.Context(), b.URL))
 	t.Cleanup(func() { _ = conn.PgConn().Conn().Close() })

@@ -13,7 +13,7 @@ import (
 func TestPruningNoOutcomesTakesNoTransactionID(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	s := New(db.Schema, Guards{})
+	s := newStore(db.Schema, Guards{})
 	_, err := db.Pool.Exec(t.Context(), `insert into `+db.Schema+`.outcome_minutes (worker, outcome, channel, count, late_total, late_most)
 		values (gen_random_uuid(), 2, 'EMAIL', 1, '1 s', '1 s')`)
 	require.NoError(t, err)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
@@ -23,6 +24,9 @@ type Store struct {
 
 	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
 	RestoreEvents bool
+
+	// Margin is zero except in tests; see timing.Margins. Set it before use.
+	Margin time.Duration
 
 	*schemaState
 }

@@ -36,7 +36,7 @@ func TestEnumNamesMatchSchema(t *testing.T) {
 		numbers[n.name] = n.number
 	}
 	db := dbtest.New(t)
-	s := New(db.Schema, Guards{})
+	s := newStore(db.Schema, Guards{})
 	tx, err := db.Pool.Begin(t.Context())
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(t.Context()) }()
@@ -62,7 +62,7 @@ func TestEnumNamesMatchSchema(t *testing.T) {
 
 func TestEveryNameInAStatementIsKnown(t *testing.T) {
 	t.Parallel()
-	s := New("notifyq", Guards{Cancel: []int16{StatusPending}, Redrive: []int16{StatusFailed, StatusDeadLettered}})
+	s := newStore("notifyq", Guards{Cancel: []int16{StatusPending}, Redrive: []int16{StatusFailed, StatusDeadLettered}})
 	for name, sql := range textsOf(s) {
 		sql = strings.ReplaceAll(sql, `'{}'`, "") // an empty array
 		require.False(t, strings.ContainsAny(sql, "{}@"), "%s: %s", name, sql)

@@ -403,7 +403,7 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 
 	var found []Suppression
 	hashes := secret.hashes(addresses)
-	if err := Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectInto(&found, scanSuppression)); err != nil {
+	if err := s.Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectInto(&found, scanSuppression)); err != nil {
 		return nil, err
 	}
 

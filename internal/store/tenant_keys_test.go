@@ -25,7 +25,7 @@ func newKeysStage(t *testing.T) *keysStage {
 	db := dbtest.New(t)
 	tx, err := db.Pool.Begin(t.Context())
 	require.NoError(t, err)
-	s := &keysStage{t, New(db.Schema, Guards{}), tx, "r_" + strings.ToLower(rand.Text())}
+	s := &keysStage{t, newStore(db.Schema, Guards{}), tx, "r_" + strings.ToLower(rand.Text())}
 	grants, err := migrate.Grants(db.Schema, s.role)
 	require.NoError(t, err)
 	s.exec(`create role {role}; ` + grants + `

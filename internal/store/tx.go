@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -349,14 +348,14 @@ func queryKeepingFormats(ctx context.Context, q pgx.Tx, sql string, args []any, 
 
 // queryWithForcedPlan runs one statement with forced plans in a caller's transaction, and then restores the caller's settings. The
 // session would otherwise keep a sequential scan that it chose while a table was small, until the next ANALYZE.
-func queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+func (s *Store) queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if u, ok := q.(*Unit); ok {
 		return u.query(ctx, sql, args, collect)
 	}
 
 	tx, ok := q.(pgx.Tx)
 	if !ok || tx.Conn() == nil {
-		return queryWithForcedPlanInSteps(ctx, q, sql, args, collect)
+		return s.queryWithForcedPlanInSteps(ctx, q, sql, args, collect)
 	}
 
 	if err := checkEncoding(tx.Conn()); err != nil {
@@ -371,17 +370,17 @@ func queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any,
 }
 
 // Query runs another package's statement with forced plans. On a pool, the statement must be read-only.
-func Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+func (s *Store) Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if pool, ok := q.(*pgxpool.Pool); ok {
 		return poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).Query(collect)
 		})
 	}
-	return queryWithForcedPlan(ctx, q, sql, args, collect)
+	return s.queryWithForcedPlan(ctx, q, sql, args, collect)
 }
 
 // queryWithForcedPlanInSteps is queryWithForcedPlan for transactions that cannot pipeline.
-func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+func (s *Store) queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -401,7 +400,7 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout+timing.TestMargin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout+s.Margin)
 	defer cancel()
 
 	_, restoreErr := q.Exec(ctx, restoreSettingsSQL)

@@ -30,7 +30,9 @@ func TestAUnitSurvivesAFailureWhateverPgxHasCached(t *testing.T) {
 		},
 		"deallocated": func(tx pgx.Tx) { _ = tx.Conn().DeallocateAll(ctx) },
 		"failed elsewhere": func(tx pgx.Tx) {
-			_ = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return queryWithForcedPlan(ctx, tx, read, nil, skipRows) })
+			_ = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+				return newStore("notifyq", Guards{}).queryWithForcedPlan(ctx, tx, read, nil, skipRows)
+			})
 		},
 	} {
 		for mode := pgx.QueryExecModeCacheStatement; mode <= pgx.QueryExecModeSimpleProtocol; mode++ {

@@ -21,7 +21,7 @@ func TestSchemaBytesAreUnknownOnCitus(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 
-	size, err := New(db.Schema, Guards{}).SchemaBytes(t.Context(), pool)
+	size, err := newStore(db.Schema, Guards{}).SchemaBytes(t.Context(), pool)
 	require.NoError(t, err)
 	require.Zero(t, size)
 }

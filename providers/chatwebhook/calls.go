@@ -13,7 +13,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/declared"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
 )
 
@@ -48,6 +47,8 @@ var (
 // postponed after a second, and so is every further call. If it responds, it earns extra turns, and keeps them while it
 // answers at its usual speed. A successful response also starts all calls that have waited for a second.
 type callLimiter struct {
+	margin time.Duration // tests add it to maxWait
+
 	mu       sync.Mutex // also guards each serverState
 	byURL    map[string]*webhookCalls
 	byServer map[string]*serverState
@@ -115,7 +116,7 @@ func (c *callLimiter) acquire(ctx context.Context, hookURL string) (end func(acc
 func (c *callLimiter) awaitWebhook(ctx context.Context, hook *webhookCalls) error {
 	const checkEvery = minStall / 4
 
-	timeout := time.After(maxWait + timing.TestMargin)
+	timeout := time.After(maxWait + c.margin)
 	for {
 		full, stalled := c.load(hook.server)
 		if stalled {

@@ -31,7 +31,7 @@ type slowChat struct{ *Provider }
 
 func newSlowChat(t *testing.T) slowChat {
 	t.Helper()
-	p, err := New(Config{AllowCIDRs: loopback, Transport: vendortest.Transport(func(w http.ResponseWriter, r *http.Request) {
+	p, err := newWithMargin(Config{AllowCIDRs: loopback, Transport: vendortest.Transport(func(w http.ResponseWriter, r *http.Request) {
 		takes, err := time.ParseDuration(r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:])
 		assert.NoError(t, err)
 

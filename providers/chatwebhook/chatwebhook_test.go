@@ -17,7 +17,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/notifyqtest"
@@ -26,7 +25,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	timing.TestMargin = 4 * time.Second
 	goleak.VerifyTestMain(m)
 }
 
@@ -55,8 +53,19 @@ func (p oneHook) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	return p.Provider.Deliver(ctx, d)
 }
 
+// newWithMargin returns a provider whose calls wait long enough for a stalled test.
+func newWithMargin(cfg Config) (*Provider, error) {
+	p, err := New(cfg)
+	if err != nil {
+		return nil, err
+	}
+
+	p.calls.margin = 4 * time.Second
+	return p, nil
+}
+
 func open(url string) (notifyq.Provider, error) {
-	p, err := New(Config{AllowCIDRs: loopback})
+	p, err := newWithMargin(Config{AllowCIDRs: loopback})
 	return oneHook{p, func() string { return url }}, err
 }
 
@@ -124,7 +133,7 @@ func TestResponses(t *testing.T) {
 // post delivers a payload without the network, and returns the request.
 func post(t *testing.T, payload []byte) (r *http.Request, body string) {
 	t.Helper()
-	p, err := New(Config{Transport: vendortest.Transport(func(_ http.ResponseWriter, got *http.Request) {
+	p, err := newWithMargin(Config{Transport: vendortest.Transport(func(_ http.ResponseWriter, got *http.Request) {
 		sent, _ := io.ReadAll(got.Body)
 		r, body = got, string(sent)
 	})})
@@ -206,9 +215,9 @@ func TestPrivateAddressesAreRefused(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a private address was reached") }))
 	defer server.Close()
-	direct, err := New(Config{})
+	direct, err := newWithMargin(Config{})
 	require.NoError(t, err)
-	proxied, err := New(Config{Transport: vendortest.Transport(server.Config.Handler.ServeHTTP)})
+	proxied, err := newWithMargin(Config{Transport: vendortest.Transport(server.Config.Handler.ServeHTTP)})
 	require.NoError(t, err)
 	proxied.api.RoundTripper().(*vendorapi.GuardedTransport).Lookup = func(context.Context, string, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
@@ -224,7 +233,7 @@ func TestPrivateAddressesAreRefused(t *testing.T) {
 
 func TestManyThrottledWebhooksHoldBackOnlyThemselves(t *testing.T) {
 	t.Parallel()
-	p, err := New(Config{Transport: vendortest.Transport(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) })})
+	p, err := newWithMargin(Config{Transport: vendortest.Transport(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) })})
 	require.NoError(t, err)
 	for i := range 50 {
 		_, err := p.Deliver(t.Context(), notifyq.Delivery{Recipient: fmt.Sprint(i), Payload: withHook([]byte(`{"text":"Hi"}`), discordHook)})

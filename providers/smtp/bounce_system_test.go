@@ -26,7 +26,7 @@ func TestSystemPostfixBounceSuppressesTheAddress(t *testing.T) {
 	db := dbtest.New(t)
 	ctx := t.Context()
 	s.cfg.From = "u@example.test"
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	handler, err := reports.New(reports.Config{Client: client, SMTPTokens: []string{token}})
 	require.NoError(t, err)

@@ -124,7 +124,7 @@ func TestSystemMissingAndForbiddenTopicsDoNotDelayOthers(t *testing.T) {
 
 	db := dbtest.New(t)
 	log := slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: log})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: log}))
 	require.NoError(t, err)
 
 	const each = 40

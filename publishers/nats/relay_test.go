@@ -24,7 +24,7 @@ func TestSystemFailingSubjectsDoNotPauseTheRelay(t *testing.T) {
 	p := connect(t, "nats://relay:pw@"+b.srv.Addr().String(), func(c *Config) { c.AckTimeout = 4 * silence })
 
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	write := func(topic string) []notifyq.Event {
 		all := events(10)

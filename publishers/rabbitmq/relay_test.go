@@ -29,7 +29,7 @@ type outbox struct {
 
 func newOutbox(t *testing.T, url string, timeout time.Duration) *outbox {
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 
 	p, _ := connect(t, url)

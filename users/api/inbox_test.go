@@ -70,7 +70,7 @@ func TestARetractionOutlastsTheUsualTimeout(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 	log := slog.New(slog.DiscardHandler)
-	queue, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, Logger: log})
+	queue, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: log}))
 	require.NoError(t, err)
 	people, err := users.New(pool, queue, users.Config{})
 	require.NoError(t, err)

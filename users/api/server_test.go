@@ -60,7 +60,7 @@ func serve(t *testing.T) *server {
 	db, s := dbtest.New(t), &server{t: t}
 	log := slog.New(slog.NewJSONHandler(&s.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	channels := []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, "PUSH.ios", notifyq.ChannelPush}
-	queue, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: log, Channels: channels})
+	queue, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: log, Channels: channels}))
 	require.NoError(t, err)
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
 		"mention/email.tmpl": {Data: []byte(`{{define "subject"}}{{.Data.issue}}{{end}}{{define "text"}}Hello{{end}}`)},

@@ -32,6 +32,7 @@ func openNode(t *testing.T, environ ...string) (base string) {
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true,
+		Margins: dbtest.Margins(),
 	})
 	require.NoError(t, err)
 	listener, err := node.Listen(t.Context())

@@ -84,7 +84,7 @@ func TestKeysCreateWarnsAboutAMisspelledTenant(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	_, err = client.Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Tenant: "acme", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com", Payload: []byte(`{}`),

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/typo"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // Exit codes.
@@ -44,6 +45,7 @@ type Development struct {
 	Settings settings.Settings
 	Stdout   io.Writer
 	Stderr   io.Writer
+	Margins  timing.Margins // zero except in tests
 }
 
 // name returns the binary's name.

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/health"
@@ -64,6 +65,9 @@ type NodeConfig struct {
 
 	// OnReady, if set, is called once, when /readyz first succeeds.
 	OnReady func()
+
+	// Margins are zero except in tests.
+	Margins timing.Margins
 }
 
 // Node is a running API, worker or both. It owns its pools.
@@ -195,6 +199,7 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 		RecipientKey:   recipientKey(s),
 		TenantWebhooks: webhooks,
 	}
+	timing.SetMargins(&cfg, n.cfg.Margins)
 
 	if n.cfg.Inbox && NoSamples(s, n.cfg.TemporaryDB) == "" {
 		n.client, err = n.newClientWithSamples(n.withChecks(cfg))

@@ -37,6 +37,7 @@ func TestNodeRunsAllComponents(t *testing.T) {
 	out := &buffer{}
 	node, err := NewNode(t.Context(), NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: NewLogger(out, s.LogLevel), API: true, Worker: true,
+		Margins: dbtest.Margins(),
 	})
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
@@ -100,6 +101,7 @@ func TestNodeStopsWhenListenerFails(t *testing.T) {
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{
 		Name: "notifyq-worker", Settings: s, Logger: slog.New(slog.DiscardHandler), Worker: true,
+		Margins: dbtest.Margins(),
 	})
 	require.NoError(t, err)
 	listener, err := node.Listen(t.Context())

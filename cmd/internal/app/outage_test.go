@@ -41,7 +41,7 @@ func TestWorkerWaitsForItsSchema(t *testing.T) {
 	pool, err := pgxpool.New(t.Context(), url)
 	require.NoError(t, err)
 	defer pool.Close()
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{}))
 	require.NoError(t, err)
 	ends(t, client, schedule(t, client, canaryRecipient), notifyq.StatusSent)
 	require.Zero(t, p.end())
@@ -88,7 +88,7 @@ func TestWorkerWaitsForAProxyAndWorksThroughIt(t *testing.T) {
 	}
 
 	awake.Store(true)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	ends(t, client, schedule(t, client, canaryRecipient), notifyq.StatusSent)
 

@@ -22,6 +22,7 @@ func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true,
+		Margins: dbtest.Margins(),
 	})
 	require.NoError(t, err)
 	defer node.Close()
@@ -44,6 +45,7 @@ func TestSystemRequestsCannotInflateMetricCardinality(t *testing.T) {
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true,
+		Margins: dbtest.Margins(),
 	})
 	require.NoError(t, err)
 	defer node.Close()

@@ -19,7 +19,7 @@ func TestIsolationSettingsReachTheWorker(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	configOf := func(environ ...string) notifyq.WorkerConfig {
 		environ = append(environ, "DATABASE_URL=postgres://localhost/unused", "DATABASE_SCHEMA="+db.Schema,

@@ -32,7 +32,7 @@ func fast(db *dbtest.DB) []string {
 }
 
 func newClient(t *testing.T, db *dbtest.DB) *notifyq.Client {
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	return client
 }

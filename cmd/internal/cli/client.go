@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/secret"
-	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // client calls the HTTP API.
@@ -62,7 +61,7 @@ func newClient(address, keyFile string, env func(string) string) (*client, error
 		key:     key,
 		keyFrom: keyFrom,
 		http: &http.Client{
-			Timeout: requestTimeout + timing.TestMargin,
+			Timeout: requestTimeout,
 			// A redirect could turn a POST into a GET or send the key to another server.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},

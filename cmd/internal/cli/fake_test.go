@@ -119,6 +119,7 @@ func (f *fake) session(t *testing.T) (*session, *strings.Builder) {
 	var err error
 	s.client, err = newClient(f.URL, "", func(name string) string { return map[string]string{envKey: testKey}[name] })
 	require.NoError(t, err)
+	s.client.http.Timeout += dbtest.Margins().Timeout
 	return s, &out
 }
 
@@ -127,6 +128,7 @@ func (f *fake) call(t *testing.T, p Program) output {
 	var out, err strings.Builder
 	p.Stdout = &out
 	p.Stderr = &err
+	p.margin = dbtest.Margins().Timeout
 	p.followEvery = time.Microsecond
 	p.nowFunc = func() time.Time { return testNow }
 	p.Environ = append([]string{"NOTIFYQ_URL=" + f.URL, "NOTIFYQ_API_KEY=" + testKey}, p.Environ...)

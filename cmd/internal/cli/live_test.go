@@ -39,7 +39,7 @@ const tenantKey = "tenant-key"
 
 func newLive(t *testing.T) *live {
 	db, log := dbtest.New(t), slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: log})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: log}))
 	require.NoError(t, err)
 	authenticate := func(r *http.Request) (httpapi.Identity, error) {
 		id := httpapi.Identity{Actor: "ann", Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate}}

@@ -36,6 +36,7 @@ type Program struct {
 	// For tests.
 	nowFunc     func() time.Time
 	followEvery time.Duration
+	margin      time.Duration // is added to requestTimeout
 }
 
 // Width returns the terminal width of file in columns, or 0 if file is not a terminal.
@@ -211,6 +212,7 @@ func (s *session) connect(local bool) error {
 	if err != nil {
 		return err
 	}
+	s.client.http.Timeout += s.margin
 
 	// A command that counts first or polls gets the same warning repeatedly. Print it only once.
 	var last string

@@ -42,7 +42,7 @@ func scraped(t *testing.T) registry {
 func exposition(t *testing.T) (text string) {
 	t.Helper()
 	db, logger := dbtest.New(t), slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: logger})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: logger}))
 	require.NoError(t, err)
 	collector, err := metrics.New(metrics.Config{Client: client, Pool: db.Pool, Binary: "notifyq-api"})
 	require.NoError(t, err)

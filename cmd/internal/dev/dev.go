@@ -66,6 +66,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 		Name:        "notifyq-api",
 		Settings:    s,
 		Logger:      app.NewLogger(d.Stderr, s.LogLevel),
+		Margins:     d.Margins,
 		API:         true,
 		Worker:      true,
 		Inbox:       true,

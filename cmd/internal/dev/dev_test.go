@@ -65,7 +65,7 @@ func run(t *testing.T, db *dbtest.DB, environ ...string) *running {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.ended <- Run(ctx, app.Development{Settings: s, Stdout: &r.screen, Stderr: &r.log})
+		r.ended <- Run(ctx, app.Development{Settings: s, Stdout: &r.screen, Stderr: &r.log, Margins: dbtest.Margins()})
 	}()
 	t.Cleanup(func() {
 		stop()
@@ -95,7 +95,7 @@ func (r *running) shows(t *testing.T, text string) {
 
 func newClient(t *testing.T, db *dbtest.DB) *notifyq.Client {
 	t.Helper()
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	return client
 }

@@ -48,7 +48,7 @@ func runAsTemporary(t *testing.T, db *dbtest.DB, environ ...string) visitor {
 	var r running
 	done := make(chan error)
 	go func() {
-		done <- serve(t.Context(), app.Development{Stdout: &r.screen, Stderr: &r.log}, s, listener, true)
+		done <- serve(t.Context(), app.Development{Stdout: &r.screen, Stderr: &r.log, Margins: dbtest.Margins()}, s, listener, true)
 	}()
 	t.Cleanup(func() { require.NoError(t, <-done) })
 

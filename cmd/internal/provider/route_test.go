@@ -80,7 +80,7 @@ func TestSystemRealProvidersFailOverOnlyIfNothingWasAccepted(t *testing.T) {
 func sendOne(t *testing.T, set Set, policy notifyq.AmbiguousPolicy) (job notifyq.Job) {
 	t.Helper()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	scheduled, err := client.Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Tenant: "acme", Channel: "EMAIL", Recipient: "ann@example.test", OnAmbiguous: policy, MaxAttempts: 3,

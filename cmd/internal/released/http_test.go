@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // document is the part of an OpenAPI document that programs depend on.
@@ -139,6 +140,7 @@ func workerRoutes(t *testing.T, patterns []string) (served []string) {
 	require.NoError(t, err)
 	node, err := app.NewNode(t.Context(), app.NodeConfig{
 		Name: "notifyq-worker", Settings: s, Logger: slog.New(slog.DiscardHandler), Worker: true,
+		Margins: dbtest.Margins(),
 	})
 	require.NoError(t, err)
 	listener, err := node.Listen(t.Context())

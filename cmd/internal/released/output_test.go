@@ -146,9 +146,9 @@ templates check | {templates}`
 // which runs until it is interrupted and prints the same objects as list.
 func cliOutput(t *testing.T) surface {
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: db.Schema, TenantWebhooks: webhooktest.Config(), Logger: slog.New(slog.DiscardHandler),
-	})
+	}))
 	require.NoError(t, err)
 	job, event := addFailedJobs(t, db, client)
 	url := serveAPI(t, client)

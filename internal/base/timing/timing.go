@@ -151,9 +151,4 @@ func (f *FullLook) recordFromCursor(failed bool) {
 }
 
 // WarningTimeout limits the checks for an action's warnings, which must not delay or fail an action that has succeeded.
-// Only dbtest.Main changes it, before any test starts.
-var WarningTimeout = time.Second
-
-// TestMargin is added to short, fixed timeouts that a stalled test would otherwise exceed. It is zero, unless
-// dbtest.ExtendTimeouts sets it before any test starts.
-var TestMargin time.Duration
+const WarningTimeout = time.Second

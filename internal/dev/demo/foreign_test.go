@@ -26,7 +26,7 @@ func TestForeignDetectsUnfinishedNonDemoWork(t *testing.T) {
 	}
 	require.False(t, foreign(db.Schema), "nothing to do")
 	require.False(t, foreign("no_such_schema"))
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	job, err := client.Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Recipient: "ann@example.com", Channel: notifyq.ChannelEmail, Payload: []byte(`1`),

@@ -5,6 +5,7 @@ package testmode
 import (
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 )
@@ -53,7 +54,12 @@ type Options struct {
 
 // Slot is embedded in the configurations of a client, a worker and a relay. It exports no field or method, so it is
 // invisible to users. The pointer keeps RelayConfig comparable.
-type Slot struct{ options *Options }
+type Slot struct {
+	marginSlot
+	options *Options
+}
+
+type marginSlot = timing.MarginSlot
 
 func (s *Slot) slot() *Slot { return s }
 

@@ -60,7 +60,7 @@ func TestSystemStandbyWithoutWALFunctionsServesReads(t *testing.T) {
 		for replayed := false; !replayed; time.Sleep(time.Millisecond) { // CatchUp needs these functions
 			require.NoError(t, standby.QueryRow(t.Context(), `select exists (select from pg_proc where proname = $1)`, "original_"+f.name).Scan(&replayed))
 		}
-		r := New(primary, standby, slog.New(slog.DiscardHandler))
+		r := New(primary, standby, slog.New(slog.DiscardHandler), dbtest.Margins().Timeout)
 		require.NoError(t, r.comparePositions(t.Context()), f.name)
 		require.Positive(t, failed.Swap(0))
 		require.NoError(t, r.comparePositions(t.Context()))

@@ -13,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -56,6 +55,7 @@ type Reads struct {
 	checksStandby *dbpool.Background
 	log           *slog.Logger
 	maxBehind     time.Duration
+	margin        time.Duration  // 0 except in tests; see timing.Margins
 	probe         store.WALProbe // used only by the running check
 
 	mu           sync.Mutex
@@ -68,12 +68,13 @@ type Reads struct {
 }
 
 // New returns a Reads without querying either server. If standby is nil, all reads use the primary.
-func New(primary, standby *pgxpool.Pool, log *slog.Logger) *Reads {
+func New(primary, standby *pgxpool.Pool, log *slog.Logger, margin time.Duration) *Reads {
 	return &Reads{
 		primary:       primary,
 		standby:       standby,
 		log:           log,
 		maxBehind:     maxBehind,
+		margin:        margin,
 		checksPrimary: dbpool.NewBackground(primary, log),
 		checksStandby: dbpool.NewBackground(standby, log),
 	}
@@ -214,7 +215,7 @@ func (r *Reads) checkIfDue(ctx context.Context) {
 func (r *Reads) runCheck(ctx context.Context, done chan struct{}) {
 	defer close(done)
 
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout+timing.TestMargin)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout+r.margin)
 	defer cancel()
 
 	r.mu.Lock()
@@ -302,7 +303,7 @@ func (r *Reads) recordReplayed(replayed store.Replayed) (caughtUp, tooFarBehind 
 // readWritePosition returns the primary's WAL position, leaving time to query the standby. The result is invalid if there is no
 // primary, or if it reports no position.
 func (r *Reads) readWritePosition(ctx context.Context) pgtype.Int8 {
-	ctx, cancel := context.WithTimeout(ctx, writtenTimeout+timing.TestMargin)
+	ctx, cancel := context.WithTimeout(ctx, writtenTimeout+r.margin)
 	defer cancel()
 
 	var lsn pgtype.Int8

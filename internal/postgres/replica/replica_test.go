@@ -63,7 +63,7 @@ func TestRecoveryConflictIsRetriedOnceThenFallsBackToPrimary(t *testing.T) {
 	replica := server.Standby(t)
 	replica.CatchUp(t)
 	standby := poolOf(t, replica)
-	r := New(primary, standby, slog.New(slog.DiscardHandler))
+	r := New(primary, standby, slog.New(slog.DiscardHandler), dbtest.Margins().Timeout)
 
 	for conflicts, want := range [][]bool{{true}, {true, true}, {true, true, false}} {
 		var asked []bool
@@ -95,7 +95,7 @@ func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 	primary := server.New(t).Pool
 	replica := server.Standby(t)
 	standby := poolOf(t, replica)
-	r := New(primary, standby, slog.New(slog.DiscardHandler))
+	r := New(primary, standby, slog.New(slog.DiscardHandler), dbtest.Margins().Timeout)
 	r.maxBehind = 0
 	catchUp := replica.Lag(t)
 	_, err := primary.Exec(t.Context(), `create table written ()`)
@@ -114,7 +114,7 @@ func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 	t.Parallel()
 	primary := dbtest.New(t).Pool
 	require.NoError(t, primary.Ping(t.Context())) // connecting must not count against writtenTimeout
-	r := New(primary, primary, slog.New(slog.DiscardHandler))
+	r := New(primary, primary, slog.New(slog.DiscardHandler), dbtest.Margins().Timeout)
 	looked := make(chan struct{})
 	go func() {
 		defer close(looked)
@@ -139,7 +139,7 @@ func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	primary := server.New(t).Pool
 	standby := poolOf(t, server.Standby(t))
 	require.NoError(t, standby.Ping(t.Context()))
-	r := New(primary, standby, slog.New(slog.DiscardHandler))
+	r := New(primary, standby, slog.New(slog.DiscardHandler), dbtest.Margins().Timeout)
 	var asked []bool
 	err := r.Do(t.Context(), 50*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
 		asked = append(asked, s.Standby)
@@ -163,7 +163,7 @@ func TestSlowStandbyGetsMoreTimeWithoutThePrimary(t *testing.T) {
 	server.Stop(t)
 	primary.Reset()
 	for _, unavailable := range []bool{false, true} {
-		r := New(primary, standby, slog.New(slog.DiscardHandler))
+		r := New(primary, standby, slog.New(slog.DiscardHandler), dbtest.Margins().Timeout)
 		r.unavailable, r.checkedAt = unavailable, time.Now().Add(time.Hour) // no check is due
 		err := r.Do(t.Context(), 20*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
 			_, err := s.Pool.Exec(ctx, `select pg_sleep(0.1)`)

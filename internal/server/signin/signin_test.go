@@ -51,7 +51,7 @@ func open(t *testing.T) *site {
 		support + ":*:read+reveal")
 	require.NoError(t, err)
 	s.keys = keys
-	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	client, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, Logger: slog.New(slog.DiscardHandler)}))
 	require.NoError(t, err)
 	s.Config = &Config{
 		Client: client, Door: &auth.Door{Stored: auth.NewRing(s.known)}, Sessions: store.NewConsoleSessions(s.db.Pool, s.db.Schema),

@@ -49,7 +49,7 @@ func serveInbox(t *testing.T) *inboxSite {
 	app := httptest.NewServer(http.HandlerFunc(s.serveApp))
 	t.Cleanup(app.Close)
 	s.url = app.URL
-	queue, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema})
+	queue, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema}))
 	require.NoError(t, err)
 	s.people, err = users.New(s.db.Pool, queue, users.Config{})
 	require.NoError(t, err)

@@ -26,6 +26,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -386,7 +387,7 @@ func TestTheBellAndThePageTurnOffACategoryWithItsLastChannel(t *testing.T) {
 	p.click(`[value="activity EMAIL"]`)
 	p.await(switchedOn, "false,true,false")
 
-	queue, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema})
+	queue, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema}))
 	require.NoError(t, err)
 	linked, err := users.New(s.db.Pool, queue, users.Config{URL: "http://" + s.address})
 	require.NoError(t, err)

@@ -45,7 +45,7 @@ func TestLongScanContinuesWithoutClicks(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, MaxAttempts: 2})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, MaxAttempts: 2}))
 	require.NoError(t, err)
 	oldest, err := client.Schedule(t.Context(), sample{name: "fax", channel: "FAX", recipient: "5550100"}.notification(0))
 	require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -27,7 +28,7 @@ func serveTiming(t *testing.T) (s *inboxSite, link string) {
 		Title: "Failed builds", Description: "When a build of your branch fails.", Via: []users.Via{push, inbox},
 	}))
 	require.NoError(t, s.people.Put(t.Context(), users.User{ID: "ann", TimeZone: "America/New_York"}))
-	queue, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema})
+	queue, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema}))
 	require.NoError(t, err)
 	linked, err := users.New(s.db.Pool, queue, users.Config{URL: "http://" + s.address})
 	require.NoError(t, err)

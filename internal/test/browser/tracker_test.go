@@ -106,7 +106,7 @@ const hostileTitle = `<b>Offers</b> & "news" `
 func servePreferences(t *testing.T) string {
 	t.Helper()
 	ctx, db := t.Context(), dbtest.New(t)
-	queue, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	queue, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	people, err := users.New(db.Pool, queue, users.Config{})
 	require.NoError(t, err)

@@ -16,7 +16,7 @@ import (
 
 func TestUnsubscribeAndUndo(t *testing.T) {
 	tab, db := openTab(t, "status of 404"), dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	require.NoError(t, client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{}))
 	server := httptest.NewServer(unsubscribe.Handler(client, unsubscribe.Options{}))
@@ -27,10 +27,10 @@ func TestUnsubscribeAndUndo(t *testing.T) {
 		})
 		require.NoError(t, err)
 		var mailbox notifyqtest.Provider
-		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, notifyq.WorkerConfig{
+		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 			Schema: db.Schema, UnsubscribeURL: server.URL + "/mail/unsubscribe",
 			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: &mailbox}},
-		}))
+		})))
 		return mailbox.Deliveries()
 	}
 	link := send()[0].UnsubscribeURL

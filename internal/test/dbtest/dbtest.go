@@ -28,7 +28,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/goleak"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/dev/devdb"
 )
 
@@ -60,7 +59,6 @@ func Main(m *testing.M) {
 	shared.main = true
 	shared.mu.Unlock()
 
-	timing.WarningTimeout = 20 * time.Second // a stall of the machine would otherwise lose a warning that a test expects
 	code := m.Run()
 	if err := shared.stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "dbtest: stop the server:", err)
@@ -76,9 +74,6 @@ func Main(m *testing.M) {
 
 	os.Exit(code)
 }
-
-// ExtendTimeouts makes the product's short, fixed timeouts outlast a pause of .ci/pause. Call it before Main.
-func ExtendTimeouts() { timing.TestMargin = 4 * time.Second }
 
 // start returns the databases of the shared server, starting it on first use.
 func (b *binary) start(t testing.TB) *databasePool {

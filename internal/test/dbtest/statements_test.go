@@ -40,7 +40,7 @@ func TestUndeclaredStatementsAreTracedToTheirSender(t *testing.T) {
 			})
 		}, "internal/store/tenant_keys.go"},
 		"by the test": {func(pool *pgxpool.Pool) error {
-			return store.Query(ctx, pool, `select 1`, nil, func(pgx.Rows) error { return nil })
+			return store.New(db.Schema, store.Guards{}).Query(ctx, pool, `select 1`, nil, func(pgx.Rows) error { return nil })
 		}, ""},
 	} {
 		checker := &statementChecker{declared: parseDeclared(""), undeclared: map[string]string{}}

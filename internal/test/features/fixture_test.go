@@ -83,7 +83,7 @@ func (f *fixture) newClient(cfg notifyq.ClientConfig) *notifyq.Client {
 	cfg.Schema = f.schema
 	cfg.Logger = slog.New(slog.DiscardHandler) // a client's background work can outlive the test
 
-	client, err := notifyq.NewClient(f.pool, cfg)
+	client, err := notifyq.NewClient(f.pool, dbtest.WithMargins(cfg))
 	require.NoError(f.t, err)
 	return client
 }
@@ -126,7 +126,7 @@ type runningWorker struct {
 
 func (f *fixture) startWorker(cfg notifyq.WorkerConfig) runningWorker {
 	f.t.Helper()
-	worker, err := notifyq.NewWorker(f.pool, cfg)
+	worker, err := notifyq.NewWorker(f.pool, dbtest.WithMargins(cfg))
 	require.NoError(f.t, err)
 	return runningWorker{Worker: worker, stop: f.start(worker.Run)}
 }
@@ -145,7 +145,7 @@ func (f *fixture) relayConfig(publisher notifyq.Publisher) notifyq.RelayConfig {
 
 func (f *fixture) startRelay(cfg notifyq.RelayConfig) (stop func()) {
 	f.t.Helper()
-	relay, err := notifyq.NewRelay(f.pool, cfg)
+	relay, err := notifyq.NewRelay(f.pool, dbtest.WithMargins(cfg))
 	require.NoError(f.t, err)
 	return f.start(relay.Run)
 }

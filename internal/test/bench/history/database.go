@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -143,9 +144,12 @@ func openApp(ctx context.Context, pool *pgxpool.Pool) (*users.App, error) {
 	}
 
 	email := users.Via{Channel: notifyq.ChannelEmail, OfferDigestAt: "08:00", OfferQuietHours: true}
+	cfg := notifyq.ClientConfig{Logger: logger}
+	timing.SetMargins(&cfg, margins)
+
 	return users.Open(ctx, pool, users.Setup{
 		Config: users.Config{URL: "https://example.test/notifications", Templates: set},
-		Client: notifyq.ClientConfig{Logger: logger},
+		Client: cfg,
 		Worker: notifyq.WorkerConfig{
 			Providers:      map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(deliver)}},
 			Publisher:      notifyq.PublisherFunc(func(context.Context, notifyq.Event) error { return nil }),

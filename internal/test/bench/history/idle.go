@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // Two workers with the default intervals wait for a minute. Each tenant has a job for tomorrow, under a default backlog limit. One
@@ -148,6 +149,7 @@ func (d *database) withTwoWorkers(ctx context.Context, do func() error) error {
 		},
 		RateLimits: []notifyq.RateLimit{{Channel: notifyq.ChannelSMS, Max: 1, Window: time.Hour}},
 	}
+	timing.SetMargins(&cfg, margins)
 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

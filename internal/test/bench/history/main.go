@@ -59,9 +59,11 @@ type result struct {
 	pages int64
 }
 
+// margins are long, because a statement that times out is not counted.
+var margins = timing.Margins{Timeout: time.Minute}
+
 func main() {
 	flag.Parse()
-	timing.TestMargin = time.Minute // a statement that times out is not counted
 
 	if err := run(); err != nil {
 		log.Fatal(err)

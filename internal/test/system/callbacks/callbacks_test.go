@@ -299,7 +299,7 @@ func (f *fixture) client(cfg notifyq.ClientConfig) *notifyq.Client {
 	}
 
 	cfg.Schema = f.db.Schema
-	client, err := notifyq.NewClient(f.db.Pool, cfg)
+	client, err := notifyq.NewClient(f.db.Pool, dbtest.WithMargins(cfg))
 	require.NoError(f, err)
 	return client
 }

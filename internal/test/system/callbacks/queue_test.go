@@ -106,6 +106,7 @@ func clientCases() cases {
 
 func (f *fixture) open(setup users.Setup) *users.App {
 	f.db = dbtest.New(f.T)
+	setup.Client = dbtest.WithMargins(setup.Client)
 	setup.Client.Schema = f.db.Schema
 	setup.Config.URL = "https://shop.example"
 

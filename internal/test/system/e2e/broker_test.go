@@ -210,7 +210,7 @@ func TestSystemWorkerWithoutAProviderOnlyRelays(t *testing.T) {
 		return strings.Contains(s.probe(worker).get("/metrics").body, `notifyq_relay_outcomes_total{outcome="published"} 2`)
 	})
 
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{}))
 	require.NoError(t, err)
 	until(t, "Health is OK", func() bool {
 		health, err := client.Health(t.Context(), notifyq.HealthParams{})

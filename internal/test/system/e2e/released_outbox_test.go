@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/forward"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // The latest release's relay publishes the plain events of today's writers, first alone and then beside today's relay.
@@ -53,7 +54,7 @@ func TestSystemRollingUpgradeWithForwardedRequests(t *testing.T) {
 	r.awaitReady(old)
 	r.migrate()
 
-	client, err := notifyq.NewClient(r.db.Pool, notifyq.ClientConfig{Schema: r.db.Schema})
+	client, err := notifyq.NewClient(r.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: r.db.Schema}))
 	require.NoError(t, err)
 
 	request, err := forward.Event("north", notifyq.Notification{
@@ -102,7 +103,7 @@ const eventsPerWrite = 30
 func (r *rolling) writeEvents() (bodies []string) {
 	r.t.Helper()
 	ctx := r.t.Context()
-	client, err := notifyq.NewClient(r.db.Pool, notifyq.ClientConfig{Schema: r.db.Schema})
+	client, err := notifyq.NewClient(r.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: r.db.Schema}))
 	require.NoError(r.t, err)
 
 	events := make([]notifyq.Event, eventsPerWrite)
@@ -216,7 +217,7 @@ func (r *rollingOrder) writeInSQL(key string) {
 
 func (r *rollingOrder) writeInGo(key string) {
 	r.t.Helper()
-	client, err := notifyq.NewClient(r.db.Pool, notifyq.ClientConfig{Schema: r.db.Schema})
+	client, err := notifyq.NewClient(r.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: r.db.Schema}))
 	require.NoError(r.t, err)
 
 	require.NoError(r.t, pgx.BeginFunc(r.t.Context(), r.db.Pool, func(tx pgx.Tx) error {

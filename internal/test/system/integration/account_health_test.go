@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // acmeRoute gives the tenant acme its own account. All others use the shared provider.
@@ -33,7 +34,7 @@ func (b *bundle) startRouted(route *notifyq.Route) *notifyq.Worker {
 	cfg := b.routed(route)
 	cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Route: route, Timeout: patience}
 
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(b.t, err)
 	b.startRun(worker.Run)
 	return worker

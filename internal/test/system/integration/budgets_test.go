@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -41,7 +42,7 @@ func (b *bundle) sendWithinBudget() int {
 	cfg.Providers["EMAIL.bulk"] = cfg.Providers["EMAIL"]
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
 	defer cancel()
-	require.NoError(b.t, notifyqtest.RunDue(ctx, b.Pool, cfg))
+	require.NoError(b.t, notifyqtest.RunDue(ctx, b.Pool, dbtest.WithMargins(cfg)))
 	return len(c.all())
 }
 

@@ -50,6 +50,7 @@ func bundleOn(t testing.TB, db *dbtest.DB) *bundle {
 	b := &bundle{DB: db, t: t, logs: newLogBook()}
 	b.client = b.newClient(db.Pool, notifyq.ClientConfig{})
 	b.store = store.New(db.Schema, store.Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})
+	b.store.Margin = dbtest.Margins().Timeout
 	if db.Storage() != db.Pool { // a worker would do this at startup
 		require.NoError(t, b.store.Detect(t.Context(), db.Pool))
 	}
@@ -64,7 +65,7 @@ func (b *bundle) newClient(pool *pgxpool.Pool, cfg notifyq.ClientConfig) *notify
 	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, fewAttempts)
 	b.t.Helper()
 	cfg.Schema, cfg.Logger = b.Schema, b.logs.logger()
-	client, err := notifyq.NewClient(pool, cfg)
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(cfg))
 	require.NoError(b.t, err)
 	return client
 }

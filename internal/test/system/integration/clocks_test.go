@@ -61,7 +61,7 @@ func TestLastPollIsDatedByTheMonotonicClock(t *testing.T) {
 	b := newBundle(t)
 	cfg := b.config(accepting())
 	cfg.Publisher = acknowledging()
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	require.Eventually(t, func() bool {

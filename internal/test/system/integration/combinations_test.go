@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -169,7 +170,7 @@ func (s *stage) after(d time.Duration, only ...notifyq.Channel) (called []string
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
-	require.NoError(s.t, notifyqtest.RunDue(ctx, s.Pool, cfg))
+	require.NoError(s.t, notifyqtest.RunDue(ctx, s.Pool, dbtest.WithMargins(cfg)))
 	for _, d := range s.fake.Deliveries()[before:] {
 		called = append(called, string(d.Channel))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // scheduleSharing schedules mails that take turns among the texts. Each recipient starts with its text.
@@ -54,7 +55,7 @@ func TestContentOfInterleavedMailsIsLoadedOnce(t *testing.T) {
 		return nil
 	}))
 	cfg.Concurrency, cfg.BatchSize = 30, 100
-	w, err := notifyq.NewWorker(pool, cfg)
+	w, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(w.Run)
 	b.awaitCount(notifyq.StatusSent, 30)

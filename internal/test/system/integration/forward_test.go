@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/forward"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -188,7 +189,7 @@ func TestPurgeDeletesWaitingAndParkedRequests(t *testing.T) {
 	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
 
 	webhook := acknowledging()
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, notifyq.WorkerConfig{Schema: b.Schema, Publisher: webhook}))
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(notifyq.WorkerConfig{Schema: b.Schema, Publisher: webhook})))
 	require.Zero(t, b.count("@outbox_events where tenant = 'acme'"))
 	require.Equal(t, 1, b.count("@outbox_events where tenant = 'other'"))
 	require.Empty(t, webhook.sent(ids[2]))
@@ -337,7 +338,7 @@ func TestReplayedRequestCreatesNoSecondJob(t *testing.T) {
 	requireRequestRefused(t, b.storeRequests(b.requestOfAge(0, tenantJob("acme", "b")))[0], "purged")
 
 	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, notifyq.WorkerConfig{Schema: b.Schema, Publisher: acknowledging()}))
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(notifyq.WorkerConfig{Schema: b.Schema, Publisher: acknowledging()})))
 	require.Zero(t, b.count("@notifications"))
 	requireRequestRefused(t, b.storeRequests(request)[0], "last purge")
 	require.NoError(t, b.storeRequests(b.requestOfAge(0, tenantJob("acme", "c")))[0])

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // slowLowerBoundSearch makes the search for claim lower bounds as slow on the server as an old snapshot would.
@@ -42,7 +43,7 @@ func TestSystemWorkerWithClaimLowerBoundsSendsAJobThatCommitsMinutesLate(t *test
 			},
 		}}
 	})
-	worker, err := notifyq.NewWorker(pool, b.config(provider(func(notifyq.Delivery) error { return nil })))
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(b.config(provider(func(notifyq.Delivery) error { return nil }))))
 	require.NoError(t, err)
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
 		_, err := b.client.ScheduleTx(t.Context(), tx, email("late"))

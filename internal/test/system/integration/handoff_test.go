@@ -17,7 +17,7 @@ import (
 // startIdle is like start, but waits for the worker's first poll.
 func (b *bundle) startIdle(cfg notifyq.WorkerConfig) *runningWorker {
 	b.t.Helper()
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(b.t, err)
 	w := b.startRun(worker.Run)
 	require.Eventually(b.t, func() bool { return !worker.Stats().PolledAt.IsZero() }, patience, poll)

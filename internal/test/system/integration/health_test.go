@@ -337,7 +337,7 @@ func TestHealthTimeoutExcludesHashingTheKeys(t *testing.T) {
 	defer pool.Close()
 	webhooks := webhooktest.Config()
 	webhooks.EncryptionKeys = slices.Repeat(webhooks.EncryptionKeys, 4)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, TenantWebhooks: webhooks})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, TenantWebhooks: webhooks}))
 	require.NoError(t, err)
 
 	start := time.Now()

@@ -182,12 +182,12 @@ func (b *bundle) requireRefused(pool *pgxpool.Pool, why string) {
 // runWorker runs a worker without stopping it and returns its error.
 func (b *bundle) runWorker(pool *pgxpool.Pool) error {
 	b.t.Helper()
-	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.newClient(pool, notifyq.ClientConfig{}), Logger: b.logs.logger(),
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
 			notifyq.ChannelEmail: {Provider: provider(func(notifyq.Delivery) error { return nil })},
 		},
-	})
+	}))
 	require.NoError(b.t, err)
 	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
 	defer cancel()

@@ -63,7 +63,7 @@ func TestSystemListenerReleasesTheLastConnection(t *testing.T) {
 	cfg := b.config(c)
 	cfg.Client = nil
 	ids := b.scheduleMany(10)
-	worker, err := notifyq.NewWorker(b.newPool(with("application_name", name)), cfg)
+	worker, err := notifyq.NewWorker(b.newPool(with("application_name", name)), dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	b.awaitCount(notifyq.StatusSent, len(ids))

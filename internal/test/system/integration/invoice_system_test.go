@@ -94,7 +94,7 @@ func sampleInvoice() message.Email {
 func sendInvoice(t *testing.T, server mailpit, invoice message.Email) (job notifyq.Job) {
 	t.Helper()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	payload, err := invoice.Payload()
 	require.NoError(t, err)
@@ -109,9 +109,9 @@ func sendInvoice(t *testing.T, server mailpit, invoice message.Email) (job notif
 	provider, err := smtp.New(smtp.Config{Host: "127.0.0.1", Port: server.smtp.Port, From: "no-reply@shop.example"})
 	require.NoError(t, err)
 	defer provider.CloseIdleConnections()
-	worker, err := notifyq.NewWorker(db.Pool, notifyq.WorkerConfig{
+	worker, err := notifyq.NewWorker(db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: db.Schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
-	})
+	}))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)

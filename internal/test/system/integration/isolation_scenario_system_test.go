@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // fullIsolation reports whether to run every scenario on every fleet, and the largest backlog at full size.
@@ -78,7 +79,7 @@ func newScenario(t *testing.T) *scenario {
 	s := &scenario{bundle: newBundle(t), payload: `{"subject":"Hello","text":"Hello"}`}
 	s.address = func(n int64) string { return fmt.Sprintf("user%d@example.test", n) }
 	var err error
-	s.client, err = notifyq.NewClient(s.Pool, notifyq.ClientConfig{Schema: s.Schema, Logger: slog.New(slog.DiscardHandler)})
+	s.client, err = notifyq.NewClient(s.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.Schema, Logger: slog.New(slog.DiscardHandler)}))
 	require.NoError(t, err)
 	return s
 }
@@ -101,7 +102,7 @@ func (s *scenario) serve(p notifyq.Provider, edits ...workerEdit) {
 			edit(&cfg, &channel)
 		}
 		cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: channel}
-		worker, err := notifyq.NewWorker(s.Pool, cfg)
+		worker, err := notifyq.NewWorker(s.Pool, dbtest.WithMargins(cfg))
 		require.NoError(s.t, err)
 		s.workers, s.runs = append(s.workers, worker), append(s.runs, s.startRun(worker.Run))
 	}

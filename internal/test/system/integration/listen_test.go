@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // elsewhere returns the schema as another process sees it, with its own pool and client and no shared memory.
@@ -36,7 +37,7 @@ func (b *bundle) listening(p notifyq.Provider, edit ...func(*notifyq.WorkerConfi
 	for _, e := range edit {
 		e(&cfg)
 	}
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(b.t, err)
 	b.startRun(worker.Run)
 	require.Eventually(b.t, func() bool { return worker.Stats().Listening }, patience, poll)
@@ -319,7 +320,7 @@ func TestWorkerPollsWhenNotificationsAreLost(t *testing.T) {
 	cfg := b.through(pool).config(accepting())
 	cfg.Client = nil
 	tune(&cfg, func(o *testmode.Options) { o.Listener = listen.Times{Timeout: beyondStall} })
-	worker, err := notifyq.NewWorker(pool, cfg)
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	b.await(b.schedule(), notifyq.StatusSent)
@@ -414,7 +415,7 @@ func TestShutdownDoesNotWaitForListenerToConnect(t *testing.T) {
 	})
 	cfg := b.relayConfig(acknowledging())
 	cfg.Client = nil
-	r, err := notifyq.NewRelay(pool, cfg)
+	r, err := notifyq.NewRelay(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	w := b.startRun(r.Run)
 	select {
@@ -438,7 +439,7 @@ func TestPollOnlyOpensNoConnectionToListenOn(t *testing.T) {
 	cfg.Client = nil
 	cfg.PollOnly = true
 	cfg.Publisher = acknowledging()
-	worker, err := notifyq.NewWorker(here.Pool, cfg)
+	worker, err := notifyq.NewWorker(here.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	r := here.relay(acknowledging(), func(cfg *notifyq.RelayConfig) { cfg.PollOnly = true })

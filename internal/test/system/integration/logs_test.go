@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // Section 17: each event includes the worker, job, attempt and duration.
@@ -96,7 +97,7 @@ func TestUnreachableDatabaseIsLoggedWithoutItsPassword(t *testing.T) {
 	cfg := b.config(accepting())
 	cfg.Client = nil
 	pool := openPool(t, "postgres://canary-user:canary-password@127.0.0.1:1/none?connect_timeout=1")
-	worker, err := notifyq.NewWorker(pool, cfg)
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)

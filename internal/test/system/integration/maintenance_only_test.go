@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -81,7 +82,7 @@ func TestRunDueWithOnlyAPublisherLeavesOtherTenantsJobs(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	require.NoError(t, notifyqtest.RunDue(ctx, b.Pool, b.outboxOnly()))
+	require.NoError(t, notifyqtest.RunDue(ctx, b.Pool, dbtest.WithMargins(b.outboxOnly())))
 
 	require.Equal(t, 2, b.count("@outbox_events where published_at is not null"))
 	require.Equal(t, notifyq.StatusProcessing, b.job(crashed).Status)
@@ -107,7 +108,7 @@ func TestForgottenProviderIsAnErrorDespiteAPublisher(t *testing.T) {
 		require.ErrorContains(t, err, field)
 	}
 
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.outboxOnly()))
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(b.outboxOnly())))
 	b.schedule()
-	require.ErrorContains(t, notifyqtest.RunDue(t.Context(), b.Pool, b.outboxOnly()), "jobs are due")
+	require.ErrorContains(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(b.outboxOnly())), "jobs are due")
 }

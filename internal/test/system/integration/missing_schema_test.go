@@ -11,7 +11,7 @@ import (
 
 func TestScheduleReportsMissingMigrations(t *testing.T) {
 	t.Parallel()
-	client, err := notifyq.NewClient(dbtest.New(t).Pool, notifyq.ClientConfig{Schema: "nowhere"})
+	client, err := notifyq.NewClient(dbtest.New(t).Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: "nowhere"}))
 	require.NoError(t, err)
 	_, err = client.Schedule(t.Context(), notifyq.Notification{
 		IdempotencyKey: "k", Recipient: "u@example.test", Channel: notifyq.ChannelEmail, Payload: []byte(`{}`),

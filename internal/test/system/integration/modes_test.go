@@ -156,7 +156,7 @@ func TestASchemaMayBeNamedLikeAKeyword(t *testing.T) {
 	require.NoError(t, err)
 	_, err = pool.Exec(t.Context(), sql)
 	require.NoError(t, err)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: name})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: name}))
 	require.NoError(t, err)
 	id := uuid.Nil
 	for _, key := range []string{"first", "second"} {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func TestTerminatedBackendsCauseNoLossOrDuplicates(t *testing.T) {
@@ -49,7 +50,7 @@ func TestRejectedCredentialsFailFast(t *testing.T) {
 	t.Cleanup(pool.Close)
 	wcfg := b.config(accepting())
 	wcfg.Client = nil
-	worker, err := notifyq.NewWorker(pool, wcfg)
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(wcfg))
 	require.NoError(t, err)
 	err = worker.Run(t.Context())
 	require.Error(t, err)
@@ -68,7 +69,7 @@ func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 			c := accepting()
 			cfg := b.config(c)
 			cfg.RecoveryInterval = time.Hour // it would compete with the renewal below
-			worker, err := notifyq.NewWorker(b.Pool, cfg)
+			worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 			require.NoError(t, err)
 			b.startRun(worker.Run)
 

@@ -102,7 +102,7 @@ func TestSystemEventRedrivesUseOutboxIndexes(t *testing.T) {
 				pool := openPool(t, url, func(cfg *pgxpool.Config) {
 					cfg.ConnConfig.Tracer, cfg.ConnConfig.RuntimeParams["plan_cache_mode"] = tracer, mode
 				})
-				client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Logger: newLogBook().logger()})
+				client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Logger: newLogBook().logger()}))
 				require.NoError(t, err)
 				require.NoError(t, s.call(client))
 				for _, plan := range tracer.all(t) {

@@ -36,7 +36,7 @@ func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
 		return ctx.Err()
 	})
 	far := b.behind(proxy)
-	worker, err := notifyq.NewWorker(far.Pool, b.outlasting(c, "first", 4*time.Second, time.Minute))
+	worker, err := notifyq.NewWorker(far.Pool, dbtest.WithMargins(b.outlasting(c, "first", 4*time.Second, time.Minute)))
 	require.NoError(t, err)
 	first := far.startRun(worker.Run) // start rejects so short a lease
 	c.next(t)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 type appTenantKey struct{}
@@ -310,7 +311,7 @@ func TestWorkerSurvivesPanicsInItsPoolsHooks(t *testing.T) {
 			}
 		}}
 	})
-	worker, err := notifyq.NewWorker(pool, b.config(accepting()))
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(b.config(accepting())))
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	b.await(b.schedule(), notifyq.StatusSent)
@@ -327,14 +328,14 @@ func TestWorkerPassesItsContextToThePoolsHook(t *testing.T) {
 	b := newBundle(t)
 	pool, cfg := b.newPool(assertsTenant), b.config(accepting())
 	cfg.RecordEvents = true
-	worker, err := notifyq.NewWorker(pool, cfg)
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	running := b.startRun(func(ctx context.Context) error { return worker.Run(asTenant(ctx, "all")) })
 	b.await(b.schedule(), notifyq.StatusSent)
 	require.NoError(t, running.drain()) // waits for the NOTIFY of the job's event
 	require.Empty(t, b.logs.matching("panic.recovered", nil))
 
-	worker, err = notifyq.NewWorker(pool, cfg)
+	worker, err = notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	require.ErrorContains(t, worker.Run(t.Context()), "panic in PrepareConn or BeforeAcquire")
 }

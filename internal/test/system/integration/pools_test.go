@@ -50,7 +50,7 @@ func (b *bundle) through(pool *pgxpool.Pool) *bundle {
 	b.t.Helper()
 	other := &bundle{DB: &dbtest.DB{Pool: pool, Schema: b.Schema, URL: b.URL}, t: b.t, store: b.store, logs: b.logs}
 	var err error
-	other.client, err = notifyq.NewClient(pool, notifyq.ClientConfig{Schema: b.Schema, Logger: b.logs.logger()})
+	other.client, err = notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: b.Schema, Logger: b.logs.logger()}))
 	require.NoError(b.t, err)
 	return other
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
@@ -32,9 +33,9 @@ func TestSystemPurgeRefusesToSetUpItsTenant(t *testing.T) {
 	b, ctx := newBundle(t), t.Context()
 	sender, err := webhook.NewSender(webhook.SenderConfig{})
 	require.NoError(t, err)
-	client, err := notifyq.NewClient(b.Pool, notifyq.ClientConfig{
+	client, err := notifyq.NewClient(b.Pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: b.Schema, TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{encryptionKey("a")}, Sender: sender},
-	})
+	}))
 	require.NoError(t, err)
 	setUp := func(tenant string) map[string]error {
 		errs, own := map[string]error{}, client.ForTenant(tenant)

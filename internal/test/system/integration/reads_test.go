@@ -34,7 +34,7 @@ func TestConcurrentReadsAreBatchedAndStayTenantScoped(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
 	require.NoError(t, err)
 	tenants := []*notifyq.Client{client.ForTenant("a"), client.ForTenant("b")}
 	ids := make([]uuid.UUID, len(tenants))

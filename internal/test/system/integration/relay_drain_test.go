@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // These tests stop the relay in each phase of an event. None may leave a claim behind.
@@ -180,7 +181,7 @@ func TestRelayRunFailsOnMissingSchemaAndCannotRunAgain(t *testing.T) {
 	b := newBundle(t)
 	cfg := b.relayConfig(acknowledging())
 	cfg.Schema, cfg.Client = b.Schema+"_missing", nil
-	r, err := notifyq.NewRelay(b.Pool, cfg)
+	r, err := notifyq.NewRelay(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	require.ErrorIs(t, r.Run(t.Context()), notifyq.ErrSchema)
 	requireInvalid(t, r.Run(t.Context()), "Relay")

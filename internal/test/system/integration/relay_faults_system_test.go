@@ -29,11 +29,11 @@ func TestSystemRelayProcess(t *testing.T) {
 		t.Skip("runs as a process of another test")
 	}
 	pool := openPool(t, os.Getenv("NOTIFYQ_TEST_RELAY_DATABASE"))
-	r, err := notifyq.NewRelay(pool, notifyq.RelayConfig{
+	r, err := notifyq.NewRelay(pool, dbtest.WithMargins(notifyq.RelayConfig{
 		Publisher: poster(receiver), Schema: os.Getenv("NOTIFYQ_TEST_RELAY_SCHEMA"), Logger: slog.New(slog.DiscardHandler),
 		Timeout: 400 * time.Millisecond, Lease: time.Second, PollInterval: 20 * time.Millisecond, Concurrency: 50,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond},
-	})
+	}))
 	require.NoError(t, err)
 	require.NoError(t, r.Run(t.Context()))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // post is a mock publisher that records its calls and returns the result of respond.
@@ -129,7 +130,7 @@ func (b *bundle) relay(p notifyq.Publisher, edit ...func(*notifyq.RelayConfig)) 
 		e(&cfg)
 	}
 	b.requireLongLease(cfg.Lease)
-	r, err := notifyq.NewRelay(b.Pool, cfg)
+	r, err := notifyq.NewRelay(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(b.t, err)
 	return &runningRelay{runningWorker: b.startRun(r.Run), relay: r}
 }

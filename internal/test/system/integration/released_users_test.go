@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -326,7 +327,7 @@ func (f *releasedFeatures) declareAgain(cfg users.Config) {
 	ctx := f.t.Context()
 	var err error
 	f.app, err = users.Open(ctx, f.Pool, users.Setup{
-		Config: cfg, Client: notifyq.ClientConfig{Schema: f.Schema, Logger: slog.New(slog.DiscardHandler)}, Categories: f.kept.Declarations,
+		Config: cfg, Client: dbtest.WithMargins(notifyq.ClientConfig{Schema: f.Schema, Logger: slog.New(slog.DiscardHandler)}), Categories: f.kept.Declarations,
 		Remote: map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: nil, notifyq.ChannelSMS: nil, notifyq.ChannelPush: nil, "CHAT": nil},
 	})
 	require.NoError(f.t, err)

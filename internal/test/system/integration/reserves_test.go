@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -67,7 +68,7 @@ func TestRunDueSendsHighJobsFromAQuotasReserve(t *testing.T) {
 	c := accepting()
 	for i, priority := range []notifyq.Priority{notifyq.PriorityNormal, notifyq.PriorityHigh} {
 		b.scheduleMany(2, ownedBy("acme"), withPriority(priority))
-		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.config(c)))
+		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(b.config(c))))
 		require.Len(t, c.all(), i+1)
 	}
 }

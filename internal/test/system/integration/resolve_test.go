@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -58,7 +59,7 @@ func (b *bundle) runDue(cfg notifyq.WorkerConfig) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
 	defer cancel()
-	require.NoError(b.t, notifyqtest.RunDue(ctx, b.Pool, cfg))
+	require.NoError(b.t, notifyqtest.RunDue(ctx, b.Pool, dbtest.WithMargins(cfg)))
 }
 
 func TestResolveMovesAJobBeforeSuppression(t *testing.T) {

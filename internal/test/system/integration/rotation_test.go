@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -73,9 +74,9 @@ func TestSystemWorkerAndRelayFollowANewDatabaseUser(t *testing.T) {
 			require.NoError(t, err)
 
 			courier, results := held()
-			worker, err := notifyq.NewWorker(pool, b.config(courier))
+			worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(b.config(courier)))
 			require.NoError(t, err)
-			relay, err := notifyq.NewRelay(pool, b.relayConfig(acknowledging()))
+			relay, err := notifyq.NewRelay(pool, dbtest.WithMargins(b.relayConfig(acknowledging())))
 			require.NoError(t, err)
 			b.startRun(worker.Run)
 			b.startRun(relay.Run)

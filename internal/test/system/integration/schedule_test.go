@@ -502,7 +502,7 @@ func TestScheduleManyInOppositeOrderNeverDeadlocks(t *testing.T) {
 func TestScheduleNeedsItsSchema(t *testing.T) {
 	t.Parallel()
 	pool := openPool(t, dbtest.NewDatabase(t))
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+	client, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{}))
 	require.NoError(t, err, "nothing is asked of the database before the first call")
 	calls := everyCall(client, uuid.New())
 	for name, call := range calls {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -77,7 +78,7 @@ func countingCopies(t *testing.T, daily int64) *bundle {
 
 func (b *bundle) sendDue(cfg notifyq.WorkerConfig) {
 	b.t.Helper()
-	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.Pool, cfg))
+	require.NoError(b.t, notifyqtest.RunDue(b.t.Context(), b.Pool, dbtest.WithMargins(cfg)))
 }
 
 // requireQuotaUsed checks the tenant list's figures for acme.

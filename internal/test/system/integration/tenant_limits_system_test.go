@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -58,11 +59,11 @@ func TestSystemIdleReservationsCountTowardTheQuota(t *testing.T) {
 		b.meter(0, quota)
 		parked := b.scheduleMany(4, ownedBy("acme"), func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark })
 		lost := provider(func(notifyq.Delivery) error { return notifyq.Ambiguous(errors.New("lost response")) })
-		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.config(lost)))
+		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(b.config(lost))))
 		c := accepting()
 		send := func(n int) {
 			b.scheduleMany(n, ownedBy("acme"))
-			require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.config(c)))
+			require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(b.config(c))))
 		}
 		idle := func() int { return b.count("@quota_reservations where claim_token = $1", uuid.Nil) }
 		send(1)
@@ -86,7 +87,7 @@ func TestSystemQuotaResetsInSimulatedTime(t *testing.T) {
 	b.scheduleMany(7, ownedBy("acme"))
 	c := accepting()
 	for _, want := range []int{2, 4, 6} {
-		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, b.config(c)))
+		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(b.config(c))))
 		require.Len(t, c.all(), want)
 		require.NoError(t, b.store.Advance(t.Context(), b.Pool, 24*time.Hour))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -51,7 +52,7 @@ func TestPausedTenantIsSkippedAndResumesInOrder(t *testing.T) {
 		}
 		return nil
 	}))
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, cfg))
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(cfg)))
 	cfg.Concurrency = 1
 	b.start(cfg)
 	lastWrite := func() time.Time {

@@ -17,7 +17,7 @@ import (
 func clientAfter(t *testing.T, sql string) (*notifyq.Client, *dbtest.DB) {
 	t.Helper()
 	db := dbtest.New(t)
-	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema, Logger: slog.New(slog.DiscardHandler)}))
 	require.NoError(t, err)
 	_, err = db.Pool.Exec(t.Context(), strings.ReplaceAll(sql, "@", db.Schema+"."))
 	require.NoError(t, err)

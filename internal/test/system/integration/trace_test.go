@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 type traceKey struct{}
@@ -17,13 +18,13 @@ func TestTraceContextOfTheCallerReachesTheProvider(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	var err error
-	b.client, err = notifyq.NewClient(b.Pool, notifyq.ClientConfig{
+	b.client, err = notifyq.NewClient(b.Pool, dbtest.WithMargins(notifyq.ClientConfig{
 		Schema: b.Schema, Logger: b.logs.logger(),
 		TraceContext: func(ctx context.Context) string {
 			trace, _ := ctx.Value(traceKey{}).(string)
 			return trace
 		},
-	})
+	}))
 	require.NoError(t, err)
 	seen := make(chan [2]string, 10)
 	b.run(newCourier(func(_ context.Context, d notifyq.Delivery) error {

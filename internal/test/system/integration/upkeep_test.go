@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
 )
 
@@ -49,7 +50,7 @@ func TestHealthRemindsOfALargeHistoryWithoutRetention(t *testing.T) {
 	defer b.exec(`analyze @notification_outcomes`)
 
 	// Measuring needs no more than the service's grants.
-	service, err := notifyq.NewClient(servicePool(t, b, "size_"+b.Schema), notifyq.ClientConfig{Schema: b.Schema})
+	service, err := notifyq.NewClient(servicePool(t, b, "size_"+b.Schema), dbtest.WithMargins(notifyq.ClientConfig{Schema: b.Schema}))
 	require.NoError(t, err)
 
 	const history = "About 2.5 million finished jobs are stored, and no worker deletes them."
@@ -108,7 +109,7 @@ func TestAuditRetentionNeedsItsGrantAndKeepsWhatIsStillRead(t *testing.T) {
 	role := "audit_" + b.Schema
 	pool := servicePool(t, b, role)
 	run := func(ctx context.Context) error {
-		worker, err := notifyq.NewWorker(pool, cfg)
+		worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 		if err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // The jobs on a waitlist are due at least an hour after the next opening.
@@ -248,7 +249,7 @@ func TestSystemFallbackDeferredAfterAPolicyChangeFollowsItsPrimary(t *testing.T)
 // oneUser schedules jobs for addresses that share a recipient key.
 func (b *bundle) oneUser(each int, addresses ...string) (ids []uuid.UUID) {
 	b.t.Helper()
-	client, err := notifyq.NewClient(b.Pool, notifyq.ClientConfig{Schema: b.Schema, RecipientKey: func(notifyq.Channel, string) string { return "user:7" }})
+	client, err := notifyq.NewClient(b.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: b.Schema, RecipientKey: func(notifyq.Channel, string) string { return "user:7" }}))
 	require.NoError(b.t, err)
 	for i, n := range emails("news", each*len(addresses)) {
 		n.Category, n.Recipient = "news", addresses[i/each]

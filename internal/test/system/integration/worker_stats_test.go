@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func TestWorkerStatsCountItsActivity(t *testing.T) {
@@ -29,7 +30,7 @@ func TestWorkerStatsCountItsActivity(t *testing.T) {
 	b.schedule(payload("never"), withAttempts(3))
 	cfg := b.config(p)
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 100, Window: time.Hour}}
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	require.Zero(t, worker.Stats())
 	w := b.startRun(worker.Run)

@@ -55,7 +55,7 @@ func TestSystemListeningWorkerTakesNoTransactionIDs(t *testing.T) {
 	next := func() string { return one[string](b, `select pg_snapshot_xmax(pg_current_snapshot())::text`) }
 	cfg := b.config(accepting())
 	cfg.RecordEvents = true
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)
 	require.Eventually(t, func() bool { return worker.Stats().Listening && b.count(`@workers where not beats`) == 1 }, patience, poll)

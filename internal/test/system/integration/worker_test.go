@@ -20,6 +20,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // errNo is a generic provider error.
@@ -269,7 +270,7 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: patience}
 	edit(&cfg)
 	ids := b.scheduleMany(8, parked)
-	worker, err := notifyq.NewWorker(counted.Pool, cfg)
+	worker, err := notifyq.NewWorker(counted.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	w := b.startRun(worker.Run)
 	c.next(t)
@@ -290,7 +291,7 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 func TestWorkerRunsOnlyOnce(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	worker, err := notifyq.NewWorker(b.Pool, b.config(accepting()))
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(b.config(accepting())))
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -304,7 +305,7 @@ func TestRunWithAnEndedContextTouchesNothing(t *testing.T) {
 	id := b.schedule()
 	before := b.job(id)
 	c := accepting()
-	worker, err := notifyq.NewWorker(b.Pool, b.config(c))
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(b.config(c)))
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -318,7 +319,7 @@ func TestRunRefusesADatabaseWithoutTheSchema(t *testing.T) {
 	b := newBundle(t)
 	cfg := b.config(accepting())
 	cfg.Schema, cfg.Client = "nothing_here", nil
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	require.ErrorIs(t, worker.Run(t.Context()), notifyq.ErrSchema)
 }
@@ -328,7 +329,7 @@ func TestWorkerRejectsInvalidConfig(t *testing.T) {
 	pool, err := pgxpool.New(t.Context(), "postgres://nobody@127.0.0.1:1/none")
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	elsewhere, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: "elsewhere"})
+	elsewhere, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: "elsewhere"}))
 	require.NoError(t, err)
 	email := func(edit func(*notifyq.ProviderConfig)) func(*notifyq.WorkerConfig) {
 		return func(cfg *notifyq.WorkerConfig) {
@@ -532,7 +533,7 @@ func TestEveryStatementOfAWorkerHasADeadline(t *testing.T) {
 	cfg.Publisher = acknowledging()
 	cfg.Retention = time.Hour
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}}
-	worker, err := notifyq.NewWorker(pool, cfg)
+	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	running := b.startRun(worker.Run)
 	b.await(b.schedule(), notifyq.StatusSent)

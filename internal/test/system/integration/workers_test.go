@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // providerTimeout replaces the default of 10 s, which a call that the test holds can reach on a busy machine.
@@ -70,7 +71,7 @@ type runningWorker struct {
 func (b *bundle) start(cfg notifyq.WorkerConfig) *runningWorker {
 	b.t.Helper()
 	b.requireLongLease(cfg.Lease)
-	worker, err := notifyq.NewWorker(b.Pool, cfg)
+	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(b.t, err)
 	return b.startRun(worker.Run)
 }

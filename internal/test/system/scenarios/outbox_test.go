@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // addOutbox makes some scripts publish ordered events beside their requests. A relay runs once on the way, and blocks a key.
@@ -76,7 +77,7 @@ func (r *runner) relay(ctx context.Context, s step) error {
 		ShutdownTimeout: callTimeout,
 	}
 	testmode.Set(&cfg, testmode.Options{DisableHeartbeat: true})
-	relay, err := notifyq.NewRelay(r.db.Pool, cfg)
+	relay, err := notifyq.NewRelay(r.db.Pool, dbtest.WithMargins(cfg))
 	if err != nil {
 		return err
 	}

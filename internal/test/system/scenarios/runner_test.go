@@ -67,6 +67,7 @@ func play(ctx context.Context, db *dbtest.DB, s script) (*ledger, []violation) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r := &runner{db: db, store: store.New(db.Schema, store.Guards{}), sends: map[string]step{}, snoozed: map[uuid.UUID]bool{}}
+	r.store.Margin = dbtest.Margins().Timeout
 	r.notices = map[string]users.Notice{}
 	for _, st := range s {
 		if st.verb == "setup" {
@@ -130,7 +131,7 @@ func (r *runner) reset(ctx context.Context) (err error) {
 		return err
 	}
 	cfg := notifyq.ClientConfig{Schema: r.db.Schema, Logger: slog.New(slog.DiscardHandler)}
-	if r.operator, err = notifyq.NewClient(r.db.Pool, cfg); err != nil {
+	if r.operator, err = notifyq.NewClient(r.db.Pool, dbtest.WithMargins(cfg)); err != nil {
 		return err
 	}
 	if r.setup.has("recipient-keys") {
@@ -155,7 +156,7 @@ func (r *runner) reset(ctx context.Context) (err error) {
 		set.Attach(&cfg)
 	}
 	testmode.Set(&cfg, testmode.Options{AlwaysShare: true})
-	if r.app, err = notifyq.NewClient(r.db.Pool, cfg); err != nil {
+	if r.app, err = notifyq.NewClient(r.db.Pool, dbtest.WithMargins(cfg)); err != nil {
 		return err
 	}
 	if r.plainUsers, err = users.New(r.db.Pool, r.app, users.Config{URL: "https://app.example"}); err != nil {
@@ -221,7 +222,7 @@ func (r *runner) start(ctx context.Context, s step) error {
 	ctx, f.cancel = context.WithCancel(ctx)
 	r.fleet, f.errs = f, make([]error, max(s.number("workers"), 1))
 	for i := range f.errs {
-		w, err := notifyq.NewWorker(r.db.Pool, f.config(i))
+		w, err := notifyq.NewWorker(r.db.Pool, dbtest.WithMargins(f.config(i)))
 		if err != nil {
 			return err
 		}
