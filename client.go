@@ -16,7 +16,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
-	"github.com/notifyq/notifyq/internal/base/syncmap"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -191,7 +190,7 @@ type Client struct {
 
 	ownValidators bool // cfg.Validate or cfg.ValidateSender may run the application's code
 
-	unusedConversions syncmap.Map  // the keys of cfg.Recipients that a warning has named
+	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // RecordReports has warned of list mail without a category
 	warnedOfMove      *atomic.Bool // RecordReports has warned of a moved tenant's report
 	itemChecks        *itemChecks
@@ -265,7 +264,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		registrations:     new(atomic.Int32),
 		providerChecks:    cfg.findProviderChecks(),
 		ownValidators:     !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
-		unusedConversions: syncmap.New(),
+		unusedConversions: new(sync.Map),
 		warnedOfList:      new(atomic.Bool),
 		warnedOfMove:      new(atomic.Bool),
 		itemChecks:        new(itemChecks),

@@ -189,6 +189,8 @@ type corePort = core.Port[coreClient]
 // coreClient implements core.Client, and the functions that are declared beside it.
 type coreClient struct{ client *Client }
 
+var _ core.Client = coreClient{}
+
 func (coreClient) Wrap(c *Client) core.Client { return coreClient{client: c} }
 
 func (cc coreClient) ForTenant(tenant string) core.Client {

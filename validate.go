@@ -543,7 +543,7 @@ func (c *Client) warnOfUnusedConversion(channel Channel) {
 		return
 	}
 
-	if _, warned := c.unusedConversions.LoadOrStore(string(general), true); !warned {
+	if _, warned := c.unusedConversions.LoadOrStore(general, true); !warned {
 		warning := fmt.Sprintf("ClientConfig.Recipients[%q] does not apply to %q. Give that channel its own entry, which may be nil.",
 			general, channel)
 		c.log.Warn("operation.warning", "action", "check recipient", "warning", warning)

@@ -12,6 +12,8 @@ type corePort = core.Port[coreTemplates]
 // coreTemplates implements core.Templates.
 type coreTemplates struct{ set *Set }
 
+var _ core.Templates = coreTemplates{}
+
 func (coreTemplates) Wrap(s *Set) core.Templates { return coreTemplates{set: s} }
 
 // Unwrap is not part of the interface, because package core cannot import this one.

@@ -20,8 +20,7 @@ package core
 // Port gives a public type an internal interface, which the adapter A implements. The type embeds it under an unexported alias.
 type Port[A any] struct{}
 
-// adapter is never called. It lets the compiler infer A.
-func (*Port[A]) adapter(A) {}
+func (*Port[A]) adapter(A) {} //nolint:unused // it only lets the compiler infer A
 
 type hasPort[A any] interface{ adapter(A) }
 

@@ -23,12 +23,12 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/syncmap"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
@@ -80,7 +80,7 @@ type Producer struct {
 	// so that checking the limits does not delay the others.
 	unlimited      commitGroup
 	limited        commitGroup
-	limitedTenants syncmap.Map // tenant name to backlogLock
+	limitedTenants sync.Map // tenant name to backlogLock
 }
 
 // Result is the outcome of one request. If the request succeeded, either New or Replayed is set.
@@ -110,7 +110,7 @@ const sharedLockWait = 50 * time.Millisecond
 
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
-	p := &Producer{cfg: cfg, references: references.New(cfg.Store), limitedTenants: syncmap.New()}
+	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
 	p.commits = &commitWatcher{wake: cfg.Wake, findEnded: p.endedTransactions}
 	p.eventCommits = &commitWatcher{wake: cfg.WakeRelays, findEnded: p.endedTransactions}
 	p.unlimited = p.newCommitGroup()

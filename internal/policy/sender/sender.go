@@ -11,12 +11,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/syncmap"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
@@ -72,7 +72,7 @@ type Cache struct {
 
 type generation struct {
 	began time.Time
-	lists syncmap.Map // tenant to []string
+	lists sync.Map // tenant to []string
 }
 
 // Clear forgets the lists, including those that are being read.
@@ -82,7 +82,7 @@ func (c *Cache) Clear() { c.current.Store(nil) }
 func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (map[string][]string, error) {
 	g := c.current.Load()
 	if g == nil || time.Since(g.began) >= presend.CacheFor {
-		g = &generation{began: time.Now(), lists: syncmap.New()}
+		g = &generation{began: time.Now()}
 		c.current.Store(g)
 	}
 
