@@ -48,7 +48,17 @@ jobs:
         with:
           path: ~/.cache/notifyq-tools
           key: tools-${{ hashFiles('go.mod', '.ci/env', '.ci/setup', 'testdata/released/**') }}
-      - run: .ci/run setup "$STEP"
+      # Each step compiles other packages or uses other flags, so each has its own cache.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/golangci-lint
+          key: build-${{ matrix.step }}-${{ hashFiles('**/go.sum', '.ci/env') }}-${{ github.sha }}
+          restore-keys: build-${{ matrix.step }}-${{ hashFiles('**/go.sum', '.ci/env') }}-
+      # The tools are cached as programs. Their build files would only fill the step's cache.
+      - run: GOCACHE=$RUNNER_TEMP/tools-build .ci/run setup
+      - run: .ci/run "$STEP"
         env:
           STEP: ${{ matrix.step }}
 

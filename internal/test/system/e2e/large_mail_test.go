@@ -20,6 +20,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func invoice(content string) string {
@@ -34,6 +35,7 @@ func randomFile(size int) string {
 
 // Not parallel, because it saturates the CPU. The worker has no GOMEMLIMIT, so only its budget bounds its memory.
 func TestSystemLargeMailStaysWithinMemory(t *testing.T) {
+	level.Slow(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("the memory of a process is read from /proc")
 	}

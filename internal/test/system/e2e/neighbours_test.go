@@ -18,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/test/binaries"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // fullSizeVariable runs the test with a million rows and a memory cgroup (version 1). That takes three minutes, needs
@@ -32,6 +33,7 @@ const maxContainer = 512 << 20
 // One tenant floods the API with expensive and stalled requests. Every request of another tenant must still succeed:
 // if it had to queue behind the flood, the API would time it out. The test saturates the CPU, so it is not parallel.
 func TestSystemNoisyTenantDoesNotFailOthers(t *testing.T) {
+	level.Slow(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("the memory of a process is read from /proc")
 	}

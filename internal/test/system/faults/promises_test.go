@@ -17,6 +17,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // schedule schedules n jobs that are due now, and returns their IDs.
@@ -196,6 +198,7 @@ func TestSystemUnrecordedDeliveryRepeatsWithTheSameKey(t *testing.T) {
 // Two workers have far more jobs than they can deliver within a lease, 100 ms of added database latency, and a fifth of the CPU
 // time. Both are alive, so neither may lose a lease.
 func TestSystemSlowWorkersKeepTheirLeases(t *testing.T) {
+	level.Slow(t)
 	begin(t)
 	s := assembled(t, config{Workers: 2, Settle: 2 * patience})
 	onlyWorkers(t, s)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // recipientLock returns the advisory lock for admitting a recipient of the empty tenant.
@@ -99,6 +100,7 @@ func (b *bundle) deliverPastFrozenClaim(lease time.Duration) {
 
 // A slow full scan postpones the next one. Waiting for the lock must not count as part of the scan.
 func TestFrozenClaimDelaysNoLateCommit(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := newBundle(t)
 	b.deliverPastFrozenClaim(time.Minute)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemIsolationPauseStopsPrefetchedJobs(t *testing.T) {
@@ -31,6 +32,7 @@ func TestSystemIsolationPauseStopsPrefetchedJobs(t *testing.T) {
 }
 
 func TestSystemIsolationReleasedJobsCanBeCancelledAndKeepTheirOrder(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	s := newScenario(t)
 	s.fleet.concurrency = 1

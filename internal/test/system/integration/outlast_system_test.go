@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // outlasting configures a worker whose deliveries may take longer than its lease.
@@ -22,6 +23,7 @@ func (b *bundle) outlasting(p notifyq.Provider, id string, lease, timeout time.D
 
 // The lease cannot be renewed, so another worker will get the job. The call must end before that.
 func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := newBundle(t)
 	proxy := dbtest.NewProxy(t, b.URL)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // jobClaims counts the claims of a pool's workers, and can freeze those workers before their next claim.
@@ -103,6 +104,7 @@ func (w *peerWorkers) awaitCheapJobs(producer *bundle, limit int64) {
 }
 
 func TestLoneJobTakesOneClaim(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := newBundle(t)
 	workers := b.startPeerWorkers(3, accepting())
@@ -117,6 +119,7 @@ func TestLoneJobTakesOneClaim(t *testing.T) {
 }
 
 func TestWorkersWithARateAndAccountsShareWakeUps(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := newBundle(t)
 	workers := b.startPeerWorkers(3, accepting(), func(cfg *notifyq.WorkerConfig) {

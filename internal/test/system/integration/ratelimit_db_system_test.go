@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemRateLimitedBacklogDelaysNoOtherRecipient(t *testing.T) {
@@ -26,6 +27,7 @@ func TestSystemRateLimitedBacklogDelaysNoOtherRecipient(t *testing.T) {
 // so that it is not counted at a time when it did not start. The test is not parallel, because a slow worker admits
 // nothing ahead.
 func TestSystemRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
+	level.Slow(t)
 	const jobs, slots, hold = 1500, 4, time.Second
 	r := newLimitRun(t)
 	ns := emails("m", jobs)
@@ -77,6 +79,7 @@ func TestSystemRateLimitCountsTheStartOfAJobThatWasAdmittedAhead(t *testing.T) {
 }
 
 func TestSystemRateLimitHoldsThroughRetries(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	r := newLimitRun(t)
 	r.fail = func(d notifyq.Delivery) error {
@@ -93,6 +96,7 @@ func TestSystemRateLimitHoldsThroughRetries(t *testing.T) {
 }
 
 func TestSystemRateLimitChangeAppliesImmediately(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	r := newLimitRun(t)
 	r.scheduleAll(mails("m", "hot@example.test", 12))
@@ -108,6 +112,7 @@ func TestSystemRateLimitChangeAppliesImmediately(t *testing.T) {
 }
 
 func TestSystemRateLimitHoldsInTwoWindowsAtOnce(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	r := newLimitRun(t)
 	r.scheduleAll(mails("m", "hot@example.test", 6))
@@ -119,6 +124,7 @@ func TestSystemRateLimitHoldsInTwoWindowsAtOnce(t *testing.T) {
 
 // Rate-limited jobs are still delivered when database latency makes every admission stale by the time of the start.
 func TestSystemRateLimitWorksWithASlowDatabase(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	r := newLimitRun(t)
 	r.scheduleAll(mails("m", "hot@example.test", 12))

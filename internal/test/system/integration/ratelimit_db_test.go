@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // limitRun runs rate-limited workers with a provider that records when each delivery began.
@@ -183,6 +184,7 @@ func TestRateLimitHoldsOverTenWorkers(t *testing.T) {
 }
 
 func TestRateLimitHoldsInEverySlidingWindow(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	r := newLimitRun(t)
 	r.scheduleAll(mails("m", "hot@example.test", 12))
@@ -407,6 +409,7 @@ func (r *limitRun) countClaims() {
 
 // A hot recipient's backlog is deferred, is claimed no more often than necessary, and delays no other recipient.
 func TestRateLimitHotRecipientDelaysNoOther(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	hotRecipient(t, 600, 60, notifyq.RateLimit{Max: 5, Window: time.Second}, 5)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 const busyRecipient = "busy@example.test"
@@ -31,6 +32,7 @@ func (r *limitRun) scheduleCode() uuid.UUID {
 }
 
 func TestRateLimitHighJobDisplacesBookings(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	r := newLimitRun(t)
 	r.scheduleLow(50)

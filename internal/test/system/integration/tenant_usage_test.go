@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func (b *bundle) meter(rate float64, quota notifyq.Quota) {
@@ -169,6 +170,7 @@ func TestQuotaAndRateAreNotUsedByDroppedJobs(t *testing.T) {
 }
 
 func TestTenantRateServesHighJobsFirst(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b, c := newBundle(t), accepting()
 	b.meter(0.001, notifyq.Quota{})

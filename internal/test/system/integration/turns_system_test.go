@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -57,6 +58,7 @@ func prepareTemplate(t *testing.T, name string) func(context.Context, *notifyq.D
 }
 
 func TestSystemFaultyWorkerTakesOnlyItsShare(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	faults := map[string]func(*notifyq.WorkerConfig){
 		"missing template":   func(cfg *notifyq.WorkerConfig) { cfg.Prepare = prepareTemplate(t, "old") },
@@ -121,6 +123,7 @@ func TestSystemFaultyWorkerTakesOnlyItsShare(t *testing.T) {
 }
 
 func TestSystemRelayWithTheWrongPublisherTakesOnlyItsShare(t *testing.T) {
+	level.Slow(t)
 	t.Parallel()
 	b := newBundle(t)
 
