@@ -1,7 +1,6 @@
 package digest
 
 import (
-	"encoding/json"
 	"testing"
 	"time"
 
@@ -9,17 +8,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store"
 )
-
-// Render is for the tests that import providers.
-func Render(t *testing.T, channel string, payloads ...string) json.RawMessage {
-	items := make([]store.DigestItem, len(payloads))
-	for i, p := range payloads {
-		items[i].Payload = []byte(p)
-	}
-	payload, err := render(store.DigestBucket{Channel: channel}, items)
-	require.NoError(t, err)
-	return payload
-}
 
 func TestDigestInheritsFromItsItems(t *testing.T) {
 	t.Parallel()

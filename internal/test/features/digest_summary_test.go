@@ -1,4 +1,4 @@
-package digest_test
+package features
 
 import (
 	"encoding/json"
@@ -18,9 +18,23 @@ import (
 	"github.com/notifyq/notifyq/providers/twilio"
 )
 
+// summary returns the payload of a digest. Its tests are here because they need the providers: in package digest, they would
+// compile the root package again.
+func summary(t *testing.T, channel string, payloads ...string) json.RawMessage {
+	t.Helper()
+	items := make([]digest.Item, len(payloads))
+	for i, p := range payloads {
+		items[i].Payload = []byte(p)
+	}
+
+	payload, err := digest.Rewrite(channel, "", items)
+	require.NoError(t, err)
+	return payload
+}
+
 func TestDefaultSummary(t *testing.T) {
 	t.Parallel()
-	payload := digest.Render(t, "EMAIL", `{"subject":"Comment","text":"Looks\ngood"}`, `[1]`, `{"text":7}`,
+	payload := summary(t, "EMAIL", `{"subject":"Comment","text":"Looks\ngood"}`, `[1]`, `{"text":7}`,
 		`{"body":"Thanks","from":"team@example.com","cc":["cc@example.com"],"subscription":{"keys":{}}}`)
 	email, err := message.ParseEmail(payload)
 	require.NoError(t, err)
@@ -42,8 +56,8 @@ func FuzzProvidersAcceptTheSummary(f *testing.F) {
 		item, err := json.Marshal(map[string]string{"text": text})
 		require.NoError(t, err)
 		items := slices.Repeat([]string{string(item)}, 1+int(more))
-		require.NoError(t, smtp.Check(digest.Render(t, "EMAIL", items...)))
-		short := digest.Render(t, "OTHER", items...)
+		require.NoError(t, smtp.Check(summary(t, "EMAIL", items...)))
+		short := summary(t, "OTHER", items...)
 		for _, check := range []func(json.RawMessage) error{twilio.Check, apns.Check, slack.Check, telegram.Check} {
 			require.NoError(t, check(short))
 		}
@@ -65,7 +79,7 @@ func TestSummaryKeepsOneUnsubscribeLink(t *testing.T) {
 			slices.Repeat([]string{`{"text":"` + long + `"}`}, 4), item("Hi")),
 	} {
 		var got struct{ Text string }
-		require.NoError(t, json.Unmarshal(digest.Render(t, "SMS", items...), &got))
+		require.NoError(t, json.Unmarshal(summary(t, "SMS", items...), &got))
 		require.Equal(t, want, got.Text)
 	}
 }
@@ -85,7 +99,7 @@ func TestSummaryKeepsLinksCharactersAndMarkupWhole(t *testing.T) {
 		`{"text":"&lt;!channel&gt;&#1;a","telegram":{"parse_mode":"HTML"}}`:                                "< !channel> a",
 	} {
 		var got struct{ Text string }
-		require.NoError(t, json.Unmarshal(digest.Render(t, "CHAT", item), &got))
+		require.NoError(t, json.Unmarshal(summary(t, "CHAT", item), &got))
 		require.Equal(t, "- "+want, got.Text)
 	}
 }
