@@ -187,7 +187,7 @@ func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
 	}
 	require.Eventually(t, func() bool {
 		var waiting int
-		err := other.QueryRow(t.Context(), "select count(*) from pg_locks where not granted and relation = $1::regclass",
+		err := other.QueryRow(t.Context(), "select count(*) from "+dbtest.Locks+" where not granted and relation = $1::regclass",
 			s.db.Schema+".operations").Scan(&waiting)
 		return err == nil && waiting >= 3
 	}, time.Minute, time.Millisecond)

@@ -157,12 +157,12 @@ func (b *binary) stop() error {
 		return nil
 	}
 
+	err := b.databases.drops.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 
-	var err error
 	if os.Getenv(urlVariable) != "" { // any other server is deleted with its databases
-		err = b.databases.dropIdle(ctx)
+		err = errors.Join(err, b.databases.dropIdle(ctx))
 	}
 
 	b.databases.disconnect()

@@ -26,7 +26,7 @@ const childTask = "NOTIFYQ_DBTEST_CHILD"
 func TestMain(m *testing.M) { Main(m) }
 
 func TestEveryTestHasASchemaOfItsOwnAndLeavesNone(t *testing.T) {
-	t.Parallel()
+	// It is not parallel, because another test could borrow the database and have it dropped.
 	var first *DB
 	t.Run("inner", func(t *testing.T) {
 		first = New(t)

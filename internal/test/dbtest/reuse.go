@@ -154,6 +154,11 @@ func (p *schemaPool) release(ctx context.Context, s pooledSchema) error {
 		return p.drop(ctx, s) // the fingerprint fails if the test dropped a seeded table
 	}
 
+	return p.reset(ctx, s)
+}
+
+// reset empties and renames the schema, and adds it to the idle ones.
+func (p *schemaPool) reset(ctx context.Context, s pooledSchema) error {
 	name := uniqueName("t")
 	var reset string
 	if p.citus {

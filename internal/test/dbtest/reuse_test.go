@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -27,23 +28,49 @@ func afterUse(t *testing.T, sql string) (p *schemaPool, used, next pooledSchema)
 	return p, used, next
 }
 
+func describe(t *testing.T, pool *pgxpool.Pool, name string) (text string) {
+	t.Helper()
+	require.NoError(t, pool.QueryRow(t.Context(), `select string_agg(d, e'\n' order by d) from (
+		select pg_get_functiondef(oid) from pg_proc where pronamespace = $1::text::regnamespace union all
+		select pg_get_constraintdef(oid) from pg_constraint where connamespace = $1::text::regnamespace union all
+		select concat_ws(' ', relname, pg_relation_size(oid), pg_get_viewdef(oid), pg_get_indexdef(oid))
+		  from pg_class where relnamespace = $1::text::regnamespace) parts (d)`, name).Scan(&text))
+	return strings.ReplaceAll(text, name, "@")
+}
+
+func TestCopiedSchemaEqualsANewOneAndIsReused(t *testing.T) {
+	t.Parallel()
+	if OnCitus(t) {
+		t.Skip("a Citus cluster has one database")
+	}
+
+	p := shared.start(t)
+	p.mu.Lock()
+	d, err := p.copyTemplate(t.Context())
+	p.mu.Unlock()
+	require.NoError(t, err)
+	require.Len(t, d.idle, 1)
+
+	copied, err := d.acquire(t.Context())
+	require.NoError(t, err)
+	fresh, err := d.create(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, describe(t, d.admin, fresh.name), describe(t, d.admin, copied.name))
+
+	require.NoError(t, d.release(t.Context(), copied))
+	require.Len(t, d.idle, 1)
+	require.NoError(t, p.drop(t.Context(), d))
+}
+
 func TestReusedSchemaEqualsANewOne(t *testing.T) {
 	t.Parallel()
 	p, used, next := afterUse(t, `insert into @.channel_states (channel) values ('c')`)
 	require.Equal(t, used.oid, next.oid)
 	require.NotEqual(t, used.name, next.name)
 
-	describe := func(s pooledSchema) (text string) {
-		require.NoError(t, p.admin.QueryRow(t.Context(), `select string_agg(d, e'\n' order by d) from (
-			select pg_get_functiondef(oid) from pg_proc where pronamespace = $1 union all
-			select pg_get_constraintdef(oid) from pg_constraint where connamespace = $1 union all
-			select concat_ws(' ', relname, pg_relation_size(oid), pg_get_viewdef(oid), pg_get_indexdef(oid))
-			  from pg_class where relnamespace = $1) parts (d)`, s.oid).Scan(&text))
-		return strings.ReplaceAll(text, s.name, "@")
-	}
 	fresh, err := p.create(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, describe(fresh), describe(next))
+	require.Equal(t, describe(t, p.admin, fresh.name), describe(t, p.admin, next.name))
 	require.NoError(t, p.drop(t.Context(), fresh))
 }
 

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 func orderedBy(key string) func(*notifyq.Event) {
@@ -179,7 +180,7 @@ func TestSlowKeyDelaysNoOtherEvent(t *testing.T) {
 	_, err = tx.Exec(t.Context(), b.sql(`lock @gate`))
 	require.NoError(t, err)
 	late := b.publish(5, orderedBy("slow"))
-	require.Eventually(t, func() bool { return b.count(`pg_locks where relation = '@gate'::regclass and not granted`) > 0 }, patience, poll)
+	require.Eventually(t, func() bool { return b.count(dbtest.Locks+` where relation = '@gate'::regclass and not granted`) > 0 }, patience, poll)
 
 	unordered := b.publish(1)
 	b.awaitPublished(unordered...)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // A time that was in the future at the call but has passed when the job is stored makes the job due. The job is not
@@ -31,7 +32,7 @@ func TestJobIsDueIfSendAtPassesDuringSchedule(t *testing.T) {
 		}()
 		require.Eventually(t, func() bool {
 			return one[bool](b, `select clock_timestamp() > $1 and exists (
-				select from pg_locks where not granted and relation = $2::regclass)`, n.SendAt, b.sql("@notifications"))
+				select from `+dbtest.Locks+` where not granted and relation = $2::regclass)`, n.SendAt, b.sql("@notifications"))
 		}, time.Minute, 10*time.Millisecond)
 	})
 	job := (<-scheduled).Job
