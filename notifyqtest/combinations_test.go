@@ -1,11 +1,17 @@
 package notifyqtest_test
 
 import (
+	"context"
 	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -159,6 +165,71 @@ func TestRunDueUsesAQuotasReserve(t *testing.T) {
 	code := w.schedule("code", acme, func(n *notifyq.Notification) { n.Priority = notifyq.PriorityHigh })
 	require.Len(t, w.after(0), 1)
 	require.Equal(t, notifyq.StatusSent, w.job(code).Status)
+}
+
+// statementHooks is a tracer that runs functions around one statement.
+type statementHooks struct {
+	sql           string
+	before, after func()
+}
+
+func (h *statementHooks) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	if strings.TrimSpace(data.SQL) != h.sql {
+		return ctx
+	}
+	h.before()
+	return context.WithValue(ctx, h, true)
+}
+
+func (h *statementHooks) TraceQueryEnd(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryEndData) {
+	if ctx.Value(h) != nil {
+		h.after()
+	}
+}
+
+// Each attempt fills the quota. RunDue reads the quota only during attempts here, and counts the due jobs between them.
+func TestRunDueRetriesAJobThatFillsItsQuota(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	w := newWorld(t)
+	limits := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Monthly: 1}}}
+	require.NoError(t, w.client.Limits().Set(t.Context(), "acme", limits, notifyq.Operation{}))
+	id := w.schedule("a", func(n *notifyq.Notification) {
+		n.Tenant = "acme"
+		n.MaxAttempts = 8
+	})
+
+	var started, released atomic.Int64
+	provider := notifyq.ProviderFunc(func(ctx context.Context, _ notifyq.Delivery) (notifyq.Receipt, error) {
+		for call := started.Add(1); released.Load() < call && ctx.Err() == nil; {
+			time.Sleep(time.Millisecond)
+		}
+		return notifyq.Receipt{}, errors.New("busy")
+	})
+	w.cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}}
+
+	awaitNextCallOr := func(statuses ...notifyq.Status) {
+		require.Eventually(t, func() bool {
+			return started.Load() > released.Load() || slices.Contains(statuses, w.job(id).Status)
+		}, time.Minute, time.Millisecond)
+	}
+
+	cfg := w.Pool.Config()
+	cfg.ConnConfig.Tracer = &statementHooks{
+		sql: dbtest.Statements(t, w.Schema)["store.dueSoonSQL"],
+		before: func() {
+			released.Store(started.Load())
+			awaitNextCallOr(notifyq.StatusPending, notifyq.StatusDeadLettered)
+		},
+		after: func() { awaitNextCallOr(notifyq.StatusDeadLettered) },
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	require.NoError(t, notifyqtest.RunDue(t.Context(), pool, dbtest.WithMargins(w.cfg)))
+	require.Equal(t, notifyq.StatusDeadLettered, w.job(id).Status)
+	require.EqualValues(t, 8, started.Load())
 }
 
 func TestRunDuePublishesRequestEvents(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -170,33 +169,47 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 	}
 }
 
-// countDueJobs returns zero if no job can make progress. It reads the quotas again, because a failed attempt can free one.
+// countDueJobs returns zero if no job can make progress.
 func countDueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string, hooks store.Hooks) (int, error) {
 	limits, err := queue.LimitsOfQueuedTenants(ctx, pool)
 	if err != nil {
 		return 0, err
 	}
 
-	full, err := tenant.FullQuotas(ctx, queue, pool, limits)
+	countDue := func() (count int, anyFull bool, err error) {
+		full, err := tenant.FullQuotas(ctx, queue, pool, limits)
+		if err != nil {
+			return 0, false, err
+		}
+
+		count, err = queue.DueSoon(ctx, pool, channels, dueSoonMargin, full, hooks)
+		return count, len(full) > 0, err
+	}
+
+	count, anyFull, err := countDue()
+	if err != nil || count > 0 || !anyFull {
+		return count, err
+	}
+
+	// A running attempt can fill a quota, and free it before the jobs are counted. Trust only a count during which no job changed.
+	before, err := queue.QueueVersion(ctx, pool)
 	if err != nil {
 		return 0, err
 	}
 
-	count, err := queue.DueSoon(ctx, pool, channels, dueSoonMargin, full, hooks)
-	if err != nil {
-		return 0, err
-	}
-	if count > 0 || len(full) == 0 {
-		return count, nil
-	}
-
-	stillFull, err := tenant.FullQuotas(ctx, queue, pool, limits)
+	count, _, err = countDue()
 	if err != nil {
 		return 0, err
 	}
 
-	full = slices.DeleteFunc(full, func(k store.FullQuota) bool { return !slices.Contains(stillFull, k) })
-	return queue.DueSoon(ctx, pool, channels, dueSoonMargin, full, hooks)
+	after, err := queue.QueueVersion(ctx, pool)
+	if err != nil {
+		return 0, err
+	}
+	if after != before {
+		return max(count, 1), nil
+	}
+	return count, nil
 }
 
 // awaitIdle returns when nothing is due and nothing is being delivered or published.

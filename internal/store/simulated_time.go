@@ -178,6 +178,18 @@ func (s *Store) LimitsOfQueuedTenants(ctx context.Context, q Querier) ([]TenantL
 	return s.LimitsOfTenants(ctx, q, append(tenants, AllTenants))
 }
 
+var queueVersionSQL = register(`
+select coalesce(md5(string_agg(concat_ws(' ', q.id, q.status, q.claim_token, q.next_attempt_at), ',' order by q.id)), '')
+  from @notification_queue q`)
+
+// QueueVersion returns a text that changes whenever a job is added, claimed, retried or finished. It scans the whole queue, so use
+// it only in tests.
+func (s *Store) QueueVersion(ctx context.Context, q Querier) (string, error) {
+	var version string
+	err := q.QueryRow(ctx, s.sql(queueVersionSQL)).Scan(&version)
+	return version, err
+}
+
 var dueSoonSQL = register(`
 select count(*)
   from @notification_queue q

@@ -7430,6 +7430,10 @@ select p.tenant from "notifyq".tenant_purges p where p.finished_at is null order
 insert into "notifyq".notification_queue (id, next_attempt_at, updated_at, expires_at, subqueue, tenant, channel, priority, max_attempts, on_ambiguous)
 values ($1::uuid, $2::timestamptz, $3::timestamptz, $4::timestamptz, $5::text, $6::text, $7::text, $8::smallint, $9::smallint, $10::smallint);
 
+-- name: store.queueVersionSQL
+select coalesce(md5(string_agg(concat_ws(' ', q.id, q.status, q.claim_token, q.next_attempt_at), ',' order by q.id)), '')
+  from "notifyq".notification_queue q;
+
 -- name: store.queuedTenantsSQL
 select distinct q.tenant from "notifyq".notification_queue q;
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -57,7 +57,6 @@ func New(cfg Config) http.Handler {
 	h := &handler{cfg: cfg, sealer: newCookieSealer(cfg.Sessions.Secret), mux: http.NewServeMux()}
 
 	opts := console.Options{Viewer: viewerOf, RequireReason: cfg.RequireReason, Logger: cfg.Logger}
-	core.Of(&opts).OnlyDefaultUsers = seesOnlyDefaultUsers
 	h.anonymous = console.Handler(cfg.Client, opts)
 	opts.SignOut = "signout"
 	h.signedIn = console.Handler(cfg.Client, opts)
@@ -91,16 +90,11 @@ type user struct {
 type viewerKey struct{}
 
 func viewerOf(r *http.Request) (console.Viewer, error) {
-	u, known := r.Context().Value(viewerKey{}).(user)
+	viewer, known := r.Context().Value(viewerKey{}).(console.Viewer)
 	if !known {
-		return console.Viewer{}, auth.ErrUnknownKey
+		return viewer, auth.ErrUnknownKey
 	}
-	return u.Viewer, nil
-}
-
-func seesOnlyDefaultUsers(r *http.Request) bool {
-	u, _ := r.Context().Value(viewerKey{}).(user)
-	return u.onlyDefaultUsers
+	return viewer, nil
 }
 
 var errNoRead = errors.New("the key lacks the read scope")
@@ -229,7 +223,12 @@ func redirectToForm(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) serveWithinQuota(w http.ResponseWriter, r *http.Request, u user, next http.Handler) {
-	r = r.WithContext(context.WithValue(r.Context(), viewerKey{}, u))
+	ctx := context.WithValue(r.Context(), viewerKey{}, u.Viewer)
+	if u.onlyDefaultUsers {
+		ctx = person.WithDefaultTenant(ctx)
+	}
+
+	r = r.WithContext(ctx)
 	if err := h.cfg.Share(w, r, u.Actor, next); err != nil {
 		h.renderError(w, r, err)
 	}
