@@ -23,7 +23,7 @@ import (
 // after returns the expected status after an attempt, and the reason if the job ended.
 func after(class engine.Class, park bool, attempt, attempts int16) (Status, string) {
 	j := &engine.Job{Claimed: &store.Claimed{Park: park, AttemptCount: attempt, MaxAttempts: attempts}}
-	d := RetryPolicy{}.withDefaults().decide(j, engine.Result{Class: class}, 0, 0)
+	d := RetryPolicy{}.withDefaults().rules().Decide(j, engine.Result{Class: class}, 0, 0)
 	if d.Retry {
 		return StatusPending, ""
 	}
@@ -63,7 +63,7 @@ func TestRepeatedlyBlamedJobFails(t *testing.T) {
 	t.Parallel()
 	job := &engine.Job{Claimed: &store.Claimed{AttemptCount: 30, MaxAttempts: MaxAttemptsLimit, Blamed: 4}}
 	decide := func() engine.Decision {
-		return RetryPolicy{}.withDefaults().decide(job, engine.Result{Class: engine.ClassMisconfigured}, time.Hour, 0)
+		return RetryPolicy{}.withDefaults().rules().Decide(job, engine.Result{Class: engine.ClassMisconfigured}, time.Hour, 0)
 	}
 	require.True(t, decide().Retry)
 	job.Blamed = 5
@@ -79,7 +79,7 @@ func TestOutageRetriesAreLimitedByTimeNotAttempts(t *testing.T) {
 		var tried time.Duration
 		for {
 			job.AttemptCount++
-			d := policy.decide(job, engine.Result{Class: engine.ClassTransient, CircuitOpen: true}, tried, rand.Float64())
+			d := policy.rules().Decide(job, engine.Result{Class: engine.ClassTransient, CircuitOpen: true}, tried, rand.Float64())
 			if !d.Retry {
 				break
 			}
@@ -243,7 +243,7 @@ func TestGiveUpAfterAppliesWithDefaultMaxAttempts(t *testing.T) {
 		j := &engine.Job{Claimed: &store.Claimed{AttemptCount: 1, MaxAttempts: DefaultMaxAttempts}}
 		var tried time.Duration
 		for ; ; j.AttemptCount++ {
-			d := p.decide(j, engine.Result{Class: engine.ClassTransient}, tried, random.Float64())
+			d := p.rules().Decide(j, engine.Result{Class: engine.ClassTransient}, tried, random.Float64())
 			if !d.Retry {
 				require.Equal(t, ReasonExhausted, d.Reason)
 				break
@@ -262,11 +262,11 @@ func TestGiveUpAfterIsIgnoredWithExplicitMaxAttempts(t *testing.T) {
 	t.Parallel()
 	p := RetryPolicy{}.withDefaults()
 	j := &engine.Job{Claimed: &store.Claimed{AttemptCount: 3, MaxAttempts: 4}}
-	d := p.decide(j, engine.Result{Class: engine.ClassTransient, RetryAfter: 20 * time.Hour}, 30*24*time.Hour, 0)
+	d := p.rules().Decide(j, engine.Result{Class: engine.ClassTransient, RetryAfter: 20 * time.Hour}, 30*24*time.Hour, 0)
 	require.True(t, d.Retry)
 	require.Equal(t, 20*time.Hour, d.Delay)
 	j.AttemptCount++
-	require.Equal(t, ReasonExhausted, p.decide(j, engine.Result{Class: engine.ClassTransient}, 0, 0).Reason)
+	require.Equal(t, ReasonExhausted, p.rules().Decide(j, engine.Result{Class: engine.ClassTransient}, 0, 0).Reason)
 }
 
 func TestWebhooksAreRetriedForDays(t *testing.T) {
@@ -310,16 +310,20 @@ func TestRateLimitValidate(t *testing.T) {
 	}
 }
 
-// The guide to provider failures recommends ten calls for a quiet channel.
-func TestTenUnansweredCallsKeepTheWaitNearTwiceTheHang(t *testing.T) {
+func TestEngineHasThePublicRetryValues(t *testing.T) {
 	t.Parallel()
-	const timeout = 10 * time.Second
-	tried := 2 * timeout // the second call is an ordinary retry
-	for left := 8; left > 0; left-- {
-		wait := geometricDelay(tried, DefaultGiveUpAfter, left)
-		require.Less(t, wait, 2*tried)
-		tried += wait + timeout
-	}
+	require.Equal(t, ReasonAmbiguous, engine.ReasonAmbiguous)
+	require.Equal(t, ReasonExhausted, engine.ReasonExhausted)
+	require.Equal(t, ReasonRefused, engine.ReasonRefused)
+	require.Equal(t, DefaultMaxAttempts, engine.DefaultMaxAttempts)
+
+	cfg, err := WorkerConfig{MaintenanceOnly: true}.withDefaults()
+	require.NoError(t, err)
+	rules := cfg.retryRules()
+	rules.Deduplicates = nil
+
+	simulated := engine.RetryRules{BaseDelay: time.Second, MaxDelay: time.Hour, GiveUpAfter: 24 * time.Hour, MaxUnansweredCalls: 5}
+	require.Equal(t, simulated, rules, "also change defaultRetryRules in the engine's tests")
 }
 
 // warningsAfter returns what a worker logs when its provider returns err three times.

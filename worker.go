@@ -102,7 +102,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		store:   newStore(cfg.Schema, margins),
 		margins: margins,
 		log:     cfg.Logger.With("workerId", cfg.ID),
-		retry:   cfg.decide,
+		retry:   cfg.retryRules().Decide,
 	}
 
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {

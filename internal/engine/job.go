@@ -301,17 +301,3 @@ const (
 	ClassTimeout       Class = "timeout"
 	ClassPanic         Class = "panic"
 )
-
-// RetryPolicy decides what follows a failed attempt of a job that has been failing for tried. random is in [0, 1).
-type RetryPolicy func(job *Job, r Result, tried time.Duration, random float64) Decision
-
-// Decision is the next step after a failed attempt: retry after Delay, or finish with Status.
-type Decision struct {
-	Retry     bool
-	Delay     time.Duration
-	Status    int16
-	Reason    string
-	LogEvent  string
-	Resumable bool // Delay spaces out unanswered calls, and a success may end it
-	LastCall  bool // one more unanswered call ends the job
-}

@@ -26,9 +26,6 @@ import (
 // so a seed always gives the same run. It replaces the database, the provider and the goroutines. It has no recipient
 // limits, leases or crashes, and nothing for the race detector to find.
 
-// DefaultRetryPolicy is set by the external test package, which may import the root package.
-var DefaultRetryPolicy RetryPolicy
-
 const (
 	simTimeout   = 10 * time.Second
 	simRoundTrip = 3 * time.Millisecond
@@ -128,7 +125,7 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 			Logger: s.logger(), ID: strconv.Itoa(i), Channels: channels, Concurrency: cfg.concurrency,
 			BatchSize: batch.min, MaxBatchSize: batch.max,
 			LowShare: cfg.lowShare, HighSlot: true, PollInterval: time.Second, Lease: 5 * time.Minute,
-			Decide: DefaultRetryPolicy, CircuitChanged: func() {}, Random: s.random.Float64, Cooldown: breaker.DefaultCooldown,
+			Decide: defaultRetryRules.Decide, CircuitChanged: func() {}, Random: s.random.Float64, Cooldown: breaker.DefaultCooldown,
 		})}
 		w.databaseCtx, w.claimer.queue = context.Background(), &s.simQueue
 		w.launch, w.record = func(j *Job) { s.call(i, j) }, func(o outcome) { s.record(w, o) }
