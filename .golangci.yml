@@ -188,7 +188,7 @@ linters:
         linters: [ineffassign, staticcheck]
       # Packages testmode, timing and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|marginSlot|corePort|consoleOptions|relayOptions|clientStages|workerStages) is unused
+        text: (testOptions|marginSlot|corePort|relayOptions|clientStages|workerStages) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("

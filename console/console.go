@@ -31,7 +31,6 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/core"
 )
 
 // Options configures a [Handler].
@@ -60,11 +59,7 @@ type Options struct {
 
 	// Logger receives errors. The default is slog.Default().
 	Logger *slog.Logger
-
-	consoleOptions
 }
-
-type consoleOptions = core.Hidden[core.ConsoleOptions]
 
 // Viewer is an authenticated user of the console. Set either Tenant or AllTenants. With neither, the user sees every
 // tenant, and the console logs the warning console.viewer_unrestricted.
@@ -102,12 +97,11 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = guard.Logger(o.Logger)
 	b := newBackend(client, o.Logger)
 	s := &site{
-		backend:          b,
-		options:          o,
-		pages:            parsePages(),
-		mux:              http.NewServeMux(),
-		shared:           newSharedCache(b),
-		onlyDefaultUsers: core.Of(&o).OnlyDefaultUsers,
+		backend: b,
+		options: o,
+		pages:   parsePages(),
+		mux:     http.NewServeMux(),
+		shared:  newSharedCache(b),
 	}
 
 	for _, origin := range o.Origins {
@@ -130,14 +124,11 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 type site struct {
 	backend
 
-	options     Options
-	pages       pages
-	mux         *http.ServeMux
-	crossOrigin http.CrossOriginProtection
-	shared      *sharedCache // use request.cache to read it
-
-	onlyDefaultUsers func(*http.Request) bool // see core.ConsoleOptions
-
+	options        Options
+	pages          pages
+	mux            *http.ServeMux
+	crossOrigin    http.CrossOriginProtection
+	shared         *sharedCache // use request.cache to read it
 	warnedOfView   atomic.Bool
 	warnedOfReveal atomic.Bool
 }

@@ -42,7 +42,7 @@ func (req *request) directory() person.Directory {
 
 // usersTenant returns the tenant whose users the viewer may see, or nil for all.
 func (req *request) usersTenant() *string {
-	if req.viewer.Tenant == nil && req.onlyDefaultUsers != nil && req.onlyDefaultUsers(req.r) {
+	if req.viewer.Tenant == nil && person.OnlyDefaultTenant(req.ctx()) {
 		return new("")
 	}
 	return req.viewer.Tenant

@@ -42,7 +42,7 @@ func onCitus(ctx context.Context, conn *pgx.Conn) (bool, error) {
 }
 
 // configureForCitus rewrites the migrations into statements that Citus supports.
-func configureForCitus(migrator *migrate.Migrator, opts Options, from int) {
+func configureForCitus(migrator *migrate.Migrator, opts runOptions, from int) {
 	// The early migrations have no steps, so they are only split into statements.
 	for _, migration := range migrator.Migrations[:firstInSteps-1] {
 		statements := forCitus(migration.UpSQL)

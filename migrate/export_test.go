@@ -11,9 +11,14 @@ import (
 
 // QuickUp is Up with short waits between tries and between progress messages.
 func QuickUp(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
-	opts.lockPause = 50 * time.Millisecond
-	opts.progressEvery = 100 * time.Millisecond
-	return Up(ctx, pool, opts)
+	valid, err := opts.withDefaults()
+	if err != nil {
+		return Result{}, err
+	}
+
+	valid.lockPause = 50 * time.Millisecond
+	valid.progressEvery = 100 * time.Millisecond
+	return up(ctx, pool, valid)
 }
 
 // LockKey is for tests that hold the schema's lock.

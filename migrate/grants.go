@@ -61,7 +61,7 @@ func grantsSQL(schemaName, role string) (string, error) {
 const roleExistsSQL = "select exists (select from pg_catalog.pg_roles where rolname = $1)"
 
 // checkGrantee verifies that the GrantTo role exists before any migration runs.
-func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func checkGrantee(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	if opts.GrantTo == "" {
 		return nil
 	}
@@ -77,7 +77,7 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 }
 
 // runGrants runs the grants in the current transaction.
-func runGrants(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func runGrants(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	sql, err := grantsSQL(opts.Schema, opts.GrantTo)
 	if err != nil {
 		return err

@@ -31,7 +31,7 @@ func lockKey(schemaName string) int64 {
 
 // acquireLocks acquires the schema's lock and then tern's. The fixed order prevents deadlocks. Both locks are released when the
 // session ends.
-func acquireLocks(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func acquireLocks(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	deadline := time.Now().Add(opts.LockTimeout)
 	for _, key := range []int64{lockKey(opts.Schema), ternLock} {
 		err := retryWhileHeld(ctx, opts, deadline, func() error { return tryLock(ctx, conn, key, sessionScope) })
@@ -44,7 +44,7 @@ func acquireLocks(ctx context.Context, conn *pgx.Conn, opts Options) error {
 
 // lockSchema acquires the schema's lock until the transaction ends, or returns a *heldError. It does not wait, because an open
 // transaction would occupy a pooler's backend, and could stall the holder's index builds.
-func lockSchema(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func lockSchema(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	return tryLock(ctx, conn, lockKey(opts.Schema), transactionScope)
 }
 
@@ -74,7 +74,7 @@ func tryLock(ctx context.Context, conn *pgx.Conn, key int64, within scope) error
 }
 
 // retryWhileHeld repeats try until the deadline, as long as it returns a *heldError.
-func retryWhileHeld(ctx context.Context, opts Options, deadline time.Time, try func() error) error {
+func retryWhileHeld(ctx context.Context, opts runOptions, deadline time.Time, try func() error) error {
 	pause := firstPoll
 	nextNotice := time.Now()
 	for {
@@ -108,7 +108,7 @@ func retryWhileHeld(ctx context.Context, opts Options, deadline time.Time, try f
 	}
 }
 
-func lockTimedOut(held *heldError, opts Options) error {
+func lockTimedOut(held *heldError, opts runOptions) error {
 	name := "migration lock of schema " + opts.Schema
 	if held.key == ternLock {
 		name = "database-wide lock used by tern; Up cannot run inside another tern migration"

@@ -14,7 +14,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,8 +53,11 @@ type Options struct {
 
 	// Logger records progress, lock waits, and warnings of a newer schema or of excess privileges. Nil disables logging.
 	Logger *slog.Logger
+}
 
-	// Tests shorten these waits.
+// runOptions are Options with their defaults, and the waits that tests shorten.
+type runOptions struct {
+	Options
 	lockPause     time.Duration
 	progressEvery time.Duration
 }
@@ -77,13 +79,13 @@ var (
 	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to connect directly")
 )
 
-func (o Options) withDefaults() (Options, error) {
+func (o Options) withDefaults() (runOptions, error) {
 	if o.Schema == "" {
 		o.Schema = schema.Default
 	}
 
 	if !schema.ValidName(o.Schema) {
-		return o, &schema.Error{Problem: schema.NameInvalid, Schema: o.Schema}
+		return runOptions{}, &schema.Error{Problem: schema.NameInvalid, Schema: o.Schema}
 	}
 
 	if o.LockTimeout == 0 {
@@ -91,16 +93,14 @@ func (o Options) withDefaults() (Options, error) {
 	}
 
 	if o.LockTimeout < time.Millisecond || o.LockTimeout > math.MaxInt32*time.Millisecond {
-		return o, fmt.Errorf("LockTimeout %s must be between 1 ms and 24 days", o.LockTimeout)
+		return runOptions{}, fmt.Errorf("LockTimeout %s must be between 1 ms and 24 days", o.LockTimeout)
 	}
 
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 
-	o.lockPause = cmp.Or(o.lockPause, lockPause)
-	o.progressEvery = cmp.Or(o.progressEvery, progressEvery)
-	return o, nil
+	return runOptions{Options: o, lockPause: lockPause, progressEvery: progressEvery}, nil
 }
 
 // Up migrates the schema to this release's version. It opens a dedicated connection with the pool's configuration, but
@@ -117,23 +117,23 @@ func (o Options) withDefaults() (Options, error) {
 // up to date, the privileges from [Grants] are enough. Errors wrap [ErrSchema], [ErrLocked], [ErrPooled] or a
 // PostgreSQL error.
 func Up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
-	result, err := up(ctx, pool, opts)
+	valid, err := opts.withDefaults()
+	if err != nil {
+		return Result{}, fmt.Errorf("migrate: %w", err)
+	}
+
+	result, err := up(ctx, pool, valid)
 	if err != nil {
 		return Result{}, fmt.Errorf("migrate: %w", err)
 	}
 	return result, nil
 }
 
-func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
-	opts, err := opts.withDefaults()
-	if err != nil {
-		return Result{}, err
-	}
-
+func up(ctx context.Context, pool *pgxpool.Pool, opts runOptions) (Result, error) {
 	// Each try has a new connection, because idle_session_timeout could end one that waits.
 	var s *session
 	var version int
-	err = retryWhileHeld(ctx, opts, time.Now().Add(opts.LockTimeout), func() (err error) {
+	err := retryWhileHeld(ctx, opts, time.Now().Add(opts.LockTimeout), func() (err error) {
 		s, err = connect(ctx, pool, opts)
 		if err != nil {
 			return err
@@ -218,7 +218,7 @@ func (s *session) upgrade(ctx context.Context) (Result, error) {
 }
 
 // startingVersion returns the schema version, after checking that the later migrations can run. The caller must hold the lock.
-func startingVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+func startingVersion(ctx context.Context, conn *pgx.Conn, opts runOptions) (int, error) {
 	version, err := preflight(ctx, conn, opts)
 	if err != nil {
 		return 0, err
@@ -247,7 +247,7 @@ func startingVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, er
 
 // checkComplete checks that an up-to-date schema has all its tables. It ignores missing privileges, because the application may use
 // a different role.
-func checkComplete(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func checkComplete(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	_, err := schema.Check(ctx, conn, opts.Schema)
 	if hasProblem(err, schema.RightMissing) {
 		return nil
@@ -256,7 +256,7 @@ func checkComplete(ctx context.Context, conn *pgx.Conn, opts Options) error {
 }
 
 // settlePrivileges grants and revokes what an up-to-date schema needs. It must run in a transaction.
-func settlePrivileges(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func settlePrivileges(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	if opts.GrantTo != "" {
 		if err := runGrants(ctx, conn, opts); err != nil {
 			return err
@@ -319,7 +319,7 @@ func (s *session) applyMigrations(ctx context.Context, from int) error {
 
 // runMigration applies a migration and records its version. One without steps does both in a transaction, which ends with the
 // session if it fails.
-func runMigration(ctx context.Context, conn *pgx.Conn, opts Options, migration *migrate.Migration) error {
+func runMigration(ctx context.Context, conn *pgx.Conn, opts runOptions, migration *migrate.Migration) error {
 	atomic := !migration.DisableFuncTx
 	if atomic {
 		if _, err := conn.Exec(ctx, "begin"); err != nil { // if ctx is done, Begin would close the session without resetting it

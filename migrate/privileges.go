@@ -45,7 +45,7 @@ func revokeCopiedStep(schemaName string) string {
 
 const copiedWarning = "role may have unintended access to users"
 
-func warnOfCopiedPrivileges(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func warnOfCopiedPrivileges(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	var role, remedy string
 	rows, _ := conn.Query(ctx, copiedSQL(opts.Schema)) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, []any{&role, &remedy}, func() error {
@@ -78,7 +78,7 @@ begin
 end $$`
 
 // revokePublic runs revokePublicSQL if that is needed. A role that cannot run it gets a warning.
-func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func revokePublic(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	const sql = `
 		select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage')), false)
 		  from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace and n.nspname = $1

@@ -20,7 +20,7 @@ const progressSQL = `
 
 // logProgress logs the progress of conn's index build until stop is called. It logs nothing if it cannot open a second
 // connection.
-func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func(), err error) {
+func logProgress(ctx context.Context, conn *pgx.Conn, opts runOptions, s step) (stop func(), err error) {
 	pid, err := backendOf(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 
 // watchIndexBuild logs the progress of the backend pid until ctx ends. It connects for each message, because
 // idle_session_timeout could end a connection that waits.
-func watchIndexBuild(ctx context.Context, pool *pgxpool.Pool, pid uint32, opts Options, s step) {
+func watchIndexBuild(ctx context.Context, pool *pgxpool.Pool, pid uint32, opts runOptions, s step) {
 	for sleep(ctx, opts.progressEvery) == nil {
 		other, err := connect(ctx, pool, opts)
 		if err != nil {
@@ -55,7 +55,7 @@ func watchIndexBuild(ctx context.Context, pool *pgxpool.Pool, pid uint32, opts O
 	}
 }
 
-func logIndexBuild(ctx context.Context, conn *pgx.Conn, pid uint32, opts Options, s step) {
+func logIndexBuild(ctx context.Context, conn *pgx.Conn, pid uint32, opts runOptions, s step) {
 	var phase string
 	var percent, blockerPID int
 	if err := conn.QueryRow(ctx, progressSQL, pid).Scan(&phase, &percent, &blockerPID); err != nil {

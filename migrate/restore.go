@@ -69,7 +69,7 @@ func createdObjects(migration *migrate.Migration) []string {
 
 // inferVersion returns the version of a schema that has lost it. It returns 0 for a new schema. The result is
 // final only if the caller holds the lock.
-func inferVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+func inferVersion(ctx context.Context, conn *pgx.Conn, opts runOptions) (int, error) {
 	var installed bool
 	if err := conn.QueryRow(ctx, "select "+installedSQL(opts.Schema)).Scan(&installed); err != nil {
 		return 0, err
@@ -109,7 +109,7 @@ func inferVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error
 
 // restoreLatestVersion restores the lost version of a schema that needs no migration, in the current transaction. It returns the
 // schema's version, which stays 0 for a new or older schema.
-func restoreLatestVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
+func restoreLatestVersion(ctx context.Context, conn *pgx.Conn, opts runOptions) (int, error) {
 	version, err := inferVersion(ctx, conn, opts)
 	if err != nil {
 		return 0, err
@@ -131,7 +131,7 @@ func writeVersion(ctx context.Context, conn *pgx.Conn, schemaName string, versio
 	return err
 }
 
-func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options, version int) error {
+func restoreVersion(ctx context.Context, conn *pgx.Conn, opts runOptions, version int) error {
 	if err := writeVersion(ctx, conn, opts.Schema, version); err != nil {
 		return fmt.Errorf("restore the schema version: %w", err)
 	}

@@ -41,7 +41,7 @@ const backendWait = 15 * time.Second
 type session struct {
 	conn *pgx.Conn
 	pool *pgxpool.Pool
-	opts Options
+	opts runOptions
 	role string // from the connection string
 
 	backend uint32 // set by ruleOutPooler
@@ -49,7 +49,7 @@ type session struct {
 }
 
 // connect opens a session.
-func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*session, error) {
+func connect(ctx context.Context, pool *pgxpool.Pool, opts runOptions) (*session, error) {
 	cfg, err := connConfig(ctx, pool, opts)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func hasCode(err error, codes ...string) bool {
 	return ok && slices.Contains(codes, pgErr.Code)
 }
 
-func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.ConnConfig, error) {
+func connConfig(ctx context.Context, pool *pgxpool.Pool, opts runOptions) (*pgx.ConnConfig, error) {
 	if opts.DirectURL != "" {
 		cfg, err := dsn.Parse(opts.DirectURL)
 		if err != nil {
@@ -195,7 +195,7 @@ func (s *session) close(ctx context.Context) {
 }
 
 // preflight checks the prerequisites of a migration and returns the schema version, or 0 if there is no schema.
-func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, err error) {
+func preflight(ctx context.Context, conn *pgx.Conn, opts runOptions) (version int, err error) {
 	if err := checkServer(ctx, conn); err != nil {
 		return 0, err
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // overrides returns the settings that replace role and database defaults that could break a migration.
-func overrides(opts Options) map[string]string {
+func overrides(opts runOptions) map[string]string {
 	return map[string]string{
 		"search_path":                         "pg_catalog",
 		"statement_timeout":                   "0",
@@ -34,7 +34,7 @@ const (
 )
 
 // overridesSQL applies the overrides. It skips those that the server lacks, such as transaction_timeout before PostgreSQL 17.
-func overridesSQL(opts Options, within scope) string {
+func overridesSQL(opts runOptions, within scope) string {
 	const sql = `
 		select pg_catalog.set_config(s.name, s.value, %t) from (values %s) s (name, value)
 		 where pg_catalog.current_setting(s.name, true) is not null`
@@ -70,7 +70,7 @@ var (
 
 // takeSettings removes the role and the overridden settings from the startup parameters, because a proxy may refuse them. It
 // returns the role. As on the server, the role parameter takes precedence over a role in options.
-func takeSettings(params map[string]string, opts Options) (role string) {
+func takeSettings(params map[string]string, opts runOptions) (role string) {
 	overridden := overrides(opts)
 	take := func(name, value string) bool {
 		name = strings.ToLower(strings.ReplaceAll(name, "-", "_"))

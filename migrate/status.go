@@ -39,17 +39,17 @@ func Status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error
 }
 
 func status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error) {
-	opts, err := opts.withDefaults()
+	valid, err := opts.withDefaults()
 	if err != nil {
 		return State{}, err
 	}
 
-	all, err := loadMigrations(ctx, opts.Schema)
+	all, err := loadMigrations(ctx, valid.Schema)
 	if err != nil {
 		return State{}, err
 	}
 
-	current, err := installedVersion(ctx, unprepared{pool}, opts.Schema)
+	current, err := installedVersion(ctx, unprepared{pool}, valid.Schema)
 	if err != nil {
 		return State{}, err
 	}
@@ -65,17 +65,17 @@ func status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error
 // Validate checks that the pool's role can use the schema. If not, it returns an error that wraps [ErrSchema] and
 // describes the problem. A schema from a newer release is accepted with a logged warning.
 func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
-	opts, err := opts.withDefaults()
+	valid, err := opts.withDefaults()
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
 
-	version, err := schema.Check(ctx, unprepared{pool}, opts.Schema)
+	version, err := schema.Check(ctx, unprepared{pool}, valid.Schema)
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
 
-	logAhead(ctx, opts, version)
+	logAhead(ctx, valid, version)
 	return nil
 }
 
@@ -104,7 +104,7 @@ func hasProblem(err error, problem schema.Problem) bool {
 	return ok && schemaErr.Problem == problem
 }
 
-func logAhead(ctx context.Context, opts Options, version int) {
+func logAhead(ctx context.Context, opts runOptions, version int) {
 	if version <= schema.Version {
 		return
 	}

@@ -67,7 +67,7 @@ func inOneTransaction(sql string) string { return concurrentPattern.ReplaceAllSt
 
 // configureSteps makes migrations run step by step so that they do not block users of large tables. On a new schema, each
 // runs in one transaction, because a concurrent index build would wait for all of the application's transactions.
-func configureSteps(migrator *migrate.Migrator, opts Options, from int) {
+func configureSteps(migrator *migrate.Migrator, opts runOptions, from int) {
 	for _, migration := range migrator.Migrations[firstInSteps-1:] {
 		steps := stepsOf(migration)
 		if from == 0 {
@@ -78,7 +78,7 @@ func configureSteps(migrator *migrate.Migrator, opts Options, from int) {
 }
 
 // setSteps replaces a migration's SQL with a function that runs the steps outside a transaction.
-func setSteps(migration *migrate.Migration, opts Options, steps []step) {
+func setSteps(migration *migrate.Migration, opts runOptions, steps []step) {
 	migration.UpSQL = ""
 	migration.DisableFuncTx = true
 	migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error {
@@ -102,7 +102,7 @@ func setSteps(migration *migrate.Migration, opts Options, steps []step) {
 }
 
 // runStep retries a step until it acquires its locks or LockTimeout passes.
-func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
+func runStep(ctx context.Context, conn *pgx.Conn, opts runOptions, s step) error {
 	if concurrentPattern.MatchString(s.sql) {
 		// A concurrent statement blocks no workers, and a retry would restart its build. It gets the whole timeout at
 		// once.
@@ -147,7 +147,7 @@ func setLockTimeout(ctx context.Context, conn *pgx.Conn, wait time.Duration) err
 	return err
 }
 
-func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait time.Duration) error {
+func tryStep(ctx context.Context, conn *pgx.Conn, opts runOptions, s step, wait time.Duration) error {
 	if err := setLockTimeout(ctx, conn, wait); err != nil {
 		return err
 	}

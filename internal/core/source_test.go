@@ -39,6 +39,7 @@ func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
 		"internal/server/httpserver memoryKey",      // the budget of the server that received it
 		"internal/server/httpserver requestIDKey",   // its ID
 		"internal/server/httpserver trackedConnKey", // its connection
+		"internal/server/person defaultTenantKey",   // whose users its API key may see
 		"internal/server/signin viewerKey",          // who has signed in
 
 		// What the request collects.

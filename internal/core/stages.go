@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"encoding/json"
-	"net/http"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -46,12 +45,6 @@ type RelayOptions struct {
 
 	// TopicsReviewed is set if the caller has reported the mistakes in the list of topics.
 	TopicsReviewed bool
-}
-
-// ConsoleOptions are hidden in console.Options.
-type ConsoleOptions struct {
-	// OnlyDefaultUsers reports whether a request's viewer sees only the users without a tenant. It may be nil.
-	OnlyDefaultUsers func(*http.Request) bool
 }
 
 // UserStages are the steps that package users adds around the application's Resolve and Prepare hooks.
