@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
@@ -36,7 +37,12 @@ const (
 )
 
 // All is every vendor, in the order of the help. To add one, add an entry.
-func All() []Vendor { return slices.Concat(emailVendors(), smsVendors(), pushVendors(), chatVendors()) }
+func All() []Vendor { return slices.Clone(catalog()) }
+
+// catalog is built once, because loading the settings looks up a vendor for many of them.
+var catalog = sync.OnceValue(func() []Vendor {
+	return slices.Concat(emailVendors(), smsVendors(), pushVendors(), chatVendors())
+})
 
 func emailVendors() []Vendor {
 	return []Vendor{

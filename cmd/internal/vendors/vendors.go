@@ -88,12 +88,12 @@ type Values map[string]string
 
 // Find is the vendor of that name, or nil.
 func Find(name string) *Vendor {
-	all := All()
+	all := catalog()
 	i := slices.IndexFunc(all, func(v Vendor) bool { return v.Name == name })
 	if i < 0 {
 		return nil
 	}
-	return &all[i]
+	return new(all[i])
 }
 
 // Read converts and validates one setting, independently of the others.
