@@ -149,7 +149,7 @@ func TestAMailDigestThatIsTooLargeShowsExcerpts(t *testing.T) {
 
 func TestTheExcerptOfAnItemWithoutTextComesFromItsHTML(t *testing.T) {
 	t.Parallel()
-	set := load(t, "t/email.tmpl", `«subject:s»«html:<style>`+strings.Repeat("p{} ", 10_000)+`</style><p>{{.Data.v}}</p><p>end</p>»`)
+	set := load(t, "t/email.tmpl", `«subject:s»«html:<style>`+strings.Repeat("p{}"+strings.Repeat(" ", 397), 100)+`</style><p>{{.Data.v}}</p><p>end</p>»`)
 	items := slices.Repeat([][]byte{payload("t", "", `{"v":"<b>news"}`)}, 300)
 	var got struct{ HTML string }
 	require.NoError(t, json.Unmarshal([]byte(send(t, set, *digest("EMAIL", items...))), &got))

@@ -52,7 +52,7 @@ func run(ctx context.Context) error {
 	}
 	defer pool.Close()
 
-	s, err := newService(ctx, pool)
+	s, err := newService(ctx, pool, notifyq.ClientConfig{})
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ type service struct {
 	guard  smtp.Guard // the zero value allows only public addresses
 }
 
-func newService(ctx context.Context, pool *pgxpool.Pool) (*service, error) {
+func newService(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.ClientConfig) (*service, error) {
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func newService(ctx context.Context, pool *pgxpool.Pool) (*service, error) {
 		return nil, err
 	}
 
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+	client, err := notifyq.NewClient(pool, cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -116,9 +116,7 @@ func newFixture(t *testing.T) *fixture {
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
 
-	s, err := newService(t.Context(), pool)
-	require.NoError(t, err)
-	s.client, err = notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{}))
+	s, err := newService(t.Context(), pool, dbtest.WithMargins(notifyq.ClientConfig{}))
 	require.NoError(t, err)
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -87,14 +87,7 @@ func TestOrderIsConfirmedAndEveryRouteWorks(t *testing.T) {
 		health, err := s.client.Health(t.Context(), notifyq.HealthParams{})
 		return err == nil && health.Level == notifyq.HealthOK
 	}, time.Minute, 50*time.Millisecond)
-	require.Eventually(t, func() bool { // the program's client has no margins, so a stall can fail one check
-		response, err := http.Get(s.private + "/status")
-		if err != nil {
-			return false
-		}
-		defer response.Body.Close()
-		return response.StatusCode == http.StatusOK
-	}, time.Minute, 50*time.Millisecond)
+	s.request("GET", s.private+"/status", "", "", http.StatusOK)
 	require.Contains(t, s.request("GET", s.private+"/metrics", "", "", http.StatusOK),
 		`notifyq_provider_call_duration_seconds_count{channel="EMAIL"} 1`)
 
