@@ -5,12 +5,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestAgoHandlesExtremeTimes(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	now := time.Date(2026, 12, 31, 0, 0, 0, 0, time.UTC)
 	require.Equal(t, "in 106751 days", ago(now, now.AddDate(7000, 0, 0)))

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestMaskedRecipientHidesIdentity(t *testing.T) {
@@ -26,7 +24,6 @@ func TestMaskedRecipientHidesIdentity(t *testing.T) {
 }
 
 func TestMaskedReasonHidesAddressesOnly(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for reason, want := range map[string]string{
 		"ann@example.com asked":           "••• asked",

@@ -17,11 +17,9 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		config, err := pgxpool.ParseConfig("postgres://test@127.0.0.1/none?sslmode=disable")
@@ -46,7 +44,6 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 }
 
 func TestPageLimitsConcurrentQueries(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var started atomic.Int32
@@ -69,7 +66,6 @@ func TestPageLimitsConcurrentQueries(t *testing.T) {
 }
 
 func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	var logged bytes.Buffer
 	cfg := partConfig{log: slog.New(slog.NewTextHandler(&logged, nil)), margin: dbtest.Margins().Timeout}
@@ -85,7 +81,6 @@ func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
 }
 
 func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var failure error
@@ -102,7 +97,6 @@ func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
 }
 
 func TestOverviewDoesNotCallJobsCancelledWhoseReasonsItHasNotRead(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	p := &homePage{overview: &overview{}}
 	p.Stats.Value.Jobs = map[notifyq.Status]int64{notifyq.StatusCancelled: 50_000}

@@ -7,11 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	job := uuid.New()
 	pending, failed := "activity?channel=SMS&status=PENDING", "activity?channel=SMS&like="+failureToken(job, "")+"&status=FAILED"
@@ -32,7 +30,6 @@ func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
 }
 
 func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for want, health := range map[badge]notifyq.Health{
 		{"active", "good"}: {},
@@ -49,7 +46,6 @@ func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {
 }
 
 func TestPausedTenantDoesNotSeeActiveChannels(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	o := &overview{Health: notifyq.Health{
 		Problems: []notifyq.Problem{{Code: notifyq.ProblemTenantPaused, Level: notifyq.HealthWarning, Tenant: "acme"}},

@@ -64,7 +64,6 @@ func embed(t *testing.T) *server {
 }
 
 func TestNewRejectsInvalidConfig(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	client, hook := new(notifyq.Client), func(*http.Request) (httpapi.Identity, error) { return httpapi.Identity{}, nil }
 	for field, cfg := range map[string]httpapi.Config{

@@ -334,7 +334,6 @@ func TestBrokenProvidersAreCaught(t *testing.T) {
 }
 
 func TestEveryProviderCheckCatchesSomething(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for _, check := range providerChecks() {
 		found := check.name == "EmailIsComposed" // see TestBrokenEmailProvidersAreCaught

@@ -116,7 +116,6 @@ func (p plainFunc) Publisher() notifyq.Publisher {
 }
 
 func TestPlainFunctionPasses(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for _, check := range publisherChecks() {
 		synctest.Test(t, func(t *testing.T) {
@@ -126,7 +125,6 @@ func TestPlainFunctionPasses(t *testing.T) {
 }
 
 func TestChangedHeadersAreCaught(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for want, change := range map[string]func(*memory, *notifyq.Event){
 		"the receiver got the header": func(_ *memory, e *notifyq.Event) { e.Headers = map[string]string{} },

@@ -173,7 +173,6 @@ func TestAnEssentialNoticeFindsRoomThatAnotherProcessHasFreed(t *testing.T) {
 }
 
 func TestARefusalAtTheInboxCapEnds(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var caps inboxCaps

@@ -9,11 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestLocalesShareOneCopyOfExtra(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	p := payloadBuilder{
 		notice:       &Notice{Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{"list":[` + strings.Repeat(`"a",`, 1000) + `"a"]}`)}},

@@ -48,7 +48,6 @@ func TestWorkerArchivesJobsBeforeDeletingThem(t *testing.T) {
 }
 
 func TestArchiveStartsAFileEachDay(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	now := time.Unix(0, 0)

@@ -105,7 +105,6 @@ func TestNewConnectionsTakeOnlyGoodCredentials(t *testing.T) {
 }
 
 func TestMissingCredentialsFileIsLoggedOncePerOutage(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	const text = "postgres://ann:canary@db/shop"
 	file, next, log := loginsFromFile(t, text)
@@ -140,7 +139,6 @@ func TestHalfWrittenFileNeverGivesPartOfAPassword(t *testing.T) {
 }
 
 func TestUserCannotChangeIfItNamesTheDatabase(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	file, next, log := loginsFromFile(t, "postgres://ann:one@db?dbname=")
 
@@ -150,7 +148,6 @@ func TestUserCannotChangeIfItNamesTheDatabase(t *testing.T) {
 }
 
 func TestNewConnectionsReadThePassfileAgain(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	passfile := filepath.Join(t.TempDir(), "pgpass")
 	writeSecret(t, passfile, "db:5432:shop:ann:one\n")

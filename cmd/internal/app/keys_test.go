@@ -104,7 +104,6 @@ func TestKeysCreateWarnsAboutAMisspelledTenant(t *testing.T) {
 }
 
 func TestKeysCommandReportsInvalidArguments(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for line, want := range map[string]string{
 		"": "expected keys create, list, rotate, revoke or grant", "drop": "expected keys", "-x": "expected keys",

@@ -86,7 +86,6 @@ func TestCommandLines(t *testing.T) {
 }
 
 func TestHelpStartsWithTheCommonSettings(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for role, names := range map[settings.Role][]string{
 		settings.RoleAPI:    {"DATABASE_URL", "HOST", "PORT", "API_KEYS"},
@@ -106,7 +105,6 @@ func TestHelpStartsWithTheCommonSettings(t *testing.T) {
 }
 
 func TestMisspelledCommandsAndFlagsGetASuggestion(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for role, lines := range map[settings.Role]map[string]string{
 		settings.RoleAPI: {
@@ -126,7 +124,6 @@ func TestMisspelledCommandsAndFlagsGetASuggestion(t *testing.T) {
 
 // -dev writes to the database in the environment, which may be meant for something else.
 func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	var out strings.Builder
 	Process{Role: settings.RoleAPI, Dev: func(context.Context, Development) error { return nil }}.usage(&out)

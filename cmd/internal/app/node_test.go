@@ -75,7 +75,6 @@ func post(t *testing.T, base string, header ...string) uuid.UUID {
 }
 
 func TestRecipientKeysFollowSettings(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for environ, want := range map[string]string{
 		"": "", "RECIPIENT_FORMS=apart": "", "RECIPIENT_FORMS=together": "ann+x@h.example 0171 1234567",
@@ -167,7 +166,6 @@ func TestHealthcheckProbesLocalProcess(t *testing.T) {
 }
 
 func TestLogOmitsDatabaseAndNotificationData(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	out := &buffer{}
 	log := NewLogger(out, slog.LevelInfo)
@@ -183,7 +181,6 @@ func TestLogOmitsDatabaseAndNotificationData(t *testing.T) {
 }
 
 func TestDatabaseErrorsAreExplained(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	for code, want := range map[string]string{
 		"28P01": "DATABASE_URL: the server rejected the user name or password (28P01)",

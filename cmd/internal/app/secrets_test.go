@@ -156,7 +156,6 @@ func (refused) Stats(context.Context) (notifyq.Stats, error) {
 
 // The logger can redact PostgreSQL's message only if it is given the error, not a string.
 func TestFailedSampleIsLoggedWithoutServerMessage(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	out := &screen{}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -78,7 +78,6 @@ func TestSystemDataAfterAResponseIsNotPrinted(t *testing.T) {
 }
 
 func TestStrayOutputIsCountedAndLoggedOnceAMinute(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer

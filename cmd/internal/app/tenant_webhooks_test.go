@@ -8,11 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantWebhooksIgnoreTheOperatorsAllowList(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	keys := []string{base64.StdEncoding.EncodeToString(make([]byte, 32))}
 	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}

@@ -6,12 +6,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestOnlyASingleValidTraceparentIsKept(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	for _, c := range []struct {

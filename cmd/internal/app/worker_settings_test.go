@@ -47,7 +47,6 @@ func TestIsolationSettingsReachTheWorker(t *testing.T) {
 }
 
 func TestReserveAndRequestEventsReachTheWorker(t *testing.T) {
-	level.Slow(t)
 	t.Parallel()
 	cfg := workerConfig(settings.Settings{RateLimitMax: 5, RateLimitReserve: 2, RateLimitWindow: time.Hour, RequestEvents: true})
 	require.Equal(t, []notifyq.RateLimit{{Max: 5, Window: time.Hour, Reserve: 2}}, cfg.RateLimits)

@@ -13,7 +13,6 @@ import (
 )
 
 func TestBulkCancelCountsAllPagesAndKeepsTheCutoff(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const route = "POST /notifications/cancel"
 	api := newFake(t, nil).then(route, `{"count":2,"until":"first","nextCursor":"c"}`).then(route, `{"count":1,"until":"second"}`).then(route, `{"count":3}`)
@@ -50,7 +49,6 @@ func TestUnconfirmedOrUnclearCommandsChangeNothing(t *testing.T) {
 }
 
 func TestEraseReportsJobsInFlight(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /recipients/erase": `{"erased":2,"cancelled":1,"inFlight":1}`})
 	got := api.interactive(t, "request 17\ny\n", "erase", "ann@example.com")
@@ -59,7 +57,6 @@ func TestEraseReportsJobsInFlight(t *testing.T) {
 }
 
 func TestKeyPrefixDoesNotIdentifyAJob(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const search = "POST /notifications/search"
 	api := newFake(t, nil).then(search, page(aJob(jobID, "SENT", `"idempotencyKey":"order-17"`))).then(search, page()).then(search, page())
@@ -122,7 +119,6 @@ func TestSupportCaseFromSearchToErasure(t *testing.T) {
 }
 
 func TestBulkCancelRemovesAGroupThatHasOnlyInboxItems(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /notifications/cancel": `{"count":0,"inboxItems":2,"until":"first"}`})
 	got := api.interactive(t, "y\n", "cancel", "-group", "sale", "-reason", "mistake")

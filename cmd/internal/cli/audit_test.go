@@ -25,7 +25,6 @@ func TestAuditAndTenantsCommands(t *testing.T) {
 }
 
 func TestAuditCommandContinuesAfterAnEmptyPage(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /audit-log": `{"items":[],"nextCursor":"c"}`}).
 		then("GET /audit-log", `{"items":[{"at":"2028-02-01T00:00:00Z","action":"future_action","affected":1200}]}`)

@@ -7,8 +7,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
-
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestAChangeNeedsAReason(t *testing.T) {
@@ -24,7 +22,6 @@ func TestAChangeNeedsAReason(t *testing.T) {
 }
 
 func TestRedriveById(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{
 		"POST /notifications/" + jobID + "/retry":   aJob(jobID, "PENDING"),
@@ -78,7 +75,6 @@ func TestBulkRedriveCountsConfirmsAndFollows(t *testing.T) {
 }
 
 func TestEmptyRedriveSuggestsOtherStatus(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	for _, args := range []string{"redrive -dry-run -error x", "redrive -error x"} {
 		api := newFake(t, map[string]string{"POST /redrives": `{"state":"counted","total":0}`})
@@ -91,7 +87,6 @@ func TestEmptyRedriveSuggestsOtherStatus(t *testing.T) {
 }
 
 func TestRedrivesShowsActorAndProgress(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /redrives": `{"items":[{"id":"r1","state":"running","total":40,"done":18,"startedAt":"2026-01-02T03:20:00Z","startedBy":"bob","reason":"x"}]}`})
 	got := api.run(t, "redrives")
@@ -101,7 +96,6 @@ func TestRedrivesShowsActorAndProgress(t *testing.T) {
 
 // The API redrives only as many events as fit in one request.
 func TestEnableRedrivesAllParkedEvents(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const route = "POST /webhook-endpoints/a shop/enable"
 	api := newFake(t, map[string]string{route: `{"name":"a shop","retried":10000,"more":true}`}).then(route, `{"name":"a shop","retried":5,"more":false}`)
@@ -119,7 +113,6 @@ func TestEnableRedrivesAllParkedEvents(t *testing.T) {
 }
 
 func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /redrives/r1": redriveState("running", "600")})
 	ctx, stop := context.WithCancel(t.Context())
@@ -140,7 +133,6 @@ func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
 }
 
 func TestTopicIsNotSentToAnAPIWithoutTopics(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /events/retry": `{"retried":7}`, "GET /events/parked": `{"items":[]}`})
 	for _, action := range []string{"", "redrive", "discard"} {
@@ -151,7 +143,6 @@ func TestTopicIsNotSentToAnAPIWithoutTopics(t *testing.T) {
 }
 
 func TestRedriveAdvisesUpgradingAnAPIWithoutTheRoute(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{})
 	for _, args := range []string{"-status FAILED -yes", "-dry-run"} {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
@@ -39,7 +38,6 @@ func TestReferenceMatchesCommands(t *testing.T) {
 }
 
 func TestHelpGroupsCommandsByTask(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	out := newFake(t, nil).run(t, "-help").out
 	require.Regexp(t, `\nInvestigate:\n  status +show .*\n  explain `, out)
@@ -51,7 +49,6 @@ func TestHelpGroupsCommandsByTask(t *testing.T) {
 }
 
 func TestHelpOfEveryCommandNamesItsScopes(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, nil)
 	for _, c := range commands() {
@@ -60,7 +57,6 @@ func TestHelpOfEveryCommandNamesItsScopes(t *testing.T) {
 }
 
 func TestMisspellingsGetASuggestionAndRunNothing(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, nil)
 	for line, meant := range map[string]string{

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 const (
@@ -111,7 +109,6 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 }
 
 func TestExplainListsOtherCausesWithTheirJobsError(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := explained(t, aJob(jobID, "PENDING"),
 		`{"code":"no_known_worker","text":"No known worker serves the channel SMS.","do":"Start one."},
@@ -125,7 +122,6 @@ func TestExplainListsOtherCausesWithTheirJobsError(t *testing.T) {
 }
 
 func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	for _, given := range []string{"ann@example.com", " ann@example.com "} {
 		api := explained(t, aJob(jobID, "PENDING"), `{"code":"next","text":"It is due."}`)
@@ -166,7 +162,6 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 }
 
 func TestSearchTriesOtherSpellings(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	search := "POST /notifications/search"
 	for _, command := range []string{"explain", "show"} {
@@ -185,7 +180,6 @@ func TestSearchTriesOtherSpellings(t *testing.T) {
 }
 
 func TestArgumentWithSpacesNeedsQuotes(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	got := newFake(t, nil).run(t, "explain", "Ann", "Lee,", "4", "Main", "Street")
 	require.Equal(t, exitUsage, got.code)

@@ -71,7 +71,6 @@ func TestGroupCommandsReachAllTenants(t *testing.T) {
 }
 
 func TestGroupShowsDigestedJobs(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /groups/news": `{"total":6,"sent":1,"cancelled":5,"digested":4}`})
 	require.Regexp(t, `In digests +4\n +Cancelled +1\n`, api.run(t, "group", "show", "news").out)

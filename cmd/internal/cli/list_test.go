@@ -14,7 +14,6 @@ import (
 )
 
 func TestTailPrintsEachFailureOnce(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	failed := func(id, at string) string {
 		return aJob(id, "FAILED", `"lastError":"550 no"`, `"failedAt":"2026-01-02T`+at+`Z"`)
@@ -70,7 +69,6 @@ func TestCommandsShowTheDeliveryState(t *testing.T) {
 }
 
 func TestLongScanIsExplainedOnce(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const route = "POST /notifications/search"
 	f := newFake(t, nil)
@@ -108,7 +106,6 @@ func TestJobsAreSentFoundAndErasedByUser(t *testing.T) {
 }
 
 func TestListAndShowGiveTheReasonTheCallersKeyAndTheUser(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const key = `"idempotencyKey":"comment-31/notice:` + jobID + `/0"`
 	off := aJob(jobID, "CANCELLED", key, `"user":"u42","reason":"unreachable","errorCode":"preference"`)

@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestErrorsSayWhatToDo(t *testing.T) {
@@ -38,7 +36,6 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 }
 
 func TestRejectedKeyErrorNamesItsSource(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(file, []byte("wrong-0123456789abcdef\n"), 0o600))
@@ -60,7 +57,6 @@ func TestRejectedKeyErrorNamesItsSource(t *testing.T) {
 
 // A redirect could leak the key.
 func TestRedirectsAreNotFollowed(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	c, err := newClient("http://127.0.0.1:1", "", func(string) string { return "" })
 	require.NoError(t, err)
@@ -68,7 +64,6 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 }
 
 func TestInvalidURLsAreRejected(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	for _, address := range []string{"example.com", "ftp://example.com", "http://", "http://ann:secret@example.com", "http://example.com?x=1"} {
 		_, err := newClient(address, "", func(string) string { return "" })
@@ -81,7 +76,6 @@ func TestInvalidURLsAreRejected(t *testing.T) {
 }
 
 func TestFlagsMayFollowArguments(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	for _, args := range []string{"-o json pause SMS -reason x", "pause -reason x SMS -o json", "pause SMS -reason x -o=json"} {
 		api := newFake(t, map[string]string{"POST /channels/SMS/pause": `{"channel":"SMS","paused":true}`})
@@ -156,7 +150,6 @@ func splitArgs(line string) (args []string) {
 }
 
 func TestKeyFileMayHaveAByteOrderMark(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(path, []byte("\ufeffkey-0123456789abcdef\r\n"), 0o600))

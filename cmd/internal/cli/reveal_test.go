@@ -35,7 +35,6 @@ func TestRevealPrintsTheMessageOnlyOnRequest(t *testing.T) {
 }
 
 func TestRevealKeepsTheMessageValidJSON(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const message = "{\"text\":\"a\x7fb\"}"
 	api := newFake(t, map[string]string{

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 const healthy = `{"level":"ok","problems":[],"channels":[]}`
@@ -56,7 +54,6 @@ FAX      active        1        1       1 s
 
 // Redriven jobs that fail again should not look like a new incident.
 func TestStatusLinksFailuresToRecentRedrive(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{
 		"GET /status": `{"channels":[],"problems":[
@@ -75,7 +72,6 @@ REDRIVE running: started at 03:21 (5 min ago) by bob: "the mailbox is back". 5 o
 }
 
 func TestWorkersShowsStateAndChannels(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /workers": `{"items":[
 		{"name":"mail-1","version":"v1.0.0","channels":["EMAIL","SMS"],"startedAt":"2026-01-02T03:00:00Z","alive":true,"leftAlone":[{"channel":"SMS"}]},
@@ -90,14 +86,12 @@ push-2  offline (6 min ago)  PUSH       26 min ago  v1.0.0
 }
 
 func TestFailuresNameTheCommandThatRedrivesThem(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /failures": `{"items":[{"status":"FAILED","channel":"EMAIL","error":"550 <*>: it's no user","count":39,"jobId":"j1"}]}`})
 	require.Contains(t, api.run(t, "failures").err, `: notifyq redrive -status FAILED -channel EMAIL -error '550 <*>: it'\''s no user'`+"\n")
 }
 
 func TestStatusIsOKOnlyAfterAReport(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /status": healthy}).then("GET /status", `{}`)
 	require.Equal(t, "OK: no problems found.\n", api.run(t, "status").out)
@@ -105,7 +99,6 @@ func TestStatusIsOKOnlyAfterAReport(t *testing.T) {
 }
 
 func TestWorkersDoesNotGuessWhenAWorkerWentOffline(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /workers": `{"items":[
 		{"name":"a","unresponsive":true,"seenAt":"2026-01-02T03:17:00Z"},{"name":"b","seenAt":"2026-01-02T03:20:00Z"}]}`})
@@ -113,7 +106,6 @@ func TestWorkersDoesNotGuessWhenAWorkerWentOffline(t *testing.T) {
 }
 
 func TestStatusNamesHeldScopes(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const common = `"channel":"EMAIL","since":"2026-01-02T03:20:00Z","jobId":"j1"`
 	api := newFake(t, map[string]string{
@@ -135,7 +127,6 @@ EMAIL jobs without a tenant to one recipient  circuit open  throttled  6 min
 }
 
 func TestExplainShowsTheErrorBehindAHold(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := explained(t, aJob(jobID, "PENDING"), `{"code":"circuit_open","text":"The circuit is open.","jobId":"`+otherID+`"}`)
 	api.then("GET /notifications/"+otherID, aJob(otherID, "PENDING", `"lastError":"451"`))
@@ -144,7 +135,6 @@ func TestExplainShowsTheErrorBehindAHold(t *testing.T) {
 }
 
 func TestStatusShowsBouncesAndComplaints(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	const counts = `"items":[{"tenant":"a","channel":"EMAIL","sent":100,"bounced":4,"hardBounced":3},{"channel":"SMS","sent":9},
 		{"tenant":"b","channel":"EMAIL","sent":24,"bounced":2,"hardBounced":2,"complained":1}]`

@@ -34,7 +34,6 @@ func (f *fake) waits(id, job, code string) {
 }
 
 func TestExplainSummarizesANotice(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	paused := noticeJob("p", "PENDING", `"channel":"SMS"`)
 	api := noticeAPI(t, append(sentJobs(0, 2), paused,
@@ -67,7 +66,6 @@ Inbox items and skipped channels have no job, and are not counted. To see them f
 }
 
 func TestExplainOfANoticeKeepsItsJSON(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := noticeAPI(t, sentJobs(0, 2)...)
 	api.waits("s0", noticeJob("s0", "SENT"), "sent")
@@ -103,7 +101,6 @@ func TestExplainSaysWhichReasonsItDidNotRead(t *testing.T) {
 }
 
 func TestDigestItemsAmongOtherMatchesDoNotLookCancelled(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	for _, command := range []string{"explain", "show"} {
 		api := explained(t, aJob(jobID, "SENT"), `{"code":"sent","text":"It was accepted."}`)
@@ -117,7 +114,6 @@ func TestDigestItemsAmongOtherMatchesDoNotLookCancelled(t *testing.T) {
 }
 
 func TestExplainPointsToAnItemWhoseDigestFailed(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := noticeAPI(t, noticeJob("a", "CANCELLED", `"digestId":"sent"`), noticeJob("b", "CANCELLED", `"digestId":"failed"`))
 	api.then("GET /notifications/sent", aJob("sent", "SENT")).then("GET /notifications/failed", aJob("failed", "FAILED"))

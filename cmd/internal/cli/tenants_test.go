@@ -44,7 +44,6 @@ func TestLimitsSetKeepsReserves(t *testing.T) {
 }
 
 func TestUsageCommandReadsEveryPageOfAMonth(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /usage": `{"items":[{"day":"2028-02-01","tenant":"acme","channel":"SMS","sent":1250}],"nextCursor":"c"}`}).
 		then("GET /usage", `{"items":[{"day":"2028-02-29","tenant":"bolt","channel":"SMS","sent":1}]}`)

@@ -7,8 +7,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
-
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 // hostile has terminal escapes, bidi controls and a line break.
@@ -55,7 +53,6 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 }
 
 func TestTablesFitTheTerminal(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	long := strings.Repeat("é漢", 100)
 	job := strings.Replace(aJob(jobID, "DEAD_LETTERED", `"lastError":"`+long+`"`), "ann@example.com", long, 1)
@@ -68,7 +65,6 @@ func TestTablesFitTheTerminal(t *testing.T) {
 }
 
 func TestArgumentsAreShellQuoted(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	for text, want := range map[string]string{
 		"ann+1@example.com": "ann+1@example.com", "Ann Lee": "'Ann Lee'", "$(id)": "'$(id)'", "it's": `'it'\''s'`,
