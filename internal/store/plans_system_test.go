@@ -25,7 +25,9 @@ func TestSystemPlansOnEmptyTables(t *testing.T) {
 func TestSystemPlansOnFullTables(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	newPlanTables(t).checkFilled(t, 1_000_000)
+	p := newPlanTables(t)
+	p.scale = level.Size(5, 1)
+	p.checkFilled(t, 1_000_000/p.scale)
 }
 
 // A burst after a drain must not scan the queue for each row: a claim of 1,000 took 39 s that way. The statistics show
@@ -132,7 +134,7 @@ func (p *planTables) drain(t *testing.T, left int) {
 	}
 	p.exec(t, "delete from @notifications where id not in (select id from @notification_queue union all select id from @notification_outcomes)")
 	p.exec(t, "truncate @notification_attempts, @rate_limit_reservations")
-	p.exec(t, "vacuum analyze")
+	p.exec(t, "vacuum analyze "+p.tableList(t))
 }
 
 // hold keeps a snapshot open until the test ends.

@@ -3,6 +3,7 @@ package store
 import (
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -28,9 +29,14 @@ type planTables struct {
 	// Start positions of job and event claims.
 	low, lowEvent Cursor
 	little        bool // the tables are nearly empty, or their statistics say so
+	// scale is how many rows of a real table each row stands for. Caps on scans shrink by the same factor.
+	scale int
 }
 
 const smallRows = 5_000
+
+// installSQL is cheaper than migrate.Up.
+var installSQL = sync.OnceValue(func() string { return must(migrate.SQL("")) })
 
 func newPlanTables(t *testing.T) *planTables {
 	t.Helper()
@@ -38,9 +44,14 @@ func newPlanTables(t *testing.T) *planTables {
 	pool, err := pgxpool.New(t.Context(), dbtest.NewDatabase(t))
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
+	_, err = pool.Exec(t.Context(), installSQL())
 	require.NoError(t, err)
-	p := &planTables{pool: pool, store: newStore("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}), token: uuid.New()}
+	p := &planTables{
+		pool:  pool,
+		store: newStore("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}),
+		token: uuid.New(),
+		scale: 1,
+	}
 	p.store.detected.Store(true) // the plans are PostgreSQL's, even if the server looks like Citus
 	require.NoError(t, dbtest.DisableAutovacuum(t.Context(), pool, "notifyq"))
 	return p
@@ -54,12 +65,20 @@ func (p *planTables) exec(t *testing.T, sql string, args ...any) {
 
 func (p *planTables) analyze(t *testing.T) {
 	t.Helper()
-	p.exec(t, "analyze")
+	p.exec(t, "analyze "+p.tableList(t))
 }
 
-// planID generates the ID of row i. IDs ascend from a month ago.
-const planID = `(lpad(to_hex((extract(epoch from current_date - 30) * 1000)::bigint + i / 10), 12, '0') || '7' || lpad(to_hex(i % 4096), 3, '0')
-	|| '8' || right(md5(i::text), 15))::uuid`
+// tableList names the schema's tables. Without it, ANALYZE spends most of its time on the catalog.
+func (p *planTables) tableList(t *testing.T) (list string) {
+	t.Helper()
+	const listSQL = `select string_agg(oid::regclass::text, ', ') from pg_class where relnamespace = 'notifyq'::regnamespace and relkind = 'r'`
+	require.NoError(t, p.pool.QueryRow(t.Context(), listSQL).Scan(&list))
+	return list
+}
+
+// planID generates the ID of row i. IDs ascend from a month ago. The subquery computes that date only once.
+const planID = `(lpad(to_hex((select (extract(epoch from current_date - 30) * 1000)::bigint) + i / 10), 12, '0') || '7' || lpad(to_hex(i % 4096), 3, '0')
+	|| '8' || lpad(to_hex(hashint4extended(i, 0)), 15, '0'))::uuid`
 
 // fillTables returns the inserts for jobs $1 to $2. Even jobs are unfinished and odd ones finished. One in 50 belongs
 // to tenant 'rare', and as many have recipient 'hot'.
@@ -83,16 +102,17 @@ func fillTables() map[string]string {
 			select ` + planID + `,` + tenant + `,` + ended + `, now() - interval '20 days', now(), 1, 4, 'x'
 			  from generate_series($1::int + 1, $2::int, 2) i`,
 		// One in ten is an application event. Events are pending (some with failures), parked (a few for endpoint
-		// 'few') or published.
+		// 'few') or published. heldSQL skips events that were parked in the last ten seconds.
 		"outbox": `insert into @outbox_events (id, job_id, status, redrive_count, attempt_count, topic, key, body, failure_count, created_at, next_attempt_at,
 			                                  published_at, parked_at, parked_reason, endpoint)
-			select case when own then ` + planID + ` else @event_id(` + planID + `, 2::smallint, 0) end,
-			       case when not own then ` + planID + ` end, case when not own then 2 end, case when not own then 0 end, case when not own then 1 end,
+			select case when own then id else @event_id(id, 2::smallint, 0) end,
+			       case when not own then id end, case when not own then 2 end, case when not own then 0 end, case when not own then 1 end,
 			       case when own then 't' end, case when own then 'k' end, case when own then 'body'::bytea end, case when part = 1 then i % 8 / 2 else 0 end,
 			       now() - interval '20 days', now() - interval '1 h' + i * interval '1 us', case when part > 2 then now() - interval '10 days' end,
-			       case when part = 2 then now() end, case when part = 2 then 'disabled' end,
+			       case when part = 2 then now() - interval '1 min' end, case when part = 2 then 'disabled' end,
 			       case when part <> 2 then null when i % 1000 < 20 then 'few' else 'many' end
-			  from (select i, i % 20 < 2 as own, i / 20 % 6 as part from generate_series($1::int + 1, $2::int, 2) i) t`,
+			  from (select i, ` + planID + ` as id, i % 20 < 2 as own, i / 20 % 6 as part
+			          from generate_series($1::int + 1, $2::int, 2) i offset 0) t`,
 		"marks": `insert into @claim_marks (channel, priority, marked_at, next_attempt_at, id)
 			select 'EMAIL', 1 + i % 3, now() - interval '50 s' + i * interval '1 us', now() - interval '2 h', ` + planID + `
 			  from generate_series($1::int, $2::int, 100) i`,
@@ -127,8 +147,11 @@ func (p *planTables) fill(t *testing.T, rows int) {
 	all, ctx := errgroup.WithContext(t.Context())
 	for name, sql := range fillTables() {
 		args := []any{from, p.filled - 1}
-		if name == "reservations" {
+		switch name {
+		case "reservations":
 			args = append(args, pgUUID(hotKey))
+		case "limits": // at full size, because the planner reads a smaller table with a bitmap scan
+			args = []any{from * p.scale, p.filled*p.scale - 1}
 		}
 		all.Go(func() error {
 			_, err := p.pool.Exec(ctx, strings.ReplaceAll(sql, "@", "notifyq."), args...)
