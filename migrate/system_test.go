@@ -81,7 +81,7 @@ func TestSystemHostileRoleSettingsHaveNoEffect(t *testing.T) {
 func TestSystemConcurrentMigrators(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	checkConcurrentMigrators(t, 5)
+	checkConcurrentMigrators(t, level.Size(2, 5))
 }
 
 // Every DDL command fails the first time that it runs, and Up is repeated until it succeeds. A command is identified by

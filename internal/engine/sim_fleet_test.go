@@ -282,6 +282,7 @@ func (s *simFleet) schedule(at time.Duration, jobs ...*simJob) {
 			s.put(j)
 		}
 		if len(jobs) == 1 {
+			jobs[0].destination = breaker.TraitsOf(jobs[0].Tenant, jobs[0].Recipient).Destination
 			if s.watched = append(s.watched, jobs[0]); len(s.watched) == 1 {
 				s.after(simSample, s.sample)
 			}
@@ -308,7 +309,7 @@ func (s *simFleet) sample() {
 
 // hadSlot applies the documented slot rules independently of the engine.
 func (s *simFleet) hadSlot(w *simWorker, j *simJob) bool {
-	free, traits := s.concurrency-len(w.running), breaker.TraitsOf(j.Tenant, j.Recipient)
+	free := s.concurrency - len(w.running)
 	for _, channel := range s.simConfig.channels {
 		idle := !slices.ContainsFunc(w.running, func(o *Job) bool { return o.Channel == channel })
 		if idle && channel != j.Channel && s.concurrency >= len(s.simConfig.channels) {
@@ -316,7 +317,7 @@ func (s *simFleet) hadSlot(w *simWorker, j *simJob) bool {
 		}
 	}
 	rival := slices.ContainsFunc(w.running, func(o *Job) bool {
-		return o.Priority == high && o.Tenant == j.Tenant && o.traits.Destination == traits.Destination
+		return o.Priority == high && o.Tenant == j.Tenant && o.traits.Destination == j.destination
 	})
 	if s.concurrency >= 5 && (j.Priority < high || rival) {
 		free--

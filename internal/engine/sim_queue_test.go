@@ -26,6 +26,7 @@ type simJob struct {
 	code, broken    bool // a login code; a message that a fault of scope "message" affects
 	firstCall, sent time.Time
 	blocked         time.Duration // of the wait for firstCall, spent with every usable slot taken
+	destination     string        // set for the jobs that sample watches
 	calls, copies   int
 	provider        string // of the latest call
 	ended           string // the reason, if it ended unsent

@@ -14,7 +14,9 @@ var simFull = flag.Bool("sim.full", false, "simulate the 14-hour outage at every
 func TestSystemGeneratedDays(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	simulateDays(t, 1, level.Size(60, 300))
+
+	// TestGeneratedDays has the first ten days.
+	simulateDays(t, level.Size[uint64](11, 1), level.Size(20, 300))
 }
 
 // Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate,

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,12 @@ var (
 
 	simMeasure = flag.Bool("sim.measure", false, "list the days on which a figure exceeds its limit, instead of failing")
 )
+
+func TestMain(m *testing.M) {
+	// The simulator allocates much and keeps little, so by default a quarter of its time goes to garbage collection.
+	debug.SetGCPercent(400)
+	m.Run()
+}
 
 // For 10,000 days: go test ./internal/engine -run TestGeneratedDays -v -timeout 0 -sim.days 10000 -sim.measure
 func TestGeneratedDays(t *testing.T) {
