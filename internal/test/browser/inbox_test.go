@@ -41,11 +41,7 @@ func TestInboxTabsShareOneStreamWithoutWebLocks(t *testing.T) {
 	t.Cleanup(cancel)
 	s := serveInbox(t)
 	// The shared browser cannot resolve insecureHost.
-	ctx, stop := chromedp.NewExecAllocator(ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WSURLReadTimeout(startLimit),
-		chromedp.Flag("no-sandbox", os.Getuid() == 0), chromedp.Flag("no-proxy-server", true),
-		chromedp.Flag("host-resolver-rules", "MAP "+insecureHost+" 127.0.0.1"))...)
-	t.Cleanup(stop)
-	ctx, closeBrowser := chromedp.NewContext(ctx)
+	ctx, closeBrowser := openBrowser(ctx, chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP "+insecureHost+" 127.0.0.1"))
 	t.Cleanup(closeBrowser)
 	browser := visit(t, ctx, "about:blank")
 

@@ -37,8 +37,8 @@ type incident struct {
 	unusedFallback                                          uuid.UUID
 }
 
-// begin starts the workers and returns once the failures have occurred.
-func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, error) {
+// begin starts the workers and returns once the failures of that many orders have occurred.
+func begin(ctx context.Context, pool *pgxpool.Pool, schema string, orders int) (*incident, error) {
 	silent := slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
 		Schema:         schema,
@@ -99,7 +99,7 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 	}
 
 	m.working.Go(func() { _ = relay.Run(working) })
-	if err := m.fill(ctx); err != nil {
+	if err := m.fill(ctx, orders); err != nil {
 		m.end()
 		return nil, err
 	}

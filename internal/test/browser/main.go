@@ -64,7 +64,7 @@ func run(ctx context.Context, address, pictures, only string) (err error) {
 	if err := seedSent(ctx, pool, schema); err != nil {
 		return err
 	}
-	m, err := begin(ctx, pool, schema)
+	m, err := begin(ctx, pool, schema, allOrders)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestMain(m *testing.M) {
@@ -85,8 +86,14 @@ func openTab(t *testing.T, expected ...string) context.Context {
 // serveIncident starts a simulated incident and returns its console's URL.
 func serveIncident(t *testing.T) (m *incident, base string) {
 	t.Helper()
+	return serveOrders(t, level.Size(lastOrders, allOrders))
+}
+
+// serveOrders is serveIncident with a given number of orders.
+func serveOrders(t *testing.T, orders int) (m *incident, base string) {
+	t.Helper()
 	db := dbtest.New(t)
-	m, err := begin(t.Context(), db.Pool, db.Schema)
+	m, err := begin(t.Context(), db.Pool, db.Schema, orders)
 	require.NoError(t, err)
 	t.Cleanup(m.end)
 	server := httptest.NewServer(m.service())

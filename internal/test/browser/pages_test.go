@@ -13,7 +13,9 @@ import (
 )
 
 // violations runs axe-core with the rules of WCAG 2.2, levels A and AA. The content of a mail preview is not ours.
-const violations = `axe.run({iframes: false, runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa']}).then(
+// Describing the elements that pass would be slow.
+const violations = `axe.run({iframes: false, resultTypes: ['violations'], selectors: false,
+	runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa']}).then(
 	r => r.violations.map(v => v.id + ': ' + v.help + ': ' + v.nodes.map(n => n.html).join(' ')))`
 
 // checkAccessible checks the open page in both color schemes, one of them on a narrow screen.
@@ -36,7 +38,7 @@ func checkAccessible(t *testing.T, tab context.Context) { //nolint:revive // t c
 
 func TestEveryPageIsAccessible(t *testing.T) {
 	tab := openTab(t, "status of 400", "status of 404")
-	m, base := serveIncident(t)
+	m, base := serveOrders(t, allOrders)
 	errorPages := map[string]int{"activity-invalid": http.StatusBadRequest, "error": http.StatusNotFound}
 	for name, s := range m.scenes() {
 		t.Run(name, func(t *testing.T) {

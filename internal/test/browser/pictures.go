@@ -187,9 +187,23 @@ func (m *incident) scenes() map[string]*scene {
 	}
 }
 
+// disabledFeatures cost CPU time and add nothing that a test looks at. Chromium ignores names that it does not know.
+const disabledFeatures = "Translate,BlinkGenPropertyTrees," + // chromedp's defaults
+	"InitialWebUI,WebUIReloadButton,WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,PreloadTopChromeWebUI," + // each window's toolbar
+	"SpareRendererForSitePerProcess,OptimizationHints,AutofillServerCommunication"
+
 // openBrowser starts the Chromium that is installed.
-func openBrowser(ctx context.Context) (browser context.Context, end func()) {
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WSURLReadTimeout(startLimit))
+func openBrowser(ctx context.Context, extra ...chromedp.ExecAllocatorOption) (browser context.Context, end func()) {
+	options := append(chromedp.DefaultExecAllocatorOptions[:],
+		chromedp.WSURLReadTimeout(startLimit),
+		chromedp.Flag("disable-features", disabledFeatures),
+		chromedp.Flag("disable-gpu", true),
+		chromedp.Flag("disable-software-rasterizer", true),     // an emulated GPU
+		chromedp.Flag("kiosk", true),                           // no toolbar to draw
+		chromedp.Flag("js-flags", "--no-turbofan --no-maglev"), // pages close before optimized code pays off
+	)
+
+	options = append(options, extra...)
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}

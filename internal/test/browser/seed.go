@@ -48,8 +48,13 @@ func (s sample) notification(order int) notifyq.Notification {
 	return n
 }
 
-// fill schedules the notifications of 40 orders. Successes are interleaved to keep the email circuit closed.
-func (m *incident) fill(ctx context.Context) error {
+const (
+	allOrders  = 40
+	lastOrders = 9 // these have every kind of notification
+)
+
+// fill schedules the notifications of the latest orders. Successes are interleaved to keep the email circuit closed.
+func (m *incident) fill(ctx context.Context, orders int) error {
 	if err := m.seedEndpoints(ctx); err != nil {
 		return err
 	}
@@ -65,16 +70,16 @@ func (m *incident) fill(ctx context.Context) error {
 		return err
 	}
 
-	for order := range 40 {
+	for order := allOrders - orders; order < allOrders; order++ {
 		for _, s := range []sample{
 			{"confirmed", notifyq.ChannelEmail, "ann#.lee@example.com", 0, nil},
 			{"invoice", notifyq.ChannelEmail, "gone#@example.com", 0, &m.refused},
 			{"paid", notifyq.ChannelEmail, "bob#@example.org", 0, &m.erased},
-			{"packed", notifyq.ChannelPush, "device-#", 31, nil},
+			{"packed", notifyq.ChannelPush, "device-#", allOrders - lastOrders, nil},
 			{"receipt", notifyq.ChannelEmail, "slow#@example.com", 0, &m.deadLettered},
 			{"shipped", notifyq.ChannelEmail, "carl#@example.com", 0, &m.sent},
-			{"arriving", notifyq.ChannelSMS, "+15550100", 31, nil},
-			{"warranty", "LETTER", "# Main Street", 31, nil},
+			{"arriving", notifyq.ChannelSMS, "+15550100", allOrders - lastOrders, nil},
+			{"warranty", "LETTER", "# Main Street", allOrders - lastOrders, nil},
 			{"reminder", notifyq.ChannelEmail, "dana#@example.net", 20, &m.scheduled},
 		} {
 			if err := m.schedule(ctx, s, order); err != nil {
@@ -83,7 +88,7 @@ func (m *incident) fill(ctx context.Context) error {
 		}
 	}
 
-	if err := m.settled(ctx); err != nil {
+	if err := m.settled(ctx, int64(orders)); err != nil {
 		return err
 	}
 
@@ -175,7 +180,7 @@ select id, tenant, now(), now(), 2, 1, 2 from sent`, "@", schema+"."))
 }
 
 // settled waits until all email jobs have finished.
-func (m *incident) settled(ctx context.Context) error {
+func (m *incident) settled(ctx context.Context, orders int64) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
@@ -184,7 +189,7 @@ func (m *incident) settled(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if stats.Jobs[notifyq.StatusDeadLettered] == 40 && stats.Jobs[notifyq.StatusFailed] == 40 && stats.Jobs[notifyq.StatusSent] >= 120 {
+		if stats.Jobs[notifyq.StatusDeadLettered] == orders && stats.Jobs[notifyq.StatusFailed] == orders && stats.Jobs[notifyq.StatusSent] >= 3*orders {
 			return nil
 		}
 
