@@ -2,6 +2,8 @@ version: "2"
 
 linters:
   default: standard
+  disable:
+    - govet # the step vet of .ci/run has the same checks
   enable:
     - bodyclose
     - contextcheck
