@@ -187,8 +187,11 @@ func countDueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, c
 	}
 
 	count, anyFull, err := countDue()
-	if err != nil || count > 0 || !anyFull {
-		return count, err
+	if err != nil {
+		return 0, err
+	}
+	if count > 0 || !anyFull {
+		return count, nil
 	}
 
 	// A running attempt can fill a quota, and free it before the jobs are counted. Trust only a count during which no job changed.
