@@ -195,10 +195,6 @@ linters:
       - linters: [rowserrcheck]
         source: "Query\\("
 
-formatters:
-  enable:
-    - gofumpt
-
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0
