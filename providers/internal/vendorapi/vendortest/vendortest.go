@@ -60,7 +60,8 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 
 	matched := map[string]bool{}
 	for _, recorded := range all {
-		server := httptest.NewServer(http.HandlerFunc(recorded.serve))
+		id, code := api.Read(recorded.Header, []byte(recorded.Body))
+		server := recorded.start(code)
 		p, err := open(server.URL)
 		if err != nil {
 			t.Fatal(err)
@@ -72,7 +73,6 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		receipt, err := p.Deliver(t.Context(), d)
 		recorded.compare(t, api.Name, receipt, err)
 
-		id, code := api.Read(recorded.Header, []byte(recorded.Body))
 		row := api.Match(recorded.Status, id, code, d, time.Now())
 		matched[fmt.Sprint(row)] = true
 		if row.Outcome != recorded.Outcome {
@@ -90,6 +90,20 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		if !matched[fmt.Sprint(row)] {
 			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", row.Status, row.Codes)
 		}
+	}
+}
+
+// start avoids ports that contain the vendor's code, such as 41065 for 106. The URL may be the recipient, and an error omits a
+// code that could be a part of the recipient.
+func (r Recorded) start(code string) *httptest.Server {
+	for {
+		server := httptest.NewServer(http.HandlerFunc(r.serve))
+		port := server.URL[strings.LastIndexByte(server.URL, ':')+1:]
+		if code == "" || !strings.Contains(port, code) {
+			return server
+		}
+
+		server.Close()
 	}
 }
 
