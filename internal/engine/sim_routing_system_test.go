@@ -172,7 +172,7 @@ func TestSystemJobsWithoutEvidenceSpendNoProbe(t *testing.T) {
 
 func TestSystemOpenCircuitSparesPrimaries(t *testing.T) {
 	level.Slow(t)
-	checkFallbackOutage(t, level.Size(6*time.Minute, 15*time.Minute), 1, 10)
+	checkFallbackOutage(t, 15*time.Minute, 1, 10)
 }
 
 func TestSystemCodesAvoidAProviderThatLeavesCallsUnanswered(t *testing.T) {

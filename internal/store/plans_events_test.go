@@ -89,21 +89,16 @@ func (p *planTables) endpointPlans(name string) map[string]planned {
 // samplePlans measure the queue and the outbox.
 func (p *planTables) samplePlans() map[string]planned {
 	lag := []string{"notification_queue_due", "Seq Scan on channel_states"} // some rows at most
-	eventCap := EventCap / p.scale
-	countCap := CountCap / p.scale
-	tenantCap := TenantCap / p.scale
-	aheadCap := AheadCap / p.scale
-
 	return map[string]planned{
 		"outbox": {
-			sql: p.store.sql(outboxSQL), args: []any{eventCap, []int32{1, 3, 10}}, most: 3 * eventCap, walks: true, sorts: 1, // of endpoints
+			sql: p.store.sql(outboxSQL), args: []any{EventCap, []int32{1, 3, 10}}, most: 3 * EventCap, walks: true, sorts: 1, // of endpoints
 			reads: []string{
 				"outbox_events_pending", "outbox_events_failing", "outbox_events_parked", "outbox_events_pkey",
 				"outbox_events_touched", "pg_class_oid_index", "webhook_endpoints_pkey",
 			},
 		},
 		"a tenant's": {
-			sql: p.store.tenantStatsText("rare"), args: []any{"rare", countCap + 1, tenantCap + 1}, most: tenantCap, walks: true,
+			sql: p.store.tenantStatsText("rare"), args: []any{"rare", CountCap + 1, TenantCap + 1}, most: TenantCap, walks: true,
 			reads: []string{
 				"Seq Scan on channel_states", "notification_outcomes_tenant_status", "notification_queue_tenant", "notifications_tenant",
 			},
@@ -116,7 +111,7 @@ func (p *planTables) samplePlans() map[string]planned {
 			bounds: map[string]string{"notification_outcomes_tenant_status": "status >= "},
 		},
 		"channel states": {
-			sql: p.store.sql(channelStatesSQL), args: []any{aheadCap + 1, limitedCap}, most: 9 * (aheadCap + 1), walks: true, sorts: 1, // of channels, of which there are three
+			sql: p.store.sql(channelStatesSQL), args: []any{AheadCap + 1, limitedCap}, most: 9 * (AheadCap + 1), walks: true, sorts: 1, // of channels, of which there are three
 			reads: []string{
 				"Seq Scan on workers", "channel_states_pkey", "notification_queue_due", "operations_channel", "rate_limit_reservations_pkey",
 				jobByID, outcomeByID, "tenant_limits_pkey",

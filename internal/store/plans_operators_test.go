@@ -203,9 +203,9 @@ func filterName(f Filter) string {
 
 func (p *planTables) listPlan(f Filter, before uuid.UUID) planned {
 	w, _ := f.indexScan()
-	most := readCap / p.scale
+	most := readCap
 	if w.shared {
-		most = readCapShared / p.scale
+		most = readCapShared
 	}
 	sql, args := p.store.listQuery(f, w, before, most, planBatch)
 	return planned{sql: sql, args: args, most: most, walks: true, indexScan: filterIndex(f)}
@@ -246,14 +246,13 @@ func (p *planTables) explainPlans() map[string]planned {
 	reads := []string{
 		"channel_states_pkey", "notification_queue_flow", "notification_queue_pkey", "operations_channel", "rate_limit_reservations_pkey",
 	}
-	ahead := AheadCap/p.scale + 1
-	most := 2 * ahead
+	const most = 2 * (AheadCap + 1)
 	return map[string]planned{
 		"situation": {
-			sql: p.store.sql(situationSQL), args: []any{id, ahead}, reads: append([]string{"notification_queue_due"}, reads...),
+			sql: p.store.sql(situationSQL), args: []any{id, AheadCap + 1}, reads: append([]string{"notification_queue_due"}, reads...),
 			bounds: map[string]string{"notification_queue_flow": "subqueue) = "}, most: most, walks: true,
 		},
-		"a tenant's situation": {sql: p.store.sql(situationForTenantSQL), args: []any{id, ahead}, reads: reads, most: most, walks: true},
+		"a tenant's situation": {sql: p.store.sql(situationForTenantSQL), args: []any{id, AheadCap + 1}, reads: reads, most: most, walks: true},
 		"last attempt":         {sql: p.store.sql(lastUnknownSQL), args: []any{id}, reads: []string{"notification_attempts_pkey", "notifications_pkey"}},
 		"holds":                {sql: p.store.sql(holdsSQL), args: []any{maxHolds, nil}, reads: []string{"holds_pkey", queueByID, outcomeByID}, sorts: 1},
 		"situations": {

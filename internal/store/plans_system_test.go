@@ -25,9 +25,7 @@ func TestSystemPlansOnEmptyTables(t *testing.T) {
 func TestSystemPlansOnFullTables(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	p := newPlanTables(t)
-	p.scale = level.Size(5, 1)
-	p.checkFilled(t, 1_000_000/p.scale)
+	newPlanTables(t).checkFilled(t, 1_000_000)
 }
 
 // A burst after a drain must not scan the queue for each row: a claim of 1,000 took 39 s that way. The statistics show

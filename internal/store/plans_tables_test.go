@@ -29,8 +29,6 @@ type planTables struct {
 	// Start positions of job and event claims.
 	low, lowEvent Cursor
 	little        bool // the tables are nearly empty, or their statistics say so
-	// scale is how many rows of a real table each row stands for. Caps on scans shrink by the same factor.
-	scale int
 }
 
 const smallRows = 5_000
@@ -50,7 +48,6 @@ func newPlanTables(t *testing.T) *planTables {
 		pool:  pool,
 		store: newStore("notifyq", Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}),
 		token: uuid.New(),
-		scale: 1,
 	}
 	p.store.detected.Store(true) // the plans are PostgreSQL's, even if the server looks like Citus
 	require.NoError(t, dbtest.DisableAutovacuum(t.Context(), pool, "notifyq"))
@@ -147,11 +144,8 @@ func (p *planTables) fill(t *testing.T, rows int) {
 	all, ctx := errgroup.WithContext(t.Context())
 	for name, sql := range fillTables() {
 		args := []any{from, p.filled - 1}
-		switch name {
-		case "reservations":
+		if name == "reservations" {
 			args = append(args, pgUUID(hotKey))
-		case "limits": // at full size, because the planner reads a smaller table with a bitmap scan
-			args = []any{from * p.scale, p.filled*p.scale - 1}
 		}
 		all.Go(func() error {
 			_, err := p.pool.Exec(ctx, strings.ReplaceAll(sql, "@", "notifyq."), args...)

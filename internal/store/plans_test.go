@@ -74,29 +74,10 @@ func (p *planTables) checkOne(t *testing.T, s planned, mode string) {
 		require.LessOrEqual(t, p.pages(t, s, mode), s.pages, "%s", plan)
 	}
 
-	if s.walks {
-		return
-	}
-
 	// A statement that keeps this wide limit on a cold connection need not run again.
-	limit := max(planPages, 8*s.most)
-	if p.pagesAtFullSize(plan) >= limit {
-		pages := dbtest.CountPages(t, p.pool, func(tx pgx.Tx) int { return p.pagesAtFullSize(s.explain(t, tx, mode)) })
-		require.Less(t, pages, limit, "%s", plan)
+	if limit := max(planPages, 8*s.most); !s.walks && plan.Pages() >= limit {
+		require.Less(t, p.pages(t, s, mode), limit, "%s", plan)
 	}
-}
-
-// pagesAtFullSize estimates a plan's pages at scale 1. A scan that reads more pages than its lookups and rows explain is
-// searching through an index, so that surplus grows with the table.
-func (p *planTables) pagesAtFullSize(plan dbtest.Plan) int {
-	const pagesPerLookup = 4
-
-	surplus := 0
-	for _, n := range plan.Scans() {
-		lookups := max(int(n.Loops), n.Looked())
-		surplus += max(0, n.Hit+n.Read-lookups*pagesPerLookup)
-	}
-	return plan.Pages() + surplus*(p.scale-1)
 }
 
 func (p *planTables) requireIndexes(t *testing.T, s planned, plan dbtest.Plan) {
