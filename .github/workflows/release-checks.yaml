@@ -55,6 +55,13 @@ jobs:
           fetch-depth: 0 # the upgrade and the benchmark build earlier releases
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # The snapshot shows that the release builds from nothing.
+      - if: matrix.step != 'snapshot'
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/go-build
+          key: release-build-${{ matrix.step }}-${{ hashFiles('**/go.sum', '.ci/env') }}-${{ github.sha }}
+          restore-keys: release-build-${{ matrix.step }}-${{ hashFiles('**/go.sum', '.ci/env') }}-
       - if: matrix.step != 'snapshot' && matrix.step != 'platforms' && matrix.step != 'vulnerabilities'
         run: .ci/setup
       - if: matrix.step == 'postgres' && contains(env.NOTIFYQ_POSTGRES_MAJORS, '19')
