@@ -182,7 +182,7 @@ type Directory interface {
 type defaultTenantKey struct{}
 
 // WithDefaultTenant limits a console request to the users without a tenant. An API key for all tenants needs a further scope to
-// read the others.
+// read the others. It is the viewer's permission, so it belongs to the request.
 func WithDefaultTenant(ctx context.Context) context.Context {
 	return context.WithValue(ctx, defaultTenantKey{}, true)
 }
