@@ -58,7 +58,7 @@ type TokenSource interface {
 // Config configures a Provider. Host and From are required. Printing a Config omits the credentials. Spaces around Host, From,
 // MessageIDDomain and HELO are ignored, but credentials are used as given.
 type Config struct {
-	// Host is the server's name or IP address. The server's certificate must match it.
+	// Host is the server's name or IP address. The server's certificate must match it, or else TLSConfig.ServerName.
 	Host string
 
 	// Port is the server's TCP port. The default is 465 for TLSImplicit and 587 otherwise.

@@ -3,7 +3,6 @@ package smtp
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
 	"slices"
@@ -15,13 +14,11 @@ import (
 )
 
 var (
-	errNoStartTLS = errors.New("the server does not offer STARTTLS; check the port, or add ?tls=none to the URL to send unencrypted (TLSNone in Go)")
+	errNoStartTLS = errors.New("the server does not offer STARTTLS")
 	errNoAuth     = errors.New("the server offers neither AUTH PLAIN nor AUTH LOGIN")
 	errNoXOAUTH2  = errors.New("the server does not offer AUTH XOAUTH2")
 	errNoToken    = errors.New("cannot obtain an access token")
 )
-
-const addStartTLS = "the connection is not encrypted: add ?tls=starttls to the URL (TLSStartTLS in Go)"
 
 // handshake reads the greeting, secures the connection and authenticates.
 func (s *session) handshake(ctx context.Context) error {
@@ -78,7 +75,7 @@ func (s *session) implicitTLS(ctx context.Context, secured *tls.Conn) error {
 func (s *session) startTLS() error {
 	s.stage = stageSTARTTLS
 	if !s.conn.offers("STARTTLS") {
-		return notifyq.Misconfigured(errNoStartTLS)
+		return notifyq.Misconfigured(withRemedy(errNoStartTLS, s.noTLSRemedy()))
 	}
 
 	return s.conn.withTimeout(s.provider.cfg.ConnectTimeout, func() error {
@@ -137,37 +134,9 @@ func (s *session) tokenAuth(ctx context.Context) (smtp.Auth, error) {
 	return smtp.XOAuth2Auth(s.provider.cfg.Username, token), nil
 }
 
-// noMechanismError explains why the server offers no usable login. Most servers offer one only after STARTTLS.
+// noMechanismError explains why the server offers no usable login.
 func (s *session) noMechanismError(err error, offered []string) error {
-	switch {
-	case s.couldStartTLS():
-		err = withRemedy(err, addStartTLS)
-	case len(offered) == 0:
-		err = withRemedy(err, "use its submission port, or remove the login from the URL")
-	case slices.Contains(offered, "XOAUTH2"):
-		err = withRemedy(err, "it expects OAuth: "+useOAuth)
-	default:
-		err = withRemedy(err, "enable that on the server")
-	}
-
-	return notifyq.Misconfigured(err)
-}
-
-// couldStartTLS reports whether the server offers encryption that this session does not use.
-func (s *session) couldStartTLS() bool {
-	greeted := s.stage != stageGreeting && s.stage != stageEHLO
-	return greeted && s.provider.cfg.TLS == TLSNone && s.conn.offers("STARTTLS")
-}
-
-// certificateRemedy returns what to do about a certificate that failed verification, or "".
-func certificateRemedy(err error) string {
-	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return "to trust a private CA, name its PEM file in SSL_CERT_FILE (TLSConfig.RootCAs in Go)"
-	}
-	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return "use a host name from the certificate in the URL"
-	}
-	return ""
+	return notifyq.Misconfigured(withRemedy(err, s.noMechanismRemedy(offered)))
 }
 
 // redactTokenError keeps only errors that were classified for notifyq. Others may contain a secret.

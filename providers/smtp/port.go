@@ -27,8 +27,8 @@ const (
 )
 
 var (
-	errImplicitTLS   = errors.New("this port expects TLS from the start: use smtps:// in the URL (TLSImplicit in Go)")
-	errNoImplicitTLS = errors.New("this port does not start with TLS: use smtp:// with ?tls=starttls in the URL (TLSStartTLS in Go)")
+	errImplicitTLS   = errors.New("this port expects TLS from the start: use smtps:// with this port and no tls parameter (TLSImplicit in Go)")
+	errNoImplicitTLS = errors.New("this port does not start with TLS: use smtp:// with this port and ?tls=starttls (TLSStartTLS in Go)")
 	errNotSMTP       = errors.New("this port does not speak SMTP: check the port in the URL")
 )
 

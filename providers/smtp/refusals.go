@@ -1,7 +1,6 @@
 package smtp
 
 import (
-	"fmt"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -115,7 +114,7 @@ func (s *session) classifyRefusal(reply *ReplyError) error {
 // classifyAccessDenied makes the job wait for a login. Postfix gives the same reply for a blocked address, which must not open a
 // circuit for other jobs.
 func (s *session) classifyAccessDenied(reply *ReplyError) error {
-	err := notifyq.Misconfigured(notifyq.WithCode(withRemedy(reply, addLogin), reply.code()))
+	err := notifyq.Misconfigured(notifyq.WithCode(withRemedy(reply, s.loginRemedy()), reply.code()))
 	if s.provider.history.recordRefused(s.msg.To.Email, misconfigured) {
 		return err
 	}
@@ -131,42 +130,6 @@ func (s *session) classifyUnknownMailbox(reply *ReplyError, suppressErr error) e
 		return suppressErr
 	}
 	return notifyq.Permanent(notifyq.WithCode(withRemedy(reply, checkRelayRules), reply.code()))
-}
-
-const (
-	addLogin        = "the server probably requires a login: add user:password to the URL"
-	checkLogin      = "check the user name and the password, and percent-encode special characters in the URL"
-	useOAuth        = "set SMTP_TOKEN_URL instead of a password (Tokens in Go)"
-	checkRelayRules = "if the address exists, the server refuses this client: check the login and the server's relay rules"
-)
-
-// remedyFor returns the setting to change after a reply that is classified as misconfigured, or "".
-func (s *session) remedyFor(reply *ReplyError) string {
-	wantsSecurity := reply.Code == codeAuthRequired || reply.Code == codeEncryptionRequired
-	usesPassword := s.provider.cfg.Username != "" && s.provider.cfg.Tokens == nil
-	beforeRCPT := !s.stage.inMessage() || s.stage == stageMAIL
-
-	switch {
-	case wantsSecurity && s.couldStartTLS():
-		return addStartTLS
-	case s.provider.cfg.Username == "" && (reply.Code == codeAuthRequired || reply.deniesAccess()):
-		return addLogin
-	case usesPassword && reply.EnhancedCode == "5.7.139": // Microsoft also gives it for a wrong password
-		return "if the login is right, the server requires OAuth: " + useOAuth
-	case usesPassword && reply.EnhancedCode == "5.7.30" && beforeRCPT: // at later stages, Gmail uses it for DKIM
-		return "the server requires OAuth: " + useOAuth
-	case s.provider.cfg.Tokens == nil && reply.Code == codeBadCredentials:
-		return checkLogin
-	}
-
-	return ""
-}
-
-func withRemedy(err error, remedy string) error {
-	if remedy == "" {
-		return err
-	}
-	return fmt.Errorf("%w; %s", err, remedy)
 }
 
 // deniesAccess reports whether the server refused RCPT with "5.7.1 access denied". It excludes Exchange's 5.4.1, which

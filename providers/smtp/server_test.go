@@ -53,6 +53,7 @@ type server struct {
 	onMail, onRcpt func(address string) error
 	onData         func() error
 	onMessage      func(*serverSession) error // called after the message is read
+	withoutLogin   *gosmtp.SMTPError          // the reply to RCPT if the client has not logged in
 
 	mu       sync.Mutex
 	messages []received
@@ -187,6 +188,9 @@ func (s *serverSession) Mail(from string, opts *gosmtp.MailOptions) error {
 }
 
 func (s *serverSession) Rcpt(to string, _ *gosmtp.RcptOptions) error {
+	if s.server.withoutLogin != nil && s.now.user == "" {
+		return s.server.withoutLogin
+	}
 	if s.server.onRcpt != nil {
 		if err := s.server.onRcpt(to); err != nil {
 			return err

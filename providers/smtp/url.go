@@ -1,11 +1,15 @@
 package smtp
 
 import (
+	"crypto/tls"
+	"net"
 	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/wire/baseurl"
 )
 
 // serverInURL captures what comes before a URL's host, the host with its port, and the rest.
@@ -34,7 +38,8 @@ func trimURL(rawURL string) string {
 //
 // The smtp scheme accepts tls=starttls (the default) or tls=none (the default on loopback). The smtps scheme uses
 // implicit TLS. The parameters helo, messageIdDomain, retryDelay and idleTimeout (both durations such as "5m") set the
-// corresponding Config fields; idleTimeout=0 disables connection reuse. Other parameters are an error. Credentials must
+// corresponding Config fields; idleTimeout=0 disables connection reuse. tlsServerName is the name that the server's
+// certificate must have, if that is not the host. It sets Config.TLSConfig. Other parameters are an error. Credentials must
 // be percent-encoded and never appear in errors. Omit the password when using Config.Tokens.
 func ParseURL(rawURL string) (Config, error) {
 	u, err := url.Parse(trimURL(rawURL))
@@ -87,7 +92,13 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 		}
 	}
 
-	return c.setScheme(scheme)
+	if err := c.setScheme(scheme); err != nil {
+		return err
+	}
+	if c.TLSConfig != nil && c.mode() == TLSNone {
+		return invalid("URL", "must have tls=starttls or begin with smtps:// to use tlsServerName")
+	}
+	return nil
 }
 
 func (c *Config) setParameter(name, value string) error {
@@ -97,6 +108,12 @@ func (c *Config) setParameter(name, value string) error {
 			return invalid("URL", "must have tls=starttls or tls=none, or no tls")
 		}
 		c.TLS = TLSMode(value)
+
+	case "tlsServerName":
+		if value == "" || (!baseurl.IsHostname(value) && net.ParseIP(value) == nil) {
+			return invalid("URL", "must have a tlsServerName that is a host name or an IP address, without port")
+		}
+		c.TLSConfig = &tls.Config{ServerName: value, MinVersion: tls.VersionTLS12}
 
 	case "helo":
 		c.HELO = value
@@ -119,7 +136,7 @@ func (c *Config) setParameter(name, value string) error {
 		c.IdleTimeout = timeout
 
 	default:
-		return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain, retryDelay and idleTimeout")
+		return invalid("URL", "has an unknown parameter; valid parameters are tls, tlsServerName, helo, messageIdDomain, retryDelay and idleTimeout")
 	}
 
 	return nil

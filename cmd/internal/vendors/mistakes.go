@@ -110,7 +110,8 @@ var remedies = map[string][]remedy{
 	"smtp": {
 		{
 			codes: "5.7.139",
-			text:  "Microsoft 365 needs OAuth: set SMTP_TOKEN_URL and SMTP_TOKEN_SCOPE, and allow SMTP AUTH for the user in SMTP_URL",
+			text: "Microsoft 365 needs OAuth: set SMTP_TOKEN_URL, SMTP_TOKEN_SCOPE, SMTP_CLIENT_ID and SMTP_CLIENT_SECRET, " +
+				"remove the password from SMTP_URL, and allow SMTP AUTH for its user",
 		},
 		{
 			codes: "535 5.7.3 5.7.8",
