@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -123,16 +124,19 @@ func weighMissingAccounts(result store.Results) store.Results {
 	return result
 }
 
-// An outage needs manyAccounts that begin to fail within outageOnset.
+// An outage needs manyAccounts that begin to fail within outageOnset. A job that is refused for good may only have a wrong
+// address, so such jobs count once there are manyRefusals.
 const (
 	manyAccounts = 10
 	outageOnset  = 15 * time.Minute
+	manyRefusals = 20
 )
 
 // AccountOutage describes the accounts that began to fail together, if none is succeeding. Otherwise it is zero.
 type AccountOutage struct {
 	Accounts int
 	Since    time.Time
+	Refusing bool // it is an outage only with the jobs that were refused for good
 }
 
 func (r Reader) loadAccountOutages(ctx context.Context, channels []Channel, workers []store.KnownWorker) error {
@@ -160,6 +164,33 @@ func (r Reader) loadAccountOutages(ctx context.Context, channels []Channel, work
 }
 
 func accountOutage(channel string, failures, successes []store.AccountCall) AccountOutage {
+	// An earlier refusal must not make an account's failure look like a fault of its own.
+	withoutRefusals := slices.DeleteFunc(slices.Clone(failures), func(failure store.AccountCall) bool { return failure.Refused })
+	if outage := failingTogether(channel, withoutRefusals, successes); outage.Accounts > 0 {
+		return outage
+	}
+
+	outage := failingTogether(channel, failures, successes)
+	if outage.Accounts == 0 {
+		return AccountOutage{}
+	}
+
+	refusals := 0
+	for _, failure := range failures {
+		if failure.Refused && failure.Channel == channel && !failure.At.Before(outage.Since) {
+			refusals++
+		}
+	}
+	if refusals < manyRefusals {
+		return AccountOutage{}
+	}
+
+	outage.Refusing = true
+	return outage
+}
+
+// failingTogether finds the accounts that began to fail together after the last success of any.
+func failingTogether(channel string, failures, successes []store.AccountCall) AccountOutage {
 	succeededAt := map[string]time.Time{}
 	for _, success := range successes {
 		if success.Channel == channel {
@@ -208,6 +239,14 @@ func (s *snapshot) accountOutageProblems() []Problem {
 			continue
 		}
 
+		advice := Advice{Do: "Check the workers' firewall and DNS, and the providers that Route.LookUp returns."}
+		if outage.Refusing {
+			advice = Advice{
+				Do:      "The accounts refuse their jobs for good. Read the errors, fix the cause and redrive the jobs.",
+				Command: "notifyq list -status FAILED " + shell.Join(flagWith("channel", name)...),
+			}
+		}
+
 		problems = append(problems, Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
@@ -215,7 +254,7 @@ func (s *snapshot) accountOutageProblems() []Problem {
 			Count:   outage.Accounts,
 			Since:   outage.Since,
 			Text:    "The " + name + " accounts of " + countNoun(outage.Accounts, "tenant") + " began to fail, and no account is succeeding.",
-			Advice:  Advice{Do: "Check the workers' firewall and DNS, and the providers that Route.LookUp returns."},
+			Advice:  advice,
 		})
 	}
 	return problems

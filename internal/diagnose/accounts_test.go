@@ -1,7 +1,10 @@
 package diagnose
 
 import (
+	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -52,4 +55,32 @@ func TestFailedLookupIsNotBlamedOnTheAccount(t *testing.T) {
 	state.Job.ErrorCode = store.CodeLookupFailed
 	require.NotContains(t, state.cause(CauseRetry).Text, usesOwnAccount)
 	require.Equal(t, checkLookUp, state.cause(CauseRetry).Advice)
+}
+
+func TestAccountsThatRefuseEveryJobAreAnOutage(t *testing.T) {
+	t.Parallel()
+	start := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	calls := func(accounts, each int, after time.Duration, refused bool) []store.AccountCall {
+		var all []store.AccountCall
+		for i := range accounts * each {
+			all = append(all, store.AccountCall{Channel: "EMAIL", Tenant: fmt.Sprint(i % accounts), At: start.Add(after), Refused: refused})
+		}
+		return all
+	}
+	success := []store.AccountCall{{Channel: "EMAIL", Tenant: "other", At: start.Add(time.Minute)}}
+
+	for name, c := range map[string]struct {
+		failures, successes []store.AccountCall
+		want                int
+	}{
+		"many accounts":            {calls(40, 1, 0, true), nil, 40},
+		"repeated refusals":        {calls(10, 2, 0, true), nil, 10},
+		"a few wrong addresses":    {calls(19, 1, 0, true), nil, 0},
+		"a few tenants' bad lists": {calls(9, 100, 0, true), nil, 0},
+		"another account succeeds": {calls(40, 5, 0, true), success, 0},
+		"an outage after refusals": {slices.Concat(calls(10, 1, 0, true), calls(10, 1, time.Hour, false)), success, 10},
+	} {
+		require.Equal(t, c.want, accountOutage("EMAIL", c.failures, c.successes).Accounts, name)
+		require.Zero(t, accountOutage("SMS", c.failures, c.successes), name)
+	}
 }

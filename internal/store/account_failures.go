@@ -98,38 +98,38 @@ type AccountCall struct {
 	Channel string
 	Tenant  string
 	At      time.Time
+	Refused bool // the account refused the job for good
 }
 
 // accountSuccessSample is how many of the latest finished jobs AccountSuccesses examines.
 const accountSuccessSample = 10_000
 
 var (
-	// An account with few jobs opens no circuit, so hanging calls and the latest jobs count too. A server that refuses a message works.
+	// An account with few jobs opens no circuit, so hanging calls and the latest jobs count too.
 	accountFailuresSQL = register(`
-select h.channel, h.tenant, h.since
+select h.channel, h.tenant, h.since, false
   from @holds h where h.channel >= '' and h.open and h.provider = '` + TenantAccount + `' and ` + holdIsLiveSQL + `
 union all
-select q.channel, q.tenant, q.started_at
+select q.channel, q.tenant, q.started_at, false
   from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
           from @notification_queue q where q.status = {processing} offset 0) q
  where ` + callsAccountSQL + ` and q.started_at < statement_timestamp() - interval '30 seconds'
 union all
-select n.channel, n.tenant, q.since
+select n.channel, n.tenant, q.since, false
   from (select x.id, x.tenant, x.channel from ` + tenantScan(nil, "").latest("x") + ` limit $1) n
  cross join lateral (select coalesce(q.refused_at, q.first_attempt_at, q.updated_at) as since from @notification_queue q
                       where q.id = n.id and ` + retryingSQL + ` and ` + onOwnAccountSQL("q") + ` offset 0) q
  where n.tenant <> ''
 union all
-select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at)
+select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at), o.reason is not distinct from 'refused'
   from (values ({failed}::smallint), ({dead_lettered}::smallint)) as s(status)
  cross join lateral (select x.* from ` + outcomeScan(nil, "", "s.status").latest("x") + ` limit $1) o
  cross join lateral (select n.channel from @notifications n where n.id = o.id offset 0) n
  where ` + onOwnAccountSQL("o") + ` and o.finished_at > statement_timestamp() - interval '1 hour'
-   and o.reason is distinct from 'refused'
  limit $2`)
 
 	accountSuccessesSQL = register(`
-select n.channel, o.tenant, max(o.finished_at)
+select n.channel, o.tenant, max(o.finished_at), false
   from (select o.id, o.tenant, o.status, o.provider, o.finished_at from @notification_outcomes o
          where o.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by o.id desc limit $1) o
  cross join lateral (select n.channel from @notifications n where n.id = o.id offset 0) n
@@ -157,6 +157,6 @@ func (s *Store) AccountSuccesses(ctx context.Context, pool *pgxpool.Pool) ([]Acc
 
 func scanAccountCall(row pgx.CollectableRow) (AccountCall, error) {
 	var call AccountCall
-	err := row.Scan(&call.Channel, &call.Tenant, timeScanner{&call.At})
+	err := row.Scan(&call.Channel, &call.Tenant, timeScanner{&call.At}, &call.Refused)
 	return call, err
 }

@@ -155,30 +155,29 @@ rollback to savepoint notifyq_unit;
 savepoint notifyq_unit;
 
 -- name: store.accountFailuresSQL
-select h.channel, h.tenant, h.since
+select h.channel, h.tenant, h.since, false
   from "notifyq".holds h where h.channel >= '' and h.open and h.provider = '_tenant' and (h.expires_at > statement_timestamp() and h.since < statement_timestamp() + interval '5 seconds')
 union all
-select q.channel, q.tenant, q.started_at
+select q.channel, q.tenant, q.started_at, false
   from (select q.channel, q.tenant, q.provider, q.started_at, q.leased_until
           from "notifyq".notification_queue q where q.status = 1 offset 0) q
  where (q.provider = '_tenant' and q.started_at is not null and q.leased_until > statement_timestamp()) is true and q.started_at < statement_timestamp() - interval '30 seconds'
 union all
-select n.channel, n.tenant, q.since
+select n.channel, n.tenant, q.since, false
   from (select x.id, x.tenant, x.channel from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $1) n
  cross join lateral (select coalesce(q.refused_at, q.first_attempt_at, q.updated_at) as since from "notifyq".notification_queue q
                       where q.id = n.id and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status) and (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing') offset 0) q
  where n.tenant <> ''
 union all
-select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at)
+select n.channel, o.tenant, coalesce(o.first_attempt_at, o.finished_at), o.reason is not distinct from 'refused'
   from (values (3::smallint), (4::smallint)) as s(status)
  cross join lateral (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < (s.status, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= s.status and x.status <> 2 order by x.status desc, x.id desc limit $1) o
  cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
  where (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') and o.finished_at > statement_timestamp() - interval '1 hour'
-   and o.reason is distinct from 'refused'
  limit $2;
 
 -- name: store.accountSuccessesSQL
-select n.channel, o.tenant, max(o.finished_at)
+select n.channel, o.tenant, max(o.finished_at), false
   from (select o.id, o.tenant, o.status, o.provider, o.finished_at from "notifyq".notification_outcomes o
          where o.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by o.id desc limit $1) o
  cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n

@@ -404,6 +404,30 @@ func TestRefusedAddressesAreNoOutageOfAccounts(t *testing.T) {
 	b.health(b.client)
 }
 
+func TestAccountsThatRefuseEveryMailConcernTheOperator(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	route := failover(returning("shared", nil))
+	route.LookUp = func(context.Context, string) (notifyq.Provider, error) {
+		return failing(notifyq.Permanent(errors.New("554 message rejected"))), nil
+	}
+	b.startRouted(route)
+	require.Eventually(t, func() bool { return b.count("@workers") == 1 }, patience, poll)
+
+	for i := range 40 {
+		b.schedule(ownedBy(fmt.Sprint("t", i)))
+	}
+	require.Eventually(t, func() bool { return b.count("@notification_outcomes") == 40 }, patience, poll)
+
+	health := b.health(b.client, "warning channel_failing")
+	require.Contains(t, health.Problems[0].Text, "40 tenants")
+	require.Equal(t, 40, health.Channels[0].AccountsDown)
+	b.health(b.client.ForTenant("bolt"))
+
+	b.sentByAccount("acme", 1)
+	b.health(b.client)
+}
+
 func TestOutageOfAccountsNeedsTenThatBeginTogetherAndNoSuccess(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
