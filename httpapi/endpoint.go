@@ -22,7 +22,8 @@ import (
 // response is a reply that is ready to be sent.
 type response struct {
 	route.Reply
-	encoded bytes.Buffer
+	encoded        bytes.Buffer
+	warningIfEmpty string // for a list without items
 }
 
 // pathID parses the {id} of a job or a redrive.
@@ -145,7 +146,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.R
 			a.servedCount.Add(1)
 		}
 		err = a.timeoutError(ctx, rt.HealthCheck, err)
-		return nil, withWarning(err, warnings())
+		return nil, withWarning(err, strings.TrimSpace(warnings()+" "+plusWarning(r.URL.RawQuery)))
 	}
 	a.servedCount.Add(1)
 
@@ -159,6 +160,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.R
 		resp.Header = append(resp.Header, [2]string{headerReplicaAge, replicaAge(age)})
 	}
 
+	resp.warningIfEmpty = plusWarning(r.URL.RawQuery)
 	resp.encode()
 	if err := held.chargeResponse(r.Method, resp.encoded.Cap()); err != nil {
 		return nil, err
@@ -229,9 +231,20 @@ func (resp *response) encode() {
 	resp.encoded.Truncate(resp.encoded.Len() - 1) // drop the trailing newline
 	resp.Body = nil
 
+	if resp.warningIfEmpty != "" && resp.isEmptyList() {
+		resp.Warning = strings.TrimSpace(resp.Warning + " " + resp.warningIfEmpty)
+	}
 	if resp.Warning != "" {
 		resp.appendWarning()
 	}
+}
+
+func (resp *response) isEmptyList() bool {
+	var list struct{ Items json.RawMessage }
+	if err := json.Unmarshal(resp.encoded.Bytes(), &list); err != nil {
+		return false
+	}
+	return string(list.Items) == "[]"
 }
 
 // appendWarning adds the member "warning" to the encoded body, if that is an object without one.

@@ -218,3 +218,30 @@ func TestSearchAcceptsListFilters(t *testing.T) {
 	s.post(t, "/notifications/search", `{"idempotencyKey":"k","status":"SENT"}`).requireProblem(t, http.StatusBadRequest, "invalid_request")
 	s.post(t, "/notifications/search", `{"limit":0}`).requireProblem(t, http.StatusBadRequest, "invalid_request")
 }
+
+func TestEmptyListWarnsOfAPlusInItsQuery(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	s.schedule(t, body("idempotencyKey", `"a+b"`, "recipient", `"ann+shop@example.com"`, "group", `"two words"`))
+
+	for target, parameter := range map[string]string{
+		"/notifications?recipient=ann+shop@example.com":   "recipient",
+		"/notifications?limit=5&recipient=+15550100":      "recipient",
+		"/notifications?idempotencyKey=a+b":               "idempotencyKey",
+		"/groups?prefix=c++":                              "prefix",
+		"/notifications?recipient=ann%2Bshop@example.com": "",
+		"/notifications?recipient=bob%20b@example.com":    "",
+		"/notifications?group=two+words":                  "",
+	} {
+		response := s.get(t, target)
+		require.Equal(t, http.StatusOK, response.status, response.body)
+
+		var list struct{ Warning string }
+		require.NoError(t, json.Unmarshal([]byte(response.body), &list))
+		if parameter == "" {
+			require.Empty(t, list.Warning, target)
+			continue
+		}
+		require.Equal(t, "The + in the parameter "+parameter+" was read as a space. Write a plus sign as %2B.", list.Warning, target)
+	}
+}

@@ -182,6 +182,22 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 	return query, nil
 }
 
+// plusWarning explains a + in a filter of a query that readQuery has accepted, or returns "". A caller who types
+// ann+shop@example.com means a plus sign. Libraries write a space that way too, so this is only for a request that found nothing.
+func plusWarning(rawQuery string) string {
+	if !strings.Contains(rawQuery, "+") {
+		return ""
+	}
+
+	for parameter := range strings.SplitSeq(rawQuery, "&") {
+		name, value, _ := strings.Cut(parameter, "=")
+		if name != "reason" && strings.Contains(value, "+") {
+			return "The + in the parameter " + name + " was read as a space. Write a plus sign as %2B."
+		}
+	}
+	return ""
+}
+
 func parameterNames(known []route.Parameter) []string {
 	names := make([]string, len(known))
 	for i, p := range known {

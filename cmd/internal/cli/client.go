@@ -188,6 +188,7 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 		return nil, err
 	}
 
+	r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, "+", "%20") // the API would warn that a + is a space
 	r.Header.Set("Accept", "application/json")
 	if body != nil {
 		r.Header.Set("Content-Type", mediaType)
