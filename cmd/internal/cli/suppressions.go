@@ -13,13 +13,14 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
-// suppressionRequest is the body of a search, an addition or a removal. The API rejects members that do not apply.
+// suppressionRequest is the body of a search, an addition or a removal.
 type suppressionRequest struct {
 	Address    string       `json:"address,omitempty"`
 	Channel    string       `json:"channel,omitempty"`
@@ -40,7 +41,7 @@ func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 	flags.StringVar(&r.Channel, "channel", "", "the `channel`; required by add")
 	flags.StringVar(&r.Tenant, "tenant", "",
 		"only this `tenant`; without it, add and import use the empty tenant, and other actions cover all tenants")
-	flags.BoolVar(&r.AllTenants, "all-tenants", false, "add the entry for every tenant")
+	flags.BoolVar(&r.AllTenants, "all-tenants", false, "with add and import, suppress the address for every tenant")
 	flags.StringVar(&r.Category, "category", "", "only this `category`")
 	flags.StringVar(&r.Type, "type", "", "the `type`: bounce, invalid, complaint, unsubscribe, stop or manual")
 	bindTime(flags, &r.Since, "since", "only entries created since this `time`: 2h, or 2026-01-02T03:00:00Z")
@@ -76,6 +77,9 @@ func suppressionsCommand() command {
 				if err := rejectEmpty(flags, "channel", "tenant", "category", "type", "since", "until", "expires"); err != nil {
 					return err
 				}
+				if err := req.checkFlags(action); err != nil {
+					return err
+				}
 				if err := req.parse(s, args); err != nil {
 					return err
 				}
@@ -95,6 +99,29 @@ func suppressionsCommand() command {
 			}
 		},
 	}
+}
+
+// checkFlags rejects the flags that an action does not take. The API's error would name a member that the user never saw.
+func (r *suppressionRequest) checkFlags(action string) error {
+	for _, f := range []struct {
+		name    string
+		given   bool
+		actions []string
+		hint    string
+	}{
+		{"all-tenants", r.AllTenants, []string{"add", "import"}, "; without -tenant, the other actions cover all tenants"},
+		{"since", r.Since != "", []string{"list", "remove", "export"}, ""},
+		{"until", r.Until != "", []string{"list", "remove", "export"}, ""},
+		{"expires", r.ExpiresAt != "", []string{"add"}, ""},
+		{"limit", r.Limit != 0, []string{"list"}, ""},
+		{"country", r.Country != "", []string{"import"}, ""},
+		{"dry-run", r.DryRun, []string{"import"}, ""},
+	} {
+		if f.given && !slices.Contains(f.actions, action) {
+			return usageError("-%s applies only to these actions: %s%s", f.name, strings.Join(f.actions, ", "), f.hint)
+		}
+	}
+	return nil
 }
 
 func (r *suppressionRequest) parse(s *session, args []string) error {
@@ -201,7 +228,7 @@ const transferTimeout = 16 * time.Minute
 
 const maxImportBytes = 32 << 20
 
-// query returns the fields that are set. The API rejects parameters that do not apply.
+// query returns the fields that are set.
 func (r *suppressionRequest) query() string {
 	query := url.Values{}
 	for name, value := range map[string]string{
@@ -234,8 +261,6 @@ func (s *session) transferSuppressions(ctx context.Context, action string, req *
 	s.http.Timeout = transferTimeout
 	file := req.Address
 	switch {
-	case req.ExpiresAt != "" || req.Limit != 0:
-		return usageError("-expires and -limit do not apply to %s", action)
 	case action == "export":
 		return s.exportSuppressions(ctx, cmp.Or(file, "-"), req)
 	case file == "":

@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -42,4 +43,28 @@ func TestSuppressionsImportAndExport(t *testing.T) {
 	l.ok(t, "suppressions", "export", path)
 	require.Error(t, replaceFile(path, io.MultiReader(strings.NewReader("partial"), iotest.ErrReader(io.ErrUnexpectedEOF))))
 	require.Contains(t, l.ok(t, "suppressions", "import", path, "-reason", "r"), "Read 1 row and added 0")
+}
+
+func TestSuppressionsNameTheFlagThatAnActionDoesNotTake(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	file := filepath.Join(t.TempDir(), "list.csv")
+	require.NoError(t, os.WriteFile(file, []byte("ann@example.com\n"), 0o600))
+
+	flags := []string{"-all-tenants", "-since=9h", "-until=2099-01-01T00:00:00Z", "-expires=2099-01-01T00:00:00Z", "-limit=5", "-country=GB", "-dry-run"}
+	for _, action := range [][]string{{"add", "ann@example.com"}, {"import", file}, {"list"}, {"export"}, {"remove", "ann@example.com"}} {
+		for _, given := range flags {
+			l.ok(t, "suppressions", "add", "ann@example.com", "-channel=EMAIL", "-reason=r")
+
+			result := l.run(t, slices.Concat([]string{"suppressions"}, action, []string{given, "-channel=EMAIL", "-type=manual", "-reason=r"})...)
+			if result.code != 0 {
+				name, _, _ := strings.Cut(given, "=")
+				require.Equal(t, exitUsage, result.code, result.err)
+				require.Contains(t, result.err, name+" applies only to", action)
+			}
+		}
+	}
+
+	result := l.run(t, "suppressions", "remove", "ann@example.com", "-all-tenants", "-reason=r")
+	require.Contains(t, result.err, "without -tenant, the other actions cover all tenants")
 }
