@@ -99,8 +99,10 @@ func tenantProviders(into *map[string]string) value {
 }
 
 func parseTenantProviders(text string) (map[string]string, error) {
-	entries := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",;\r\n", r) })
-	entries = slices.DeleteFunc(entries, func(entry string) bool { return secrets.Trim(entry) == "" })
+	var entries []string
+	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		entries = append(entries, tenantEntries(line)...)
+	}
 	if len(entries) == 0 {
 		return nil, errors.New("must contain at least one TENANT=PROVIDER entry")
 	}
@@ -127,6 +129,28 @@ func parseTenantProviders(text string) (map[string]string, error) {
 	}
 
 	return byTenant, nil
+}
+
+// tenantEntries returns the entries of a line, up to a comment. A tenant's name may contain a #, but a provider's may not.
+func tenantEntries(line string) []string {
+	var entries []string
+	for entry := range strings.FieldsFuncSeq(line, func(r rune) bool { return r == ',' || r == ';' }) {
+		entry = secrets.Trim(entry)
+		tenant, rest, _ := strings.Cut(entry, "=")
+		provider, _, hasComment := strings.Cut(rest, "#")
+
+		isEntry := !commentLine.MatchString(entry) && checkProviderName(Keyword(provider)) == nil
+		switch {
+		case entry == "":
+		case strings.HasPrefix(entry, "#") && !isEntry:
+			return entries
+		case hasComment:
+			return append(entries, tenant+"="+provider)
+		default:
+			entries = append(entries, entry)
+		}
+	}
+	return entries
 }
 
 // readRoutes reads the per-provider limits of each channel that has several providers or a labelled one.

@@ -95,6 +95,55 @@ func TestTenantsAreReadFromAFileAndNotPrinted(t *testing.T) {
 	require.NotContains(t, s.String(), "canary")
 }
 
+func TestCommentsInATenantsFileAreSkipped(t *testing.T) {
+	t.Parallel()
+	const file = "# Customers, by size; see a=b\r\n#\n####\n#more\n  # old=gone_smtp\nacme=ses # since May, b=ses\nTeam #1=ses, # last\n# end"
+	s, err := loadRoute(RoleAPI, "", "PROVIDER_EMAIL_TENANTS_FILE="+secretFile(t, file))
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"acme": "ses", "Team #1": "ses"}, s.Own["EMAIL"].Tenants)
+	require.Empty(t, s.Warnings)
+}
+
+func TestTenantMayStartWithAHash(t *testing.T) {
+	t.Parallel()
+	setting := "PROVIDER_EMAIL_TENANTS_FILE=" + secretFile(t, "#1=old_smtp\nacme=mock\n")
+	s, err := loadRoute(RoleAPI, "", setting)
+	require.NoError(t, err)
+	require.Equal(t, "old_smtp", s.Own["EMAIL"].Tenants["#1"])
+	require.Contains(t, strings.Join(s.Warnings, "\n"), commentRule)
+
+	_, err = loadRoute(RoleWorker, "", setting)
+	require.ErrorContains(t, err, "OLD_SMTP_URL")
+	require.ErrorContains(t, err, commentRule)
+}
+
+func TestCommentsInAListOfSecretsAreSkipped(t *testing.T) {
+	t.Parallel()
+	key := strings.Repeat("k", 40) + ":*:read"
+	load := func(name, file string) (Settings, error) {
+		return loadRoute(RoleAPI, "", name+"_FILE="+secretFile(t, file))
+	}
+
+	s, err := load("API_KEYS", "# Support, since May\r\n"+key+"\r\n# old"+key+"\r\n")
+	require.NoError(t, err)
+	require.Len(t, s.APIKeys, 1)
+	require.Empty(t, s.Warnings)
+
+	s, err = load("REPORTS_GENERIC_TOKEN", "# This is no token for anybody\n"+strings.Repeat("t", 20))
+	require.NoError(t, err)
+	require.Equal(t, []string{strings.Repeat("t", 20)}, s.Reports.GenericTokens)
+
+	s, err = load("API_KEYS", key+"\n#"+key)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(s.Warnings, "\n"), "API_KEYS has an entry that starts with #")
+
+	_, err = load("API_KEYS", key+" # support")
+	require.ErrorContains(t, err, commentRule)
+
+	_, err = load("API_KEYS", "# none\n# at all")
+	require.ErrorContains(t, err, "at least one key")
+}
+
 func FuzzRoute(f *testing.F) {
 	f.Add("ses, eu_resend", "acme=acme_smtp\nb=ses")
 	f.Fuzz(func(t *testing.T, list, tenants string) {

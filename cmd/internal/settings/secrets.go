@@ -1,8 +1,10 @@
 package settings
 
 import (
+	"maps"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/keyring"
@@ -55,10 +57,58 @@ func rereadableFile(given map[string]string, name string) string {
 	return path
 }
 
-var lineBreak = regexp.MustCompile(`[\s,]*[\r\n][\s,]*`)
+var (
+	lineBreak = regexp.MustCompile(`[\s,]*[\r\n][\s,]*`)
 
-// joinLines converts a list with one entry per line to a comma-separated list.
-func joinLines(text string) string { return lineBreak.ReplaceAllString(text, ",") }
+	// A comment needs a space after its #, because a key, a tenant or a recipient may start with one.
+	commentLine = regexp.MustCompile(`(?m)^[ \t]*#+([ \t].*)?\r?$`)
+	// likeComment matches a # that starts a word.
+	likeComment = regexp.MustCompile(`(^|\s)#`)
+	// entryLikeComment matches a line that starts with # and is no comment.
+	entryLikeComment = regexp.MustCompile(`(?m)^[ \t]*#+[^#\s]`)
+)
+
+const commentRule = "a comment must be a line of its own, with a space after the #"
+
+// joinLines converts a list with one entry per line to a comma-separated list, without its comments.
+func joinLines(text string) string {
+	if strings.Contains(text, "\n") && commentLine.MatchString(text) {
+		text = strings.TrimSpace(commentLine.ReplaceAllString(text, ""))
+	}
+	return lineBreak.ReplaceAllString(text, ",")
+}
+
+// withCommentRule extends the rule that text has broken, if a comment may be the cause.
+func withCommentRule(rule, text string) string {
+	if !likeComment.MatchString(text) {
+		return rule
+	}
+	return rule + "; only a list can have comments, and " + commentRule
+}
+
+// checkComments reports the entries that were probably meant to be commented out. They stay in effect, with the # in their name.
+func (c *checker) checkComments() {
+	const text = "has an entry that starts with # and is in use; " + commentRule
+
+	if keys := c.given["API_KEYS"]; c.valid("API_KEYS") && strings.Contains(keys, "\n") && entryLikeComment.MatchString(keys) {
+		c.warn("API_KEYS " + text)
+	}
+
+	for _, channel := range c.settings.Channels {
+		tenants := slices.Collect(maps.Keys(c.settings.Own[channel].Tenants))
+		if !slices.ContainsFunc(tenants, func(tenant string) bool { return strings.HasPrefix(tenant, "#") }) {
+			continue
+		}
+
+		// The entry may be the cause of a problem, such as its provider's missing settings. Warnings are not shown then.
+		name := channelSetting(channel) + tenantsSuffix
+		if len(c.problems) > 0 {
+			c.addProblem(name, text)
+		} else {
+			c.warn(name + " " + text)
+		}
+	}
+}
 
 func encryptionKeys(into *[]string) value {
 	return value{

@@ -249,6 +249,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	}
 
 	c.check()
+	c.checkComments()
 	if len(c.problems) > 0 {
 		return Settings{}, errors.Join(c.problems...)
 	}
@@ -280,7 +281,7 @@ func (c *checker) read(rows []setting) {
 		}
 
 		if err := row.parse(text); err != nil {
-			c.addProblem(row.name, err.Error())
+			c.addProblem(row.name, withCommentRule(err.Error(), text))
 			c.invalid[row.name] = true
 		}
 	}
