@@ -41,6 +41,8 @@ func checkOptions(e message.Email) error {
 }
 
 func (c Config) buildRequest(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+	renameInlineFiles(m)
+
 	size := len(m.Text) + len(m.HTML)
 	for _, a := range m.Attachments {
 		size += len(a.Content)

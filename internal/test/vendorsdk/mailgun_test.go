@@ -31,8 +31,14 @@ func TestMailgun(t *testing.T) {
 	filled.SetTemplate("welcome")
 	require.NoError(t, filled.AddTemplateVariable("name", "Ann"))
 
+	const withLogo = `{"subject":"Logo","html":"<img src=cid:logo@shop.example.com>",
+		"attachments":[{"name":"b.png","content":"aGk=","contentId":"logo@shop.example.com"}]}`
+	renamed := client.NewMessage(from, "Logo", "", "ann@example.test")
+	renamed.SetHTML("<img src=cid:logo_shop_example_com.png>")
+	renamed.AddReaderInline("logo_shop_example_com.png", io.NopCloser(strings.NewReader("hi")))
+
 	accepted := response{Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`}
-	for payload, m := range map[string]*client.Message{mail: whole, copied: filled} {
+	for payload, m := range map[string]*client.Message{mail: whole, copied: filled, withLogo: renamed} {
 		require.NoError(t, m.AddVariable("notifyq", key.String()))
 		var id string
 		want := r.sent(accepted, func() {

@@ -4,6 +4,7 @@ package mediatype
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"mime"
 	"path"
 	"regexp"
@@ -98,6 +99,17 @@ func Of(name, given string, content []byte) string {
 
 // ByName returns the type of a file name's extension, or "" if it is unknown.
 func ByName(name string) string { return typeByExtension[strings.ToLower(path.Ext(name))] }
+
+// Extension returns the shortest extension of a type without parameters, such as ".jpg", or "" if the type is unknown.
+func Extension(base string) string {
+	var shortest string
+	for _, extension := range slices.Sorted(maps.Keys(typeByExtension)) {
+		if typeByExtension[extension] == base && (shortest == "" || len(extension) < len(shortest)) {
+			shortest = extension
+		}
+	}
+	return shortest
+}
 
 // NeedsUTF8Charset reports whether content is UTF-8 text that is not ASCII. A NUL byte indicates UTF-16 or binary data.
 func NeedsUTF8Charset(content []byte) bool {
