@@ -123,7 +123,10 @@ func (a *API) describeRefusal(reply Reply, row Response, code string, delivery n
 
 	refusal := Refusal{API: a.Name, Status: reply.Status, Code: code}
 	if a.Message != nil {
-		refusal.Message = redact(a.Message(reply.Body), delivery, secretsOf(reply.request))
+		refusal.Message = a.Redact(a.Message(reply.Body), reply, delivery)
+	}
+	if a.Remedy != nil {
+		refusal.Message = JoinMessages(refusal.Message, a.Remedy(reply.Body))
 	}
 
 	err := a.refusalError(refusal)

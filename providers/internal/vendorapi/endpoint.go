@@ -72,9 +72,12 @@ func (a *API) wrongEndpointError(r Reply, message string) error {
 
 const webPageMessage = "the response is a web page; check that the URL is the API's"
 
+// prefixedPage matches a page after a byte order mark or an XML declaration, which http.DetectContentType takes for other types.
+var prefixedPage = lazyregexp.New(`(?i)^\x{feff}?\s*(<\?xml[^>]*>\s*)?<(!doctype html|html)\b`)
+
 // isWebPage also recognizes the text that Mailgun returns, with status 200, for an unknown path.
 func isWebPage(body []byte) bool {
-	isHTML := strings.HasPrefix(http.DetectContentType(body), "text/html")
+	isHTML := strings.HasPrefix(http.DetectContentType(body), "text/html") || prefixedPage().Match(body)
 	return isHTML || bytes.HasPrefix(body, []byte("Mailgun Magnificent API"))
 }
 

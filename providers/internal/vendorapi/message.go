@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"io"
 	"iter"
+	"maps"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -27,6 +31,8 @@ const (
 	maxUnspacedBytes = 4 << 10
 	// minSecretBytes is the length of the shortest word that is treated as a credential.
 	minSecretBytes = 4
+	// minPossibleSecretBytes is higher, because most values in a request's body are ordinary words.
+	minPossibleSecretBytes = 8
 
 	// minQuotedBytes is the length of the shortest value of a notification that is searched for in a message.
 	minQuotedBytes = 3
@@ -72,6 +78,69 @@ func jsonMessage(value json.RawMessage, depth int) string {
 		text = cmp.Or(text, jsonMessage(member, depth-1))
 	}
 	return text
+}
+
+// JoinMessages joins two parts of an error message. Either may be empty.
+func JoinMessages(first, second string) string {
+	if first == "" || second == "" {
+		return first + second
+	}
+	return strings.TrimSuffix(first, ".") + "; " + second
+}
+
+// Redact removes the request's credentials and the notification's data from a message in reply.
+func (a *API) Redact(message string, reply Reply, d notifyq.Delivery) string {
+	secrets := secretsOf(reply.request)
+	if a.Secrets != nil && reply.request != nil {
+		secrets = append(secrets, a.Secrets(reply.request)...)
+	}
+	return redact(message, d, secrets)
+}
+
+// PossibleSecrets is API.Secrets for a vendor whose authentication is unknown. It returns the user name, the parts of headers
+// such as "Token key=abc", and the single words among the values of a JSON or form body.
+func PossibleSecrets(req *http.Request) []string {
+	candidates := bodyValues(req)
+	for _, word := range secretsOf(req) {
+		parts := strings.FieldsFunc(word, func(r rune) bool { return strings.ContainsRune(`=:;,"`, r) })
+		candidates = append(candidates, parts...)
+	}
+
+	var secrets []string
+	if user, _, _ := req.BasicAuth(); len(user) >= minSecretBytes {
+		secrets = append(secrets, strings.ToLower(user))
+	}
+
+	for _, text := range candidates {
+		if len(text) >= minPossibleSecretBytes && len(text) <= maxUnspacedBytes && !strings.Contains(text, " ") {
+			secrets = append(secrets, strings.ToLower(text))
+		}
+	}
+	return secrets
+}
+
+// bodyValues returns the strings of a request's JSON or form body, if it can be read again.
+func bodyValues(req *http.Request) []string {
+	if req.GetBody == nil {
+		return nil
+	}
+
+	reader, err := req.GetBody()
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = reader.Close() }()
+
+	body, err := io.ReadAll(reader)
+	if err != nil {
+		return nil
+	}
+	if !strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-www-form-urlencoded") {
+		return slices.Collect(stringValues(body))
+	}
+
+	form, _ := url.ParseQuery(string(body)) // it keeps the valid fields
+	return slices.Concat(slices.Collect(maps.Values(form))...)
 }
 
 // secretsOf returns the lowercase words of a request's URL and headers, any of which may be a credential.

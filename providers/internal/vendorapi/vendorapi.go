@@ -60,6 +60,13 @@ type API struct {
 	// Message optionally extracts the vendor's error message, which is redacted and added to the error.
 	Message func(body []byte) string
 
+	// Remedy optionally returns advice from a structured field, such as a chat's new ID. It follows the message and is not
+	// redacted, so it must not contain a string from the response.
+	Remedy func(body []byte) string
+
+	// Secrets optionally lists more of a request's credentials than secretsOf finds. They must be in lower case.
+	Secrets func(*http.Request) []string
+
 	// Refused optionally converts a Refusal to the provider's own error type.
 	Refused func(Refusal) error
 

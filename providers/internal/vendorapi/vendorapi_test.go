@@ -62,6 +62,9 @@ func TestResponseOfAWebServerIsNotAccepted(t *testing.T) {
 	}{
 		{200, "\n<!doctype html>", true, false},
 		{200, "<br />\n<b>Notice</b>: a gateway's script printed this", true, false},
+		{200, "\ufeff<!DOCTYPE html>", true, false},
+		{200, "<?xml version=\"1.0\"?>\n<html>", true, false},
+		{200, "<?xml version=\"1.0\"?>\n<sent><html>1</html></sent>", false, false},
 		{200, "Mailgun Magnificent API", true, false},
 		{200, "OK", false, false},
 		{400, "<html>\r\n<head><title>400 The plain HTTP request was sent to HTTPS port</title>", false, true},
