@@ -77,7 +77,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("fcm", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
-	api.Message = vendorapi.ErrorMessage
+	api.Message = errorMessage
 
 	baseURL, err := api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
@@ -244,4 +244,26 @@ func parseResponse(_ http.Header, body []byte) (id, code string) {
 		}
 	}
 	return response.Name, response.Error.Status
+}
+
+// errorMessage adds the first invalid field, because the message may say only "Request contains an invalid argument."
+func errorMessage(body []byte) string {
+	var response struct {
+		Error struct {
+			Details []struct {
+				FieldViolations []struct{ Field, Description string }
+			}
+		}
+	}
+	_ = json.Unmarshal(body, &response) // a malformed body leaves the fields empty
+
+	text := vendorapi.ErrorMessage(body)
+	for _, detail := range response.Error.Details {
+		for _, violation := range detail.FieldViolations {
+			if !strings.Contains(text, violation.Description) {
+				return vendorapi.JoinMessages(text, strings.TrimPrefix(violation.Field+": "+violation.Description, ": "))
+			}
+		}
+	}
+	return text
 }

@@ -114,6 +114,17 @@ func TestContract(t *testing.T) {
 	}.Open)
 }
 
+func TestErrorNamesTheInvalidField(t *testing.T) {
+	t.Parallel()
+
+	const details = `"details":[{"errorCode":"INVALID_ARGUMENT"},{"fieldViolations":[{"field":"message.data","description":"Invalid key: from"}]}]`
+	general := `{"error":{"message":"Request contains an invalid argument.",` + details + `}}`
+	require.Equal(t, "Request contains an invalid argument; message.data: Invalid key: from", errorMessage([]byte(general)))
+
+	specific := `{"error":{"message":"Invalid key: from",` + details + `}}`
+	require.Equal(t, "Invalid key: from", errorMessage([]byte(specific)))
+}
+
 func TestResponses(t *testing.T) {
 	t.Parallel()
 	vendortest.Responses(t, vendorapi.New("fcm", responses, parseResponse), opener(t), notification("Hi"), []vendortest.Recorded{

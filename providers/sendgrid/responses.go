@@ -107,6 +107,18 @@ func parseResponse(header http.Header, body []byte) (id, code string) {
 	return header.Get("X-Message-Id"), ""
 }
 
+// errorMessage adds the path of a nested field. A message such as "Does not contain a valid address." does not say which one.
+func errorMessage(body []byte) string {
+	var found struct{ Errors []struct{ Field string } }
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
+
+	text := vendorapi.ErrorMessage(body)
+	if len(found.Errors) == 0 || !strings.Contains(found.Errors[0].Field, ".") {
+		return text
+	}
+	return vendorapi.JoinMessages(text, "see "+found.Errors[0].Field)
+}
+
 // retryDelay returns Retry-After or, if the rate limit is exhausted, the time until it resets.
 func retryDelay(header http.Header, now time.Time) time.Duration {
 	if asked := retryafter.Of(header, now); asked > 0 || header.Get("X-RateLimit-Remaining") != "0" {

@@ -71,6 +71,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sendgrid", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.Wait = retryDelay
+	api.Message = errorMessage
 
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err

@@ -85,6 +85,12 @@ func TestResponses(t *testing.T) {
 			Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Want: "429 Too Many Requests",
 		},
 		{Status: 400, Body: failed, Outcome: vendorapi.Permanent, Want: "400 Bad Request"},
+		{
+			Status:  400,
+			Body:    `{"errors":[{"message":"Does not contain a valid address.","field":"personalizations.0.cc.1.email"}]}`,
+			Outcome: vendorapi.Permanent,
+			Want:    "400 Bad Request: Does not contain a valid address; see personalizations.0.cc.1.email",
+		},
 		{Status: 413, Outcome: vendorapi.Permanent, Want: "413 Request Entity Too Large"},
 		{Status: 503, Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "503 Service Unavailable"},
 		{Status: 500, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},

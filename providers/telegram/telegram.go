@@ -76,6 +76,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("telegram", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.Message = errorDescription
+	api.Remedy = newChat
 
 	cfg.Token = strings.TrimPrefix(secret.Clean(cfg.Token), "bot") // as in the API's URLs
 	if !tokenForm.MatchString(cfg.Token) {
@@ -208,6 +209,17 @@ func errorDescription(body []byte) string {
 		return rest
 	}
 	return text
+}
+
+// newChat names the supergroup that replaced a group. Redaction would remove the ID from a message.
+func newChat(body []byte) string {
+	var found response
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
+
+	if found.Parameters.MigratedTo == 0 {
+		return ""
+	}
+	return fmt.Sprintf("send to the new chat ID %d", found.Parameters.MigratedTo)
 }
 
 // retryText matches the delay of rate limits that Telegram reports only in the text of a 400.

@@ -1,9 +1,11 @@
 package telegram
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,15 +13,20 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 func open(url string) (notifyq.Provider, error) {
 	return New(Config{Token: "123456:" + notifyqtest.Canary, URL: url})
@@ -72,7 +79,7 @@ func TestResponses(t *testing.T) {
 		{Status: 400, Body: failed(400, "Bad Request: chat not found", ""), Outcome: vendorapi.Permanent, Want: "400 Bad Request: chat_not_found: chat not found"},
 		{
 			Status: 400, Body: failed(400, "Bad Request: group chat was upgraded to a supergroup chat", `"migrate_to_chat_id":-1001`),
-			Outcome: vendorapi.Permanent, Want: "400 Bad Request: migrated: group chat was upgraded to a supergroup chat",
+			Outcome: vendorapi.Permanent, Want: "400 Bad Request: migrated: group chat was upgraded to a supergroup chat; send to the new chat ID -1001",
 		},
 		{Status: 502, Body: "<html>", Outcome: vendorapi.Ambiguous, Want: "502 Bad Gateway"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},
@@ -86,6 +93,68 @@ func TestResponses(t *testing.T) {
 		},
 	})
 	vendortest.Documented(t, "telegram.md", "Telegram", responses)
+}
+
+func TestOnlyTheJobsErrorHasTheNewChatIDUntilErasure(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+
+	const (
+		group      = "-4012345678"
+		supergroup = "-1002345678901"
+	)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusBadRequest)
+		_, _ = io.WriteString(w, failed(400, "Bad Request: group chat was upgraded to a supergroup chat", `"migrate_to_chat_id":`+supergroup))
+	}))
+	defer server.Close()
+
+	provider, err := open(server.URL)
+	require.NoError(t, err)
+
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
+	require.NoError(t, err)
+
+	scheduled, err := client.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "deployed",
+		Recipient:      group,
+		Channel:        "CHAT",
+		Payload:        []byte(`{"text":"Deployed"}`),
+	})
+	require.NoError(t, err)
+
+	var logs bytes.Buffer
+	require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Schema:    db.Schema,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{"CHAT": {Provider: provider}},
+		Logger:    slog.New(slog.NewTextHandler(&logs, &slog.HandlerOptions{Level: slog.LevelDebug})),
+	})))
+
+	job, err := client.Get(t.Context(), scheduled.ID)
+	require.NoError(t, err)
+	require.Equal(t, notifyq.StatusFailed, job.Status)
+	require.Equal(t, "migrated", job.ErrorCode)
+	require.Contains(t, job.LastError, "send to the new chat ID "+supergroup)
+
+	require.Contains(t, logs.String(), "job.fail")
+	require.NotContains(t, logs.String(), supergroup[1:])
+	require.NotContains(t, errorkind.Of(job.LastError), supergroup[1:], "Health and the lists of failures show this form")
+
+	tablesWithID := func() []string {
+		const query = `
+select table_name::text from information_schema.tables
+ where table_schema = $1 and table_type = 'BASE TABLE'
+   and strpos(query_to_xml(format('table %I.%I', table_schema, table_name), true, true, '')::text, $2) > 0`
+		var tables []string
+		require.NoError(t, db.Pool.QueryRow(t.Context(), "select array("+query+")", db.Schema, supergroup).Scan(&tables))
+		return tables
+	}
+	require.Contains(t, tablesWithID(), "notification_outcomes")
+
+	_, err = client.EraseRecipient(t.Context(), group)
+	require.NoError(t, err)
+	require.Empty(t, tablesWithID())
 }
 
 func TestRequest(t *testing.T) {

@@ -47,5 +47,5 @@ func TestTelegram(t *testing.T) {
 		require.ErrorAs(t, err, &migrated)
 	})
 	_, outcome = r.deliver(ours, "-100", payload, moved)
-	require.Equal(t, "telegram: 400 Bad Request: migrated: group chat was upgraded to a supergroup chat", outcome)
+	require.Equal(t, "telegram: 400 Bad Request: migrated: group chat was upgraded to a supergroup chat; send to the new chat ID -1001", outcome)
 }

@@ -64,7 +64,10 @@ func New(api *vendorapi.API, account Account, vendor Vendor) (*Client, error) {
 		return nil, api.Invalid("BatchSize", fmt.Sprintf("must be between 0 and %d", b.MaxSize))
 	}
 
-	api.Message = vendorapi.ErrorMessage
+	if api.Message == nil {
+		api.Message = vendorapi.ErrorMessage
+	}
+
 	return &Client{
 		api:     api,
 		vendor:  vendor,
