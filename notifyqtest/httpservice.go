@@ -35,6 +35,8 @@ type HTTPService struct {
 
 	// Variants optionally lists more responses that must have the same outcome as the entry in Answers, such as a
 	// success without its optional fields, or a 400 whose error code means an account problem.
+	//
+	// If every response for Accepts is a JSON object or array, the suite checks that a web page does not count as sent.
 	Variants map[Behaviour][]HTTPAnswer
 
 	// Batch extracts the items of a batch request, and returns a response that accepts them all. It returns no items
@@ -56,6 +58,9 @@ type HTTPAnswer struct {
 
 	// Code, if set, is the error code that notifyq.CodeOf must return.
 	Code string
+
+	// ProviderID, if set, is the message ID that the receipt must have.
+	ProviderID string
 }
 
 // Open starts a harness and stops it when t finishes.

@@ -114,6 +114,8 @@ func (p *reference) post(ctx context.Context, m any) error {
 		return nil
 	case 307, 401, 402:
 		return notifyq.Misconfigured(statusErr)
+	case 500, 502, 503, 504:
+		return notifyq.AmbiguousResponse(statusErr)
 	case 429:
 		wait, _ := time.ParseDuration(resp.Header.Get("Retry-After") + "s")
 		return notifyq.RetryAfter(statusErr, wait)
@@ -339,6 +341,9 @@ func TestEveryProviderCheckCatchesSomething(t *testing.T) {
 		found := check.name == "EmailIsComposed" // see TestBrokenEmailProvidersAreCaught
 		for _, c := range brokenProviders() {
 			found = found || c.caught == check.name
+		}
+		for _, m := range responseMistakes() {
+			found = found || m.caughtBy == check.name
 		}
 		require.True(t, found, check.name)
 	}

@@ -50,8 +50,13 @@ func (a attempt) nextAttempt() attempt {
 
 // deliver makes one attempt and checks the rules that apply to every call.
 func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
+	return tr.resultOf(ctx, a).Err
+}
+
+// resultOf is deliver with the receipt.
+func (tr *providerTrial) resultOf(ctx context.Context, a attempt) notifyq.DeliveryResult {
 	payload := bytes.Clone(a.Payload)
-	_, err := callWithGrace(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
+	receipt, err := callWithGrace(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
 		return tr.Provider().Deliver(ctx, a.Delivery)
 	})
 	tr.checkError(a, err)
@@ -59,7 +64,7 @@ func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	if !errors.Is(err, errStuck) && !bytes.Equal(payload, a.Payload) {
 		tr.faultf("the provider changed the notification's Payload")
 	}
-	return err
+	return notifyq.DeliveryResult{Receipt: receipt, Err: err}
 }
 
 // checkError reports hangs, panics and errors that leak notification data.
@@ -80,11 +85,14 @@ func (tr *providerTrial) checkError(a attempt, err error) {
 }
 
 // deliverInTime is deliver with the suite's timeout for a response.
-func (tr *providerTrial) deliverInTime(a attempt) error {
+func (tr *providerTrial) deliverInTime(a attempt) error { return tr.resultInTime(a).Err }
+
+// resultInTime is deliverInTime with the receipt.
+func (tr *providerTrial) resultInTime(a attempt) notifyq.DeliveryResult {
 	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 	defer cancel()
 
-	return tr.deliver(ctx, a)
+	return tr.resultOf(ctx, a)
 }
 
 // expectAccepted delivers a and checks that the service received it once.

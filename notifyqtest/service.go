@@ -63,8 +63,10 @@ type ProviderHarness interface {
 //   - errors do not contain the recipient, payload, secrets or URL path, and printing the provider reveals no
 //     secrets;
 //   - a notifyq.BatchProvider returns one result per item, in order, and an invalid item does not affect the others;
-//   - with the optional fields of HTTPService, each listed response has the right outcome and error code, and a token
-//     request ends with its context;
+//   - with HTTPService, 402 to 404, 500 and 502 to 504 without a body are errors, and 502 and 503 are not permanent;
+//   - with an HTTPService that always accepts with JSON, a web page is an error that is not permanent, or has a warning;
+//   - with the optional fields of HTTPService, each listed response has the right outcome, error code and message ID, and a
+//     token request ends with its context;
 //   - with Request.Email, the unsubscribe headers and the parts of the email arrive, a tenant can use only its allowed
 //     senders, and a recipient can have a name;
 //   - no goroutines leak.
