@@ -5,83 +5,61 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
-	"net/http/httptrace"
-	"strconv"
-	"sync/atomic"
+	"net/http/httptest"
 	"testing"
-	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/providers/vendorhttp"
 )
+
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 // Snippets from docs/providers/custom.md.
 
-func NewAcme(url, token string, from message.Address) notifyq.ProviderFunc {
-	return func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+type Acme struct{ notifyq.ProviderFunc }
+
+func NewAcme(url, token string, from message.Address) Acme {
+	return Acme{func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 		mail, err := message.ComposeEmail(d, from, nil) // or your *message.Senders
 		if err != nil {
 			return notifyq.Receipt{}, notifyq.Permanent(err)
 		}
 
-		body, err := json.Marshal(mail) // use your vendor's format
-		if err != nil {
-			return notifyq.Receipt{}, notifyq.Permanent(err)
-		}
-
-		var connected atomic.Bool
-		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+		body, _ := json.Marshal(mail) // use your vendor's format
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 		if err != nil {
 			return notifyq.Receipt{}, notifyq.Misconfigured(errors.New("invalid URL"))
 		}
-
 		req.Header.Set("Authorization", "Bearer "+token)
 		req.Header.Set("Content-Type", "application/json")
-		req.Header["idempotency-key"] = []string{d.Key.String()} // in lower case, or Go may silently resend the request
+		req.Header.Set("Idempotency-Key", d.Key.String())
 
-		resp, err := http.DefaultTransport.RoundTrip(req) // follows no redirects
+		resp, err := vendorhttp.Send(http.DefaultTransport, req, d)
 		if err != nil {
-			if !connected.Load() {
-				return notifyq.Receipt{}, notifyq.Unavailable(err)
-			}
-			return notifyq.Receipt{}, notifyq.Ambiguous(err)
-		}
-		defer resp.Body.Close()
-
-		if resp.StatusCode >= 300 {
-			return notifyq.Receipt{}, classify(resp)
+			return notifyq.Receipt{}, err
 		}
 
 		var sent struct{ ID string }
-		if err := json.NewDecoder(resp.Body).Decode(&sent); err != nil {
-			return notifyq.Receipt{}, notifyq.Ambiguous(err)
-		}
-		if sent.ID == "" {
+		if json.Unmarshal(resp.Body, &sent) != nil || sent.ID == "" {
 			return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no message ID"))
 		}
 		return notifyq.Receipt{ProviderID: sent.ID, Warning: mail.Warning}, nil
-	}
+	}}
 }
 
-func classify(resp *http.Response) error {
-	err := notifyq.WithCode(errors.New(resp.Status), strconv.Itoa(resp.StatusCode))
-	switch resp.StatusCode {
-	case 400, 413, 422:
-		return notifyq.Permanent(err)
-	case 408:
-		return notifyq.Rejected(err)
-	case 429:
-		delay, _ := time.ParseDuration(resp.Header.Get("Retry-After") + "s")
-		return notifyq.SlowDown(err, delay)
-	}
-
-	if resp.StatusCode >= 500 {
-		return notifyq.AmbiguousResponse(err)
-	}
-	return notifyq.Misconfigured(err)
+func (Acme) CheckPayload(payload json.RawMessage) error {
+	_, err := message.ParseEmail(payload)
+	return err
 }
 
 func TestCustomProviderConforms(t *testing.T) {
@@ -100,10 +78,72 @@ func TestCustomProviderConforms(t *testing.T) {
 			return notifyqtest.Request{Key: r.Header.Get("Idempotency-Key"), Recipient: m.To.Email, Text: m.Text, Email: &m.Email}
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
-			notifyqtest.Accepts: {Status: 200, Body: `{"id":"m1"}`},
+			notifyqtest.Accepts: {Status: 200, Body: `{"id":"m1"}`, ProviderID: "m1"},
 			notifyqtest.Rejects: {Status: 400, Body: notifyqtest.Canary},
 			notifyqtest.Defers:  {Status: 429},
 			notifyqtest.Bars:    {Status: 401},
 		},
 	}.Open)
+}
+
+// acmeAnswering returns the guide's provider for a vendor that always gives one response.
+func acmeAnswering(t *testing.T, status int, body string) Acme {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body)
+	}))
+	t.Cleanup(server.Close)
+
+	return NewAcme(server.URL, "opensesame", message.Address{Email: "shop@example.com"})
+}
+
+func TestCustomProviderFailsOverAndExplainsItsErrors(t *testing.T) {
+	t.Parallel()
+
+	db := dbtest.New(t)
+	acme := acmeAnswering(t, http.StatusServiceUnavailable, `{"message":"Down for maintenance: key opensesame cannot send to ann@example.com"}`)
+
+	clientConfig := notifyq.ClientConfig{Schema: db.Schema}
+	clientConfig.Payloads = map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: acme.CheckPayload}
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(clientConfig))
+	require.NoError(t, err)
+
+	mail := notifyq.Notification{
+		IdempotencyKey: "no subject",
+		Recipient:      "ann@example.com",
+		Channel:        notifyq.ChannelEmail,
+		Payload:        []byte(`{"text":"Hello"}`),
+		MaxAttempts:    2,
+	}
+	_, err = client.Schedule(t.Context(), mail)
+	require.ErrorIs(t, err, notifyq.ErrInvalid)
+	require.ErrorContains(t, err, "subject")
+
+	send := func(key string, provider notifyq.ProviderConfig) notifyq.Job {
+		mail.IdempotencyKey = key
+		mail.Payload = []byte(`{"subject":"Welcome","text":"Hello"}`)
+		scheduled, err := client.Schedule(t.Context(), mail)
+		require.NoError(t, err)
+
+		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+			Schema:    db.Schema,
+			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: provider},
+		})))
+
+		job, err := client.Get(t.Context(), scheduled.ID)
+		require.NoError(t, err)
+		return job
+	}
+
+	job := send("failover", notifyq.ProviderConfig{Route: &notifyq.Route{Failover: []notifyq.ProviderConfig{
+		{Name: "acme", Provider: acme},
+		{Name: "backup", Provider: acmeAnswering(t, http.StatusOK, `{"id":"m1"}`)},
+	}}})
+	require.Equal(t, notifyq.StatusSent, job.Status)
+	require.Equal(t, "backup", job.Provider)
+	require.Equal(t, "m1", job.ProviderID)
+
+	job = send("alone", notifyq.ProviderConfig{Provider: acme})
+	require.Equal(t, "vendor: 503 Service Unavailable: Down for maintenance: key … cannot send to …", job.LastError)
+	require.Equal(t, "503", job.ErrorCode)
 }
