@@ -3,12 +3,13 @@ package templates
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
+	"math/big"
 	"path"
 	"regexp"
 	"slices"
@@ -122,7 +123,7 @@ type checker struct {
 	*library
 	fs           fs.FS
 	findings     []Finding
-	sampleTexts  []string             // of the file that is being checked
+	sample       members              // of the file that is being checked
 	reached      map[*parse.Tree]bool // by an inspection
 	faultsByCall map[string]note      // the fault of each call
 
@@ -192,7 +193,7 @@ func (c *checker) checkFile(f *file) {
 		c.addFinding(slog.LevelError, samplePath, err.Error())
 		return
 	}
-	c.sampleTexts = textsOf(data)
+	c.sample = data
 
 	// A job's policy decides whether it has an unsubscribe link, so the file must work in both cases.
 	for _, unsubscribe := range []link{sampleLink, ""} {
@@ -227,7 +228,7 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 		return
 	}
 
-	unbranded := &checker{library: c.library, sampleTexts: c.sampleTexts}
+	unbranded := &checker{library: c.library, sample: c.sample}
 	j, rendered, err := c.renderSampleWith(brand.Brand{}, f, data, sampleLink, false)
 	if err != nil {
 		unbranded.addFinding(slog.LevelError, f.path, err.Error())
@@ -243,33 +244,83 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 	}
 }
 
-// checkLinks may quote the links, because they come from a sample. If the sample itself has the link, the template may be right,
+// checkLinks may quote the links, because they come from a sample. If a variable starts the link, the template may be right,
 // and a strict check must pass.
-func (c *checker) checkLinks(f *file, m members) {
-	page := stringOf(m["html"])
-	inTemplate := relativeLinks(page, c.sampleTexts...)
-	for _, link := range relativeLinks(page) {
-		if slices.Contains(inTemplate, link) {
-			c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
-		} else {
+func (c *checker) checkLinks(f *file, j *job, m members, digest bool) {
+	links := relativeLinks(stringOf(m["html"]))
+	if len(links) == 0 {
+		return
+	}
+
+	fromSample := c.linksFromSample(f, j, links, digest)
+	for _, link := range links {
+		if slices.Contains(fromSample, link) {
 			c.addFinding(slog.LevelInfo, f.path, fmt.Sprintf("has the relative link %.100q from %s, %s", link, sampleName, relativeLinkRule))
+		} else {
+			c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
 		}
 	}
 }
 
-// textsOf returns the strings in a sample that are not empty.
-func textsOf(data members) []string {
-	var texts []string
-	decoder := json.NewDecoder(bytes.NewReader(data.encode()))
-	for {
-		token, err := decoder.Token()
-		if err != nil {
-			return texts
+// sampleMark precedes the strings of a sample that may start a link. It has only digits, so that no escaping alters it.
+var sampleMark = new(big.Int).SetBytes([]byte(rand.Text())).String()
+
+// linksFromSample returns the links that only variables start. It renders j's message again with those variables marked, because
+// the template's own link may equal one of them.
+func (c *checker) linksFromSample(f *file, j *job, links []string, digest bool) []string {
+	var candidates []string
+	sample := mapStrings(decodeVariables(c.sample.encode()), func(text string) string {
+		before := len(candidates)
+		for _, link := range links {
+			if text != "" && strings.HasPrefix(link, text) {
+				candidates = append(candidates, link)
+			}
 		}
-		if text, ok := token.(string); ok && text != "" {
-			texts = append(texts, text)
+
+		if len(candidates) == before {
+			return text
+		}
+		return sampleMark + text
+	})
+	if len(candidates) == 0 {
+		return nil
+	}
+
+	data, _ := marshal(sample) // it was JSON
+	b, _ := j.findBrand()
+	_, rendered, err := c.renderSampleWith(b, f, membersOf(data), j.link, digest)
+	if err != nil { // a function needs the real value, so the template gets the benefit of the doubt
+		return candidates
+	}
+
+	var marked []string
+	var own []string
+	for _, link := range relativeLinks(stringOf(rendered["html"])) {
+		unmarked := strings.ReplaceAll(link, sampleMark, "")
+		if strings.HasPrefix(link, sampleMark) {
+			marked = append(marked, unmarked)
+		} else {
+			own = append(own, unmarked)
 		}
 	}
+	return slices.DeleteFunc(marked, func(link string) bool { return slices.Contains(own, link) })
+}
+
+// mapStrings replaces the strings in a decoded JSON value, which it modifies.
+func mapStrings(value any, replace func(string) string) any {
+	switch value := value.(type) {
+	case string:
+		return replace(value)
+	case []any:
+		for i, element := range value {
+			value[i] = mapStrings(element, replace)
+		}
+	case map[string]any:
+		for name, member := range value {
+			value[name] = mapStrings(member, replace)
+		}
+	}
+	return value
 }
 
 // addErrors reports err. Rendering stops at a missing variable, so it tries stand-ins to find the next one.
@@ -325,7 +376,7 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 		c.addFinding(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
 
-	c.checkLinks(f, rendered)
+	c.checkLinks(f, j, rendered, true)
 	notes := slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest })
 	c.addNotes(f, notes)
 }
@@ -361,7 +412,7 @@ func (c *checker) checkMessage(f *file, j *job, m members) {
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		c.addFinding(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
 	}
-	c.checkLinks(f, m)
+	c.checkLinks(f, j, m, false)
 	if page := stringOf(m["html"]); len(page) > size.GmailClipBytes {
 		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has %d bytes of HTML, and Gmail clips mail after %d", len(page), size.GmailClipBytes))
 	}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"text/template/parse"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
 var (
@@ -17,6 +19,8 @@ var (
 	// pathStart matches the .Data of .Data.id, the $order of $order.id, or a dot on its own.
 	pathStart     = regexp.MustCompile(`(?:^|[\s(|])(\$\w*|\.\pL\w*|\.(?:$|[\s)|]))`)
 	controlAction = regexp.MustCompile(`^(if|with|range|template)\b`)
+	// endsInQuery matches a text whose next value is in a link's query, where print would not encode it.
+	endsInQuery = lazyregexp.New(`(?:[?&#][^\s=]+=|/\S*\?)\S*$`)
 
 	// bracePrinters are the functions with which a template prints braces on purpose.
 	bracePrinters = append([]string{"raw"}, printers...)
@@ -63,13 +67,19 @@ func (in *inspection) checkString(literal *parse.StringNode, vars bindings) {
 			continue
 		}
 		if controlAction.MatchString(action) {
-			in.addStringFinding(literal, `move it out, and join values as in (print "text" .Data.name)`)
+			in.addStringFinding(literal, `move it out, and join values as in (print "https://example.com/?q=" (urlquery .Data.q))`)
 			return
 		}
 
+		before := quotedAction.ReplaceAllString(literal.Text[:match[0]], "x")
+		needsEncoding := endsInQuery.MatchString(before) && !strings.Contains(action, "urlquery")
 		if strings.ContainsAny(action, " |") {
 			action = "(" + action + ")"
 		}
+		if needsEncoding {
+			action = "(urlquery " + action + ")"
+		}
+
 		addText(literal.Text[end:match[0]])
 		args = append(args, action)
 		end = match[1]

@@ -217,6 +217,10 @@ func TestCheckFindsActionsInsideStrings(t *testing.T) {
 		`{{range .Data.list}}{{template "b" dict "url" "{{.id}}"}}{{end}}`:          `(print .id)`,
 		`{{$n := 1}}{{$s := "{{number $n}} {{name}}"}}{{$s}}`:                       `(print (number $n) " {{name}}")`,
 		`{{default "Hi {{.User.Name}}" .Data.id}}`:                                  `(print "Hi " .User.Name)`,
+		`{{$s := "/{{.Data.id}}?a={{ .Data.id }}&b={{number 1}}"}}`:                 `(print "/" .Data.id "?a=" (urlquery .Data.id) "&b={{number 1}}")`,
+		`{{$s := "{{.Data.id}}&a={{number .Data.id}}"}}`:                            `(print .Data.id "&a=" (urlquery (number .Data.id)))`,
+		`{{$s := "/?a={{urlquery .Data.id}}"}}`:                                     `(print "/?a=" (urlquery .Data.id))`,
+		`{{$s := "Ready?{{.Data.id}}"}}`:                                            `(print "Ready?" .Data.id)`,
 		`{{$s := "{{if .Data.id}}a{{end}}"}}`:                                       `move it out`,
 
 		`{{template "b" dict "url" (print "https://a.example/" .Data.id)}}`:              "",

@@ -50,6 +50,12 @@ func (t coreTemplates) RenderItem(i *core.TemplateItem) ([]byte, error) {
 		n.Digest = &notifyq.Digest{}
 	}
 
-	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen, checkOnly: i.CheckOnly}
+	options := itemOptions{
+		policyZone:   i.PolicyZone,
+		untranslated: i.Untranslated,
+		chosen:       i.Chosen,
+		checkOnly:    i.CheckOnly,
+		warn:         i.Warn,
+	}
 	return t.set.render(n, options, false)
 }

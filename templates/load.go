@@ -104,6 +104,7 @@ type file struct {
 	frame *file
 
 	dates dateCalls
+	joins linkJoins
 
 	variant
 	variants *variants // nil unless it prints money
@@ -476,6 +477,7 @@ func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*f
 	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, allDefs)
 	f.setVersion(fileDefs, layoutDefs, allDefs)
 	f.dates = dateCallsIn(allDefs)
+	f.joins = l.linkJoinsIn(fileDefs, layoutDefs)
 	build := func(f *file) error { return l.buildParts(f, fileDefs, layoutDefs, allDefs) }
 	if printsMoney(allDefs) {
 		f.variants = &variants{build: build}

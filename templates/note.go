@@ -18,6 +18,9 @@ type note struct {
 
 	// normalInDigest keeps Check from reporting it for a digest, because a correct template can cause it there.
 	normalInDigest bool
+
+	// ofQuery marks an unencoded value, which scheduling also warns of. An inbox item has no job that could.
+	ofQuery bool
 }
 
 // noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.

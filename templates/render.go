@@ -84,6 +84,8 @@ type job struct {
 
 	notes []note
 
+	sendsRelativeLink bool // the result is a mail that has one
+
 	// wrongLayouts remembers the result for each layout from a variable, which a loop may repeat many times.
 	wrongLayouts map[string]bool
 
@@ -99,6 +101,7 @@ type job struct {
 	out      *output     // of the part that started last
 	lastHTML printedHTML // in this run of the file
 	lastPage quotedPage
+	dates    []string // that .Date has returned in this run, if the file joins links
 
 	// What the templates have read.
 	usedUser   bool
@@ -317,6 +320,7 @@ type draft struct {
 func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths lengths) (draft, error) {
 	j.dependOn(f.version)
 	j.lastHTML = printedHTML{}
+	j.dates = nil
 	d := draft{members: members{}}
 	left := maxRenderedBytes
 
@@ -367,6 +371,11 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 
 	if len(d.members) == 0 {
 		return draft{}, fmt.Errorf("%s: the rendered message is empty", f.path)
+	}
+
+	isWhole := maxLengths.byIndex == nil && maxLengths.kinds == 0 // shortening repeats a run many times
+	if f.joins.found && isWhole {
+		j.noteUnencoded(f, v, d.members)
 	}
 
 	if f.markup == telegram {

@@ -96,6 +96,8 @@ func (j *job) check(n notifyq.Notification, payload parsedPayload, options itemO
 		}
 	}
 
+	result.warning = strings.TrimSpace(result.warning + " " + strings.Join(j.queryWarnings(), " "))
+
 	if !n.Sensitive {
 		j.cache.put(key.withUsed(j.usedUser, payload.user, j.usedZone, n.TimeZone), result)
 	}
@@ -149,6 +151,9 @@ func (j *job) hasRelativeLink(m members) bool { return len(relativeLinks(j.pageO
 
 // linkWarning returns the warning for a job that has a relative link at scheduling, or "". It quotes no link, which may be secret.
 func (j *job) linkWarning(f *file, v *view, alone, digest members) string {
+	if strings.EqualFold(string(j.channel), "INBOX") { // the page that shows an item is the base of its links
+		return ""
+	}
 	if !j.hasRelativeLink(alone) && !j.hasRelativeLink(digest) {
 		return ""
 	}

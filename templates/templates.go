@@ -382,6 +382,9 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	for _, n := range result.notes[:min(len(result.notes), maxWarnings)] {
 		content.Warn(ctx, n.text)
 	}
+	if result.relativeLink {
+		content.Warn(ctx, "html has a relative link, "+relativeLinkRule)
+	}
 	return nil
 }
 
@@ -407,6 +410,7 @@ type prepareResult struct {
 	version      string
 	usedZone     bool
 	usedBrand    bool
+	relativeLink bool
 	untranslated error // why the default language was used
 }
 
@@ -460,10 +464,11 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 	first := *j
 	err := first.prepare(d, m)
 	result := prepareResult{
-		notes:     first.notes,
-		version:   versionOf(first.dependencies),
-		usedZone:  first.usedZone,
-		usedBrand: first.usedBrand,
+		notes:        first.notes,
+		version:      versionOf(first.dependencies),
+		usedZone:     first.usedZone,
+		usedBrand:    first.usedBrand,
+		relativeLink: first.sendsRelativeLink,
 	}
 
 	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
@@ -488,6 +493,7 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 		notes:        append([]note{reason}, fallback.notes...),
 		version:      versionOf(fallback.dependencies),
 		usedZone:     fallback.usedZone,
+		relativeLink: fallback.sendsRelativeLink,
 		untranslated: fault,
 	}, nil
 }
@@ -520,6 +526,10 @@ func (j *job) prepare(d *notifyq.Delivery, m *parsedPayload) error {
 
 // setPayload fails if the message needs an unsubscribe link that the job lacks.
 func (j *job) setPayload(d *notifyq.Delivery, rendered members) error {
+	// Scheduling has warned too, but it lacks the worker's brand, and SQL renders nothing.
+	isMail := rendered["subject"] != nil
+	j.sendsRelativeLink = isMail && j.hasRelativeLink(rendered)
+
 	if j.link != "" { // nothing stands for the link, so attachments need not be searched
 		d.Payload = rendered.encode()
 		return nil

@@ -160,7 +160,7 @@ func (v *view) Date(layout string, value any) (string, error) {
 		if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
 			j.addNote(note{text: j.file.path + ": the template says UTC, but .Date printed " + printedZone + "; write MST or Z07:00 instead"})
 		}
-		return f.date(t, layout), nil
+		return j.recordDate(f.date(t, layout)), nil
 	}
 
 	printed := f.date(t, layout)
@@ -169,7 +169,15 @@ func (v *view) Date(layout string, value any) (string, error) {
 	if printed != f.date(t.Add(time.Hour), layout) {
 		j.addNote(note{text: j.file.path + ": .Date printed midnight for a date that has no time of day"})
 	}
-	return printed, nil
+	return j.recordDate(printed), nil
+}
+
+// recordDate returns a formatted date, and keeps it for noteUnencoded.
+func (j *job) recordDate(printed string) string {
+	if j.file.joins.found {
+		j.dates = append(j.dates, printed)
+	}
+	return printed
 }
 
 // inZone returns t in the job's zone, or else in the policy's, or else with its own offset.

@@ -472,6 +472,7 @@ func (p *payloadBuilder) renderInbox(payload []byte, u *User, untranslated bool)
 		Sensitive:    p.notice.Sensitive,
 		Tenant:       p.tenant,
 		Untranslated: untranslated,
+		Warn:         p.noteMistake,
 	})
 	return rendered, withFieldName("Template", err)
 }

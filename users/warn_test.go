@@ -76,6 +76,31 @@ func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
 	}), want)
 }
 
+func TestNotifyWarnsOfAnUnencodedValueInAnInboxItemsLink(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t)
+	item := `{{define "title"}}Hi{{end}}{{define "url"}}{{print "/join?email=" .Data.email}}{{end}}`
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{"news/inbox.tmpl": {Data: []byte(item)}}})
+	require.NoError(t, err)
+
+	app, err := users.Open(t.Context(), a.pool, newSetup(t, a.db, func(s *users.Setup, d *users.Declaration) {
+		s.Config.Templates = set
+		d.Via = []users.Via{{Channel: users.Inbox}}
+	}))
+	require.NoError(t, err)
+	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com")))
+
+	warningFor := func(address string) string {
+		data := json.RawMessage(`{"email":"` + address + `"}`)
+		result, err := app.Users.Notify(t.Context(), users.Notice{Key: address, Category: "news", To: []string{"ann"}, Data: data})
+		require.NoError(t, err)
+		return result.Warning
+	}
+	require.Contains(t, warningFor("ann+shop@example.com"), "news/inbox.tmpl: .Data.email is not encoded")
+	require.Empty(t, warningFor("ann@example.com"))
+}
+
 // warningsOf returns the warnings of a call that succeeds.
 func (a *app) warningsOf(call func(context.Context) error) string {
 	a.t.Helper()

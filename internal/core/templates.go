@@ -59,6 +59,9 @@ type TemplateItem struct {
 	Untranslated bool // it gets the default language, but still its reader's formats
 	CheckOnly    bool // the caller needs only the error, so the message is not encoded
 	Payload      []byte
+
+	// Warn gets a likely mistake in the template. It may be nil.
+	Warn func(text string)
 }
 
 // MissingFile is a channel of a category for which the category's template has no file in the default language.

@@ -16,7 +16,10 @@ const spaces = " \t\n\f\r"
 var attributes = []string{"href", "src", "background"}
 
 // usualStarts begin most of the links that work in a mail.
-var usualStarts = []string{"https:", "http:", "mailto:", "tel:", "cid:", "data:", "#"}
+var usualStarts = []string{"https:", "http:", "mailto:", "tel:", "sms:", "cid:", "data:", "#"}
+
+// placeholderStarts are the bytes after which vendorPlaceholder needs nothing more.
+const placeholderStarts = "{%<*[$@|"
 
 var (
 	hasScheme = lazyregexp.New(`^[a-zA-Z][a-zA-Z0-9+.-]*:`)
@@ -45,29 +48,46 @@ func Relative(page string, placeholders ...string) []string {
 	return links
 }
 
-// mayHaveRelative spares most pages the tokenizer, because scheduling may run inside the caller's transaction.
+// mayHaveRelative spares most pages the tokenizer, because a worker checks every mail that it renders.
 func mayHaveRelative(page string, placeholders []string) bool {
 	for {
 		before, after, found := strings.Cut(page, "=")
 		if !found {
 			return false
 		}
+
 		page = after
-
-		before = strings.TrimSpace(before)
-		endsWith := func(name string) bool { return strings.EqualFold(before[max(len(before)-len(name), 0):], name) }
-		if !slices.ContainsFunc(attributes, endsWith) {
-			continue
-		}
-
-		value := strings.TrimLeft(after, spaces)
-		if value != "" && (value[0] == '"' || value[0] == '\'') {
-			value = value[1:]
-		}
-		if !hasAnyPrefix(value, usualStarts) && !hasAnyPrefix(value, placeholders) {
+		if endsInAttribute(before) && mayStartRelative(strings.TrimLeft(after, spaces), placeholders) {
 			return true
 		}
 	}
+}
+
+// endsInAttribute is false for the parameter in ?src=mail.
+func endsInAttribute(text string) bool {
+	text = strings.TrimSpace(text)
+	for _, name := range attributes {
+		start := len(text) - len(name)
+		if start >= 0 && strings.EqualFold(text[start:], name) {
+			return start == 0 || strings.IndexByte(spaces+`"'/`, text[start-1]) >= 0
+		}
+	}
+	return false
+}
+
+// mayStartRelative reads the text after an attribute's "=".
+func mayStartRelative(value string, placeholders []string) bool {
+	if strings.HasPrefix(value, `""`) || strings.HasPrefix(value, `''`) {
+		return false
+	}
+	if value != "" && (value[0] == '"' || value[0] == '\'') {
+		value = value[1:]
+	}
+
+	if value == "" || strings.IndexByte(placeholderStarts, value[0]) >= 0 {
+		return false
+	}
+	return !hasAnyPrefix(value, usualStarts) && !hasAnyPrefix(value, placeholders) && !hasScheme.MatchString(value)
 }
 
 func isRelative(link string, placeholders []string) bool {

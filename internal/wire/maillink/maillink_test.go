@@ -21,7 +21,8 @@ func FuzzRelative(f *testing.F) {
 }
 
 func TestUsualLinksNeedNoTokenizer(t *testing.T) {
-	const page = `<a href="https://example.com"><a href = 'mailto:a@example.com'><a href=#top><img src="cid:logo">`
+	const page = `<a href="https://example.com"><a href = 'mailto:a@example.com'><a href=#top><img src="cid:logo">` +
+		`<a href="https://example.com/?src=mail"><a href=""><a href="{{unsubscribe_url}}"><img data-src="lazy.png">`
 	require.Zero(t, testing.AllocsPerRun(10, func() { maillink.Relative(page) }))
 }
 

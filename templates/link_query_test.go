@@ -1,0 +1,219 @@
+package templates_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"html"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/templates"
+)
+
+const (
+	notEncoded  = " is not encoded in a link's query"
+	plusAddress = "ann+shop@example.com"
+	linkButton  = `«button:<a href="{{.url}}">Open</a>»`
+)
+
+// linkWarnings returns the warnings of scheduling, the job and the check, for a file whose sample is the job's data.
+func linkWarnings(t *testing.T, channel, source string, data variables) []string {
+	t.Helper()
+	sample, err := json.Marshal(data)
+	require.NoError(t, err)
+	set := load(t, "layout.tmpl", linkButton, "t/"+channel+".tmpl", source, "t/sample.json", string(sample))
+
+	var cfg notifyq.ClientConfig
+	set.Attach(&cfg)
+	n := notifyq.Notification{Channel: notifyq.Channel(strings.ToUpper(channel)), Payload: payloadOf(t, data)}
+	scheduled := ""
+	_, err = core.Of(&cfg).Render(n, nil, func(text string) { scheduled = text })
+	require.NoError(t, err, source)
+
+	_, sent := sendWithWarning(t, set, notifyq.Delivery{Channel: n.Channel, Payload: n.Payload})
+	return []string{scheduled, sent, findingsOf(set)}
+}
+
+func TestAnUnencodedValueInAQueryIsAWarningOnEveryPath(t *testing.T) {
+	t.Parallel()
+	// Each source has the value at @.
+	const joined = `(print "https://a.example/c?x=1&v=" @)`
+	others := []string{"q7+Zx/9w==", "+15550100", "R&D", "C#9"}
+	for i, c := range []struct{ channel, source string }{
+		{"email", `«subject:s»<a href="{{` + joined + `}}">Open</a>`},
+		{"email", `«subject:s»<p>{{template "button" dict "url" ` + joined + `}}`},
+		{"email", `«subject:s»<p>{{$v := @}}{{$u := printf "%s?v=%s" .Data.base $v}}{{template "button" dict "url" $u}}`},
+		{"email", `«subject:s»<p>{{with @}}<img src="{{. | print $.Data.prefix}}">{{end}}`},
+		{"email", `«subject:s»<a href="https://a.example/?v={{.Data.v}}">https://a.example/?v={{@}}</a>`},
+		{"email", `«subject:s»<p>{{.Data.prefix}}{{@}}</p>`},
+		{"email", `«subject:s»<p>https://a.example/?x=1&amp;v={{template "value" @}}</p>«value:{{.}}»`},
+		{"email", `«subject:s»<a href="{{.Data.prefix}}1&amp;w={{@}}">Open</a>`},
+		{"email", `«subject:s»<a href="{{print "https://a.example/#token=" @}}">Open</a>`},
+		{"email", `«subject:s»<a href="{{print "https://a.example/?q=from:" @}}">Open</a>`},
+		{"email", `«subject:s»«text:Open {{` + joined + `}} now»`},
+		{"email", `«subject:s»«markup:markdown»«text:[Open]({{` + joined + `}})»`},
+		{"sms", `{{` + joined + `}}`},
+		{"sms", `{{print "https://a.example/?" @}}`},
+		{"sms", `{{printf "https://a.example/?v=%s" @}}`},
+		{"sms", `{{printf "%s%s" .Data.prefix @}}`},
+		{"sms", `{{(dict "url" ` + joined + `).url}}`},
+		{"sms", `a.example/c?v={{@}}`},
+		{"slack", `<{{` + joined + `}}|Open>`},
+		{"slack", `«json:{"slack":{"blocks":[{"url":{{` + joined + `}} }]}}»a`},
+		{"telegram", `<a href="{{` + joined + `}}">Open</a>`},
+		{"telegram", `«markup:markdown»[Open]({{` + joined + `}})`},
+		{"discord", `«markup:markdown»{{` + joined + `}}`},
+		{"push", `«title:t»«url:{{` + joined + `}}»`},
+		{"push", `«title:t»«json:{"data":{"link":"{{print "shop://c?v=" @}}"}}»`},
+		{"inbox", `«title:t»«url:{{print "/c?v=" @}}»`},
+	} {
+		for _, value := range []string{plusAddress, others[i%len(others)]} {
+			data := variables{"v": value, "base": "https://a.example", "prefix": "https://a.example/?v="}
+			wrong := strings.ReplaceAll(c.source, "@", ".Data.v")
+			for _, warning := range linkWarnings(t, c.channel, wrong, data) {
+				assert.Contains(t, warning, "t/"+c.channel+".tmpl: .Data.v"+notEncoded, "%s with %s", wrong, value)
+				assert.Equal(t, 1, strings.Count(warning, "urlquery"), warning)
+				assert.NotContains(t, warning, value)
+			}
+
+			advised := strings.ReplaceAll(c.source, "@", "(urlquery .Data.v)")
+			assert.Equal(t, []string{"", "", ""}, linkWarnings(t, c.channel, advised, data), "%s with %s", advised, value)
+		}
+	}
+}
+
+// The server's reading of the link is the oracle.
+func TestAValueCausesAWarningOnlyIfTheServerWouldReadAnother(t *testing.T) {
+	t.Parallel()
+	const joined = `{{print "https://a.example/?v=" .Data.v "&end=1"}}`
+	link := regexp.MustCompile(`https://[^\s"<>]*`)
+	for _, source := range []string{`«html:<a href="` + joined + `">»`, `«html:<p>` + joined + `</p>»`, `«text:` + joined + `»`, `«url:` + joined + `»`} {
+		set := load(t, "t/email.tmpl", `«subject:s»`+source)
+		for c := rune(' '); c <= '¡'; c++ {
+			for _, value := range []string{"a" + string(c) + "z", "Zoë" + string(c) + "=z"} {
+				if c > '~' && c < '¡' {
+					continue
+				}
+
+				sent, warning := sendWithWarning(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: payloadOf(t, variables{"v": value})})
+				var parts map[string]string
+				require.NoError(t, json.Unmarshal([]byte(sent), &parts))
+
+				parsed, err := url.Parse(link.FindString(html.UnescapeString(parts["html"]) + parts["text"] + parts["url"]))
+				works := err == nil && parsed.Query().Get("v") == value && parsed.Query().Get("end") == "1"
+				assert.Equal(t, works, warning == "", "%s with %q: %s", source, value, sent)
+			}
+		}
+	}
+}
+
+func TestRightLinksCauseNoWarning(t *testing.T) {
+	t.Parallel()
+	const whole = "https://a.example/?v=" + plusAddress + "&q=C++%20guide"
+	for source, data := range map[string]variables{
+		`<a href="{{print .Data.url}}">{{.Data.url}}</a>`:                    {"url": whole, "v": "Ann+Shop@example.com", "q": "C++ guide"},
+		`<a href="{{print "https://a.example" .Data.path}}">`:                {"path": "/?v=a+b", "v": "a+b"},
+		`<a href="{{print "https://a.example/?" .Data.query}}">`:             {"query": "a=b+c&d=e", "v": "b+c"},
+		`<a href="{{print "https://a.example/?a=1" .Data.more .Data.top}}">`: {"more": "&b=2", "top": "#top"},
+		`<a href="{{print "https://a.example/?v=" .Data.v}}">`:               {"v": "Ann+Lee%2Bshop%40example.com"},
+		`<a href="{{print "https://a.example/?w=" .Data.v}}">`:               {"v": "an attribute encodes 100% of these"},
+		`<a href="{{print "https://a.example/" .Data.v}}">`:                  {"v": plusAddress},
+		`<a href="{{print "mailto:a@example.com?cc=" .Data.v}}">`:            {"v": plusAddress},
+		`<a href="{{print "https://a.example/?v=" (urlquery .Data.v)}}">`:    {"v": "a b", "other": "a+b"},
+		`<a href="https://a.example/?plan=a+b">{{print .Data.v}}</a>`:        {"v": "a+b"},
+		`<p>{{print "https://a.example/?x=" .Data.x "&b=2"}}`:                {"x": "a", "v": "a&b"},
+		`<p>{{print "Ready?" .Data.v}} {{.Data.url}},{{.Data.v}}`:            {"url": "https://a.example/?a=1", "v": "Ann Lee"},
+		`<p>{{print .Data.comment}}`:                                         {"comment": "see https://a.example/?q=Launch plan", "v": "Launch plan"},
+		`<p>{{$unused := print "https://a.example/?v=" .Data.v}}{{.Data.v}}`: {"v": plusAddress},
+		`<a href="https://a.example/?v={{.Data.v}}">{{print .Data.v}}</a>`:   {"v": plusAddress},
+	} {
+		const searched = `«subject:{{print "About " .Template}}»` // otherwise, the source could rule out a search
+		assert.Equal(t, []string{"", "", ""}, linkWarnings(t, "email", searched+source, data), source)
+	}
+}
+
+func TestAWarningNamesTheUnencodedValueWithoutPersonalData(t *testing.T) {
+	t.Parallel()
+	funcs := map[string]any{"lower": strings.ToLower, "sign": func() string { return "q7+Zx9wq7aZx9wq7aZx9wA==" }}
+	const data = `{"v":"Ann+Shop@example.com","list":[{"q":"R&D"}],"u+1":"x+y","long":"Tom & Jerry go to town","at":"2030-01-31T08:00:00+01:00"}`
+	for value, want := range map[string]string{
+		`.User.ID`:                   ".User.ID",
+		`.User.Name`:                 ".User.Name",
+		`(lower .Data.v)`:            ".Data.v",
+		`(truncate 18 .Data.long)`:   ".Data.long",
+		`(index .Data.list 0).q`:     "a value in .Data.list",
+		`(index .Data .User.ID)`:     "a value in .Data",
+		`($.Date "Z07:00" .Data.at)`: "a result of .Date",
+		`sign`:                       "a function's result",
+	} {
+		set, err := templates.New(templates.Config{FS: files("t/sms.tmpl", `{{print "https://a.example/?v=" `+value+`}}`), Funcs: funcs})
+		require.NoError(t, err)
+
+		_, warning := sendWithWarning(t, set, notifyq.Delivery{Channel: "SMS", Payload: userPayload("", data, "u+1", "Ann Lee")})
+		assert.Regexp(t, "^t/sms.tmpl: "+regexp.QuoteMeta(want+notEncoded)+"[^;]*;[^;]*$", warning, value)
+	}
+}
+
+func TestEveryReaderOfASharedLoopAndADigestGetsTheWarning(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", `«subject:s»<p>{{range .Data.list}}<a href="{{print "https://a.example/?v=" .}}">a</a>{{end}}`)
+	for i := range 4 {
+		p := userPayload("", `{"list":["a","b+c"]}`, fmt.Sprint(i), "")
+		_, warning := sendWithWarning(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: p})
+		require.Contains(t, warning, notEncoded)
+	}
+
+	_, warning := sendWithWarning(t, set, *digest("EMAIL", payload("t", "", `{"list":["b+c"]}`), payload("t", "", `{"list":["a"]}`)))
+	require.Equal(t, 1, strings.Count(warning, notEncoded), warning)
+}
+
+func TestAMailsJobWarnsOfARelativeLink(t *testing.T) {
+	t.Parallel()
+	const page = `«html:<a href="{{.Data.url}}">»`
+	set := load(t, "t/email.tmpl", `«subject:s»`+page, "t/inbox.tmpl", `«title:s»`+page)
+	relative := payload("t", "", `{"url":"/c/secret"}`)
+	absolute := payload("t", "", `{"url":"https://a.example/?src=mail"}`)
+
+	for _, d := range []notifyq.Delivery{{Channel: "EMAIL", Payload: relative}, *digest("EMAIL", relative, absolute)} {
+		_, warning := sendWithWarning(t, set, d)
+		require.Contains(t, warning, "has a relative link")
+		require.NotContains(t, warning, "secret")
+	}
+
+	for _, d := range []notifyq.Delivery{{Channel: "EMAIL", Payload: absolute}, {Channel: "INBOX", Payload: relative}} {
+		_, warning := sendWithWarning(t, set, d)
+		require.Empty(t, warning)
+	}
+}
+
+func TestATemplatesOwnRelativeLinkIsAWarningWhateverTheSampleHas(t *testing.T) {
+	t.Parallel()
+	const sample = `{"path":"/settings","root":"/","settings":1,"list":[{"url":"c/1"}]}`
+	for element, warns := range map[string]bool{
+		`<a href="/settings">`:                                           true,
+		`<a href="/other">`:                                              true,
+		`<a href="settings.html">`:                                       true,
+		`<a href="/settings"><a href="{{.Data.path}}">`:                  true,
+		`<a href="/go?to={{.Data.path}}">`:                               true,
+		`{{if eq .Data.path "/settings"}}<a href="/settings">{{end}}`:    true,
+		`{{template "button" dict "url" "/settings"}}`:                   true,
+		`{{template "button" dict "url" (print "/" .Data.settings)}}`:    true,
+		`{{template "button" dict "url" .Data.path}}`:                    false,
+		`<a href="{{.Data.root}}a?to={{.Data.path}}">`:                   false,
+		`{{range .Data.list}}<img src="{{print .url "/a.png"}}">{{end}}`: false,
+	} {
+		set := load(t, "layout.tmpl", linkButton, "t/email.tmpl", "«subject:s»«html:"+element+"»", "t/sample.json", sample)
+		if warns {
+			assert.Regexp(t, `^WARN t/email.tmpl: has the relative link "[^\n]*$`, findingsOf(set), element)
+		} else {
+			assert.Empty(t, findingsOf(set), element)
+		}
+	}
+}
