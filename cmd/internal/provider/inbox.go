@@ -1,9 +1,12 @@
 package provider
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"slices"
+
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
@@ -19,6 +22,11 @@ func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Lo
 	in := &inbox.Inbox{Console: s.Console, Check: func(delivery notifyq.Delivery) []inbox.Refusal { return refusals(s, delivery) }}
 	if s.TemplatesDir != "" {
 		in.Templates = s.Templates()
+	}
+
+	in.Warning = func(ctx context.Context, id uuid.UUID) string {
+		job, _ := client.Get(ctx, id) // the preview outlives a deleted job
+		return job.Warning
 	}
 
 	for _, p := range set.providers {

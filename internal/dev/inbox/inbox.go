@@ -3,9 +3,12 @@ package inbox
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/templates"
@@ -30,6 +33,9 @@ type Refusal struct {
 type Inbox struct {
 	// Check returns the refusals of a message. It runs once, when the message is first displayed.
 	Check func(notifyq.Delivery) []Refusal
+
+	// Warning returns the warning of a message's job, or "". It may be nil.
+	Warning func(ctx context.Context, job uuid.UUID) string
 
 	// Console enables links to the console's job pages.
 	Console bool

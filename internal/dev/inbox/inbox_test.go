@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -53,6 +54,22 @@ func TestPageWarnsOfRelativeLinks(t *testing.T) {
 		query := add(in, notifyq.ChannelEmail, `{"subject":"s","html":"<a href='`+link+`'>Open</a>"}`)
 		require.Equal(t, warns, strings.Contains(get(in, query).Body.String(), "Relative links lead nowhere"), link)
 	}
+}
+
+func TestPageShowsTheJobsWarning(t *testing.T) {
+	t.Parallel()
+	in := newInbox()
+	warned := add(in, notifyq.ChannelSMS, `{"text":"a"}`)
+	other := add(in, notifyq.ChannelSMS, `{"text":"b"}`)
+	in.Warning = func(_ context.Context, job uuid.UUID) string {
+		if warned != "id="+job.String() {
+			return ""
+		}
+		return ".Data.email is not encoded"
+	}
+
+	require.Contains(t, get(in, warned).Body.String(), ".Data.email is not encoded")
+	require.NotContains(t, get(in, other).Body.String(), "has a warning")
 }
 
 func TestAttachmentIsDownloaded(t *testing.T) {

@@ -33,6 +33,7 @@ type page struct {
 	Missing  bool
 	Content  content
 	Payload  string
+	Warning  string // of the selected message's job
 	Console  bool
 	Users    bool
 	Nonce    string
@@ -77,6 +78,9 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		p.Content = parseContent(p.Selected.Delivery)
 		p.Payload = truncate(string(p.Selected.Payload), maxPayloadRunes)
+		if in.Warning != nil {
+			p.Warning = in.Warning(r.Context(), p.Selected.Key)
+		}
 		p.render(w, "inbox")
 	}
 }
