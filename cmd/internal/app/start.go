@@ -68,11 +68,16 @@ func (n *Node) newClientWithSamples(cfg notifyq.ClientConfig) (*notifyq.Client, 
 // devPages serves the start page and the preview.
 func (n *Node) devPages(preview *inbox.Inbox) http.Handler {
 	s := n.cfg.Settings
+	noSamples := NoSamples(s, n.cfg.TemporaryDB)
+	if noSamples == "" {
+		preview.SampleUser = start.Reader
+	}
+
 	mux := http.NewServeMux()
 	mux.Handle("/inbox", preview)
 	mux.Handle("/{$}", &start.Page{
 		BaseURL:   n.cfg.BaseURL,
-		NoSamples: NoSamples(s, n.cfg.TemporaryDB),
+		NoSamples: noSamples,
 		Preview:   s.NamedBy(settings.ProviderMock) != "",
 		Console:   s.Console,
 		Docs:      s.Docs,

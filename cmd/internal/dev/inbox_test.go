@@ -86,7 +86,7 @@ func TestUsersGetABellAndANamedPreferencePage(t *testing.T) {
 	}))
 
 	r := run(t, db, "USERS=true", "PUBLIC_NAME=Tracker;acme=Acme", "TEMPLATES_DIR="+dir)
-	r.shows(t, "/inbox?bell")
+	r.shows(t, "/inbox?bell=u1")
 	_, page := r.inbox(t, func(req *http.Request) { req.URL.RawQuery = "bell" })
 	require.Contains(t, page, "<notifyq-inbox>")
 	_, script := r.inbox(t, func(req *http.Request) { req.URL.Path = "/me/inbox.js" })

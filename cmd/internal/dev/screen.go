@@ -59,7 +59,7 @@ func (s screen) printWelcome(set settings.Settings, base string, hasSamples bool
 	if set.Users {
 		s.printLine("\nUsers are enabled. Store one:\n")
 		s.printLine(`  curl -sS -X PUT %s/users/u1 -H 'Content-Type: application/json' -d '{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}'`, base)
-		s.printLine("\nThat user's bell and in-app inbox: %s/inbox?bell", base)
+		s.printLine("\nThat user's bell and in-app inbox: %s/inbox?bell=u1", base)
 	} else {
 		s.printLine("\nSet USERS=true to try users, their preferences and the in-app inbox.")
 	}

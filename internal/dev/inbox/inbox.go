@@ -40,8 +40,11 @@ type Inbox struct {
 	// Console enables links to the console's job pages.
 	Console bool
 
-	// Users enables the page that shows <notifyq-inbox>.
+	// Users enables <notifyq-inbox>, and the page about it.
 	Users bool
+
+	// SampleUser is the user of the start page's samples, whose bell is shown by default. It is empty without samples.
+	SampleUser string
 
 	// Templates are previewed if their FS is set.
 	Templates templates.Config

@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	_ "embed"
 	"html/template"
@@ -18,9 +19,14 @@ var pageSource string
 //go:embed bell.html
 var bellSource string
 
+// Design defines the templates "design" and "brand", which all pages of -dev mode share. The first takes a page's title.
+//
+//go:embed design.html
+var Design string
+
 var (
 	templateFuncs = template.FuncMap{"join": strings.Join, "size": fileSize}
-	pageTemplate  = template.Must(template.New("inbox").Funcs(templateFuncs).Parse(pageSource + bellSource))
+	pageTemplate  = template.Must(template.New("inbox").Funcs(templateFuncs).Parse(pageSource + bellSource + Design))
 )
 
 // contentSecurityPolicy allows the inline styles and data: images that the mail preview needs.
@@ -40,11 +46,20 @@ type page struct {
 
 	HasTemplates bool
 	Preview      *preview // nil on the page of messages
+
+	NeedsKey   bool
+	SampleUser string
+	Bell       *bell // nil except on the bell's page
+}
+
+// bell is the state of the page that shows <notifyq-inbox>.
+type bell struct {
+	User string
 }
 
 // ServeHTTP serves the preview without authenticating the caller. The query parameter id selects a message, attachment
 // downloads one of its files, and list returns only the list, which the page polls. The parameter template previews a
-// template instead, and bell shows <notifyq-inbox>.
+// template instead, and bell shows <notifyq-inbox>, for the user that it names or else for a sample user.
 func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p := page{
 		Entries:      in.list(),
@@ -52,6 +67,8 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Users:        in.Users,
 		Nonce:        rand.Text(),
 		HasTemplates: in.Templates.FS != nil,
+		NeedsKey:     r.Header.Get("Authorization") != "",
+		SampleUser:   in.SampleUser,
 	}
 
 	SetHeaders(w.Header(), p.Nonce)
@@ -67,6 +84,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.showPreview(in.checkTemplates(), query.Get("template"), query.Has("digest"))
 		p.render(w, "previews")
 	case query.Has("bell") && p.Users:
+		p.Bell = &bell{User: cmp.Or(query.Get("bell"), in.SampleUser, "u1")}
 		p.render(w, "bell")
 	case query.Has("list"):
 		p.render(w, "list")

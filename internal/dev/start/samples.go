@@ -17,13 +17,15 @@ import (
 const (
 	mentionCategory = "sample-mention"
 	digestCategory  = "sample-digest"
-	reader          = "sample-ann"
 	bouncer         = "sample-bob"
+
+	// Reader is the user who gets the sample mention.
+	Reader = "sample-ann"
 )
 
 // IsSample reports whether a category or a user belongs to the samples.
 func IsSample(category, user string) bool {
-	return category == mentionCategory || category == digestCategory || user == reader || user == bouncer
+	return category == mentionCategory || category == digestCategory || user == Reader || user == bouncer
 }
 
 // mention has the variables of the starter's template "mention".
@@ -63,7 +65,7 @@ func CanRender(set *templates.Set) bool {
 	}
 
 	reference := `{"name":"mention","data":` + mentions[0].encode() + `}`
-	payload := content.WithTemplate([]byte(`{}`), []byte(reference), content.User{ID: reader, Name: "Ann"})
+	payload := content.WithTemplate([]byte(`{}`), []byte(reference), content.User{ID: Reader, Name: "Ann"})
 	for _, channel := range []notifyq.Channel{notifyq.ChannelEmail, users.Inbox} {
 		if _, err := set.Render(notifyq.Notification{Channel: channel, Payload: payload}); err != nil {
 			return false
@@ -91,7 +93,7 @@ type plan struct {
 func newPlan() plan {
 	tag := strings.ToLower(rand.Text()[:8])
 	p := plan{
-		Mention: append(mentionSetup(), notify("mention-"+tag, mentionCategory, reader, mentions[0])),
+		Mention: append(mentionSetup(), notify("mention-"+tag, mentionCategory, Reader, mentions[0])),
 		Bounce: append(declareMentions(),
 			putUser(bouncer, "Bob", "bounce+"+tag+"@example.com"),
 			notify("bounce-"+tag, mentionCategory, bouncer, mentions[0]),
@@ -100,7 +102,7 @@ func newPlan() plan {
 	}
 
 	for i, m := range mentions {
-		p.Digest = append(p.Digest, notify(fmt.Sprintf("digest-%s-%d", tag, i+1), digestCategory, reader, m))
+		p.Digest = append(p.Digest, notify(fmt.Sprintf("digest-%s-%d", tag, i+1), digestCategory, Reader, m))
 	}
 	return p
 }
@@ -123,7 +125,7 @@ func declare(category, title, via string) []request {
 	}}
 }
 
-func putReader() request { return putUser(reader, "Ann", "ann@example.org") }
+func putReader() request { return putUser(Reader, "Ann", "ann@example.org") }
 
 func putUser(id, name, address string) request {
 	return request{
@@ -197,7 +199,7 @@ func newCode(baseURL, key string, needsKey bool) code {
 	return code{
 		Go:        fmt.Sprintf(goNotice, key, "`"+mentions[0].indent("\t", "\t")+"`"),
 		GoSetup:   goSetup,
-		Curl:      notify(key, mentionCategory, reader, mentions[0]).curl(baseURL, needsKey),
+		Curl:      notify(key, mentionCategory, Reader, mentions[0]).curl(baseURL, needsKey),
 		CurlSetup: strings.Join(setup, "\n\n"),
 	}
 }

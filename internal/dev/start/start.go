@@ -26,7 +26,7 @@ import (
 var pageSource string
 
 var pageTemplate = sync.OnceValue(func() *template.Template {
-	return template.Must(template.New("start").Parse(pageSource))
+	return template.Must(template.New("start").Parse(pageSource + inbox.Design))
 })
 
 // Page is the handler of the start page.
@@ -99,10 +99,10 @@ func (v *view) loadSamples(ctx context.Context) error {
 	v.OwnTemplates = CanRender(v.Templates)
 
 	var err error
-	if v.Mention, err = v.latest(ctx, mentionCategory, reader); err != nil {
+	if v.Mention, err = v.latest(ctx, mentionCategory, Reader); err != nil {
 		return err
 	}
-	if v.Digest, err = v.latest(ctx, digestCategory, reader); err != nil {
+	if v.Digest, err = v.latest(ctx, digestCategory, Reader); err != nil {
 		return err
 	}
 	if v.Bounce, err = v.latest(ctx, mentionCategory, bouncer); err != nil {
@@ -140,7 +140,7 @@ func (p *Page) latest(ctx context.Context, category, user string) (*sent, error)
 }
 
 func (v *view) loadReader(ctx context.Context) error {
-	_, err := v.Users.Get(ctx, reader)
+	_, err := v.Users.Get(ctx, Reader)
 	if errors.Is(err, notifyq.ErrNotFound) {
 		return nil
 	}
@@ -148,10 +148,10 @@ func (v *view) loadReader(ctx context.Context) error {
 		return err
 	}
 
-	if v.Token, err = v.Users.Token(ctx, reader, time.Hour); err != nil {
+	if v.Token, err = v.Users.Token(ctx, Reader, time.Hour); err != nil {
 		return err
 	}
 
-	v.PreferencesURL, err = v.Users.PreferencesURL(ctx, reader)
+	v.PreferencesURL, err = v.Users.PreferencesURL(ctx, Reader)
 	return err
 }

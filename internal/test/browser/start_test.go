@@ -76,3 +76,37 @@ func TestStartPageShowsTheSamples(t *testing.T) {
 	do(t, tab, chromedp.Navigate(start))
 	require.Contains(t, follow("#preferences a"), "Mentions")
 }
+
+func TestTheBellsPageAndThePreviewShowAWorkingBell(t *testing.T) {
+	folder := binaries.Dir(t)
+	tab := openTab(t, "status of 404") // for the unknown user
+	start := launchDev(t, folder)
+	const reader = `document.getElementById('reader').textContent`
+
+	// Nobody has sent a sample, so the page must create its user.
+	page := visit(t, tab, start+"inbox?bell")
+	page.await(`$('[part=bell]')?.checkVisibility()`, true)
+	page.await(reader, "sample-ann")
+	t.Run("the bell's page is accessible", func(t *testing.T) { checkAccessible(t, tab) })
+
+	do(t, tab, chromedp.Click("#send button"))
+	page.await(`document.querySelector('[role=status]').textContent.includes('was sent')`, true)
+	page.awaitCount("1")
+
+	do(t, tab, chromedp.Navigate(start))
+	do(t, tab, loads(chromedp.Click("#bell a")))
+	page.awaitCount("1")
+	page.click("[part=bell]")
+	page.awaitTitles("Ben mentioned you in Launch plan")
+
+	do(t, tab, chromedp.Navigate(start+"inbox"))
+	page.await(`document.querySelector('h1').textContent`, "Ben mentioned you in Launch plan")
+	page.awaitCount("1")
+	t.Run("the preview is accessible", func(t *testing.T) { checkAccessible(t, tab) })
+
+	do(t, tab, chromedp.Navigate(start+"inbox?bell=u1"))
+	page.await(`document.querySelector('[role=status]').textContent.includes('There is no user u1 yet')`, true)
+	do(t, tab, chromedp.Click("#send button"))
+	page.awaitCount("1")
+	page.await(reader, "u1")
+}
