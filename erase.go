@@ -59,12 +59,49 @@ type Erased struct {
 	// attempt. If it is not zero, repeat the call after the lease duration.
 	InFlight int
 
-	// Warning says that an email address or phone number remains in other people's jobs, for example as cc, and what to
-	// do. It is also set if there were too many jobs to search them all.
+	// Warning says what to do if the erasure cancelled an essential job, or if an email address or phone number remains in other
+	// people's jobs, for example as cc. It is also set if there were too many jobs to search them all.
 	Warning string
 }
 
+// erasureProgress is what an erasure has done so far.
+type erasureProgress struct {
+	counts    Erased
+	essential []string // the essential categories whose jobs it has cancelled
+}
+
+func (e *erasureProgress) addEssential(categories []string) {
+	for _, name := range categories {
+		if len(e.essential) < maxNamedCategories && !slices.Contains(e.essential, name) {
+			e.essential = append(e.essential, name)
+		}
+	}
+}
+
+// essentialWarning is empty if no essential job was cancelled.
+func (e *erasureProgress) essentialWarning(dryRun bool) string {
+	if len(e.essential) == 0 {
+		return ""
+	}
+
+	names := make([]string, len(e.essential))
+	for i, name := range slices.Sorted(slices.Values(e.essential)) {
+		names[i] = strconv.Quote(name)
+	}
+
+	jobs := "an essential job in " + strings.Join(names, " and in ")
+	if dryRun {
+		return "The erasure would cancel " + jobs + ". If the person must get that message, wait until the job has finished."
+	}
+
+	return "The erasure cancelled " + jobs + ". Its message is not sent, unless an attempt had already started. " +
+		"If the person must get it, schedule it for their address without a user, and erase that address after the job has finished. " +
+		"The guide to personal data shows how to send a last message before an erasure."
+}
+
 const (
+	maxNamedCategories = 5 // in a warning
+
 	eraseBatch      = 500         // jobs per transaction
 	eraseEndTimeout = time.Minute // for the last transaction, which outlives the caller's context
 )
@@ -98,13 +135,19 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		return total, err
 	}
 
+	var progress erasureProgress
 	addresses := []string{p.Recipient}
 	if p.User != "" {
 		tenant = cmp.Or(tenant, new(""))
-		total, addresses, err = c.eraseByUser(ctx, &p, tenant)
+		addresses, err = c.eraseByUser(ctx, &p, tenant, &progress)
 	} else {
-		total, err = c.eraseByRecipient(ctx, &p, tenant)
+		err = c.eraseByRecipient(ctx, &p, tenant, &progress)
 	}
+
+	// An interrupted erasure warns too, because its repeat finds the jobs already cancelled.
+	total = progress.counts
+	total.Warning = progress.essentialWarning(p.DryRun)
+	core.Warn(ctx, c.log, "erase", total.Warning)
 	if err != nil {
 		return total, databaseError("erase", err)
 	}
@@ -129,7 +172,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	}
 
 	if !c.options.SkipCopies && !c.isReplay() {
-		total.Warning = c.warnOfCopies(ctx, tenant, p.User, addresses)
+		total.Warning = strings.TrimSpace(total.Warning + " " + c.warnOfCopies(ctx, tenant, p.User, addresses))
 	}
 	return total, nil
 }
@@ -141,7 +184,7 @@ const (
 	maxNamedCopies = 10
 )
 
-// warnOfCopies reports and returns Erased.Warning. It ignores the jobs of user, which may be empty.
+// warnOfCopies reports and returns its part of Erased.Warning. It ignores the jobs of user, which may be empty.
 func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
 	// Search only for email addresses and international numbers. Any other recipient could be an ordinary word, or a guess
 	// at a payload's secret.
@@ -259,73 +302,83 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 	return nil
 }
 
-func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string) (Erased, error) {
+func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string, progress *erasureProgress) error {
 	found, err := c.findSpellings(ctx, c.pool, tenant, p.Recipient, 0)
 	if err != nil {
-		return Erased{}, err
+		return err
 	}
 	if len(found.numbers) > 1 {
-		return Erased{}, invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
+		return invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
 	}
 
 	if err := c.warnOfUsers(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
-		return Erased{}, err
+		return err
 	}
 	if p.DryRun {
-		total, _, err := c.countErasable(ctx, found.filter())
-		return total, err
+		_, err := c.countErasable(ctx, found.filter(), progress)
+		return err
 	}
 
-	return c.eraseSpellings(ctx, p, tenant, found)
+	return c.eraseSpellings(ctx, p, tenant, found, progress)
 }
 
-// countErasable also returns the jobs' distinct recipients.
-func (c *Client) countErasable(ctx context.Context, filter store.Filter) (total Erased, recipients []string, err error) {
+// countErasable sets progress to what an erasure would do. It returns the jobs' distinct recipients.
+func (c *Client) countErasable(ctx context.Context, filter store.Filter, progress *erasureProgress) (recipients []string, err error) {
+	var total erasureProgress
 	page := store.Page{Last: uuid.Max, More: true}
 	for page.More {
 		page, err = c.store.List(ctx, c.pool, filter, page.Last, eraseBatch, listScanTime)
 		if err != nil {
-			return Erased{}, nil, err
+			return nil, err
 		}
 
+		ids := make([]uuid.UUID, len(page.Jobs))
 		for i := range page.Jobs {
+			ids[i] = page.Jobs[i].ID
 			if to := page.Jobs[i].Recipient; !slices.Contains(recipients, to) {
 				recipients = append(recipients, to)
 			}
 
 			switch page.Jobs[i].Status {
 			case store.StatusProcessing:
-				total.InFlight++
+				total.counts.InFlight++
 			case store.StatusPending:
-				total.Cancelled++
-				total.Erased++
+				total.counts.Cancelled++
+				total.counts.Erased++
 			default:
-				total.Erased++
+				total.counts.Erased++
 			}
 		}
+
+		essential, err := c.store.EssentialCategories(ctx, c.pool, ids)
+		if err != nil {
+			return nil, err
+		}
+		total.addEssential(essential)
 	}
 
-	return total, recipients, nil
+	*progress = total
+	return recipients, nil
 }
 
-// eraseByUser also returns the recipients of the user's jobs.
-func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string) (total Erased, recipients []string, err error) {
+// eraseByUser returns the recipients of the user's jobs.
+func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string, progress *erasureProgress) (recipients []string, err error) {
 	if p.Recipient != "" {
-		return total, nil, invalid("User", "must not be combined with a recipient")
+		return nil, invalid("User", "must not be combined with a recipient")
 	}
 	if err := checkOptionalUser(p.User); err != nil {
-		return total, nil, err
+		return nil, err
 	}
 	if p.DryRun {
-		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User})
+		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User}, progress)
 	}
 
 	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
-	total, err = c.eraseAll(ctx, p, erasures, func(ctx context.Context, q store.Querier, total *Erased) error {
+	err = c.eraseAll(ctx, p, erasures, progress, func(ctx context.Context, q store.Querier, total *Erased) error {
 		return c.finishUserErasure(ctx, q, p, erasures, total)
 	})
 
-	return total, erasures[0].Recipients(), err
+	return erasures[0].Recipients(), err
 }
 
 // finishUserErasure erases what remains after a user's jobs, and records the erasure. erasures has one element, for that user.
@@ -360,14 +413,14 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 	return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
 }
 
-func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (Erased, error) {
+func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings, progress *erasureProgress) error {
 	typed := append([]string{p.Recipient}, found.numbers...)
 	erasures := make([]store.Erasure, len(found.keys)+len(found.addresses))
 	for i, key := range slices.Concat(found.keys, found.addresses) {
 		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys)}
 	}
 
-	return c.eraseAll(ctx, p, erasures, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
+	return c.eraseAll(ctx, p, erasures, progress, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
 		recipients := slices.Clone(typed)
 		for i := range erasures {
 			recipients = append(recipients, erasures[i].Recipients()...)
@@ -427,21 +480,22 @@ func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellin
 
 // eraseAll erases jobs, and then runs finish in a transaction for the other data.
 func (c *Client) eraseAll(
-	ctx context.Context, p *EraseParams, erasures []store.Erasure, finish func(context.Context, store.Querier, *Erased) error,
-) (Erased, error) {
-	var total Erased
+	ctx context.Context, p *EraseParams, erasures []store.Erasure, progress *erasureProgress,
+	finish func(context.Context, store.Querier, *Erased) error,
+) error {
+	total := &progress.counts
 	var eraseErr error
 	for i := range erasures {
 		erasures[i].Before = c.options.ReplayedAt
-		eraseErr = c.eraseJobs(ctx, &erasures[i], &total)
+		eraseErr = c.eraseJobs(ctx, &erasures[i], progress)
 		if eraseErr != nil {
 			break
 		}
 	}
 
-	changed := total != (Erased{})
+	changed := *total != (Erased{})
 	if eraseErr != nil && !changed {
-		return total, eraseErr
+		return eraseErr
 	}
 
 	// An interrupted erasure is finished and audited too, because a repeat could not find the erased spellings.
@@ -451,9 +505,9 @@ func (c *Client) eraseAll(
 		defer cancel()
 	}
 
-	finishErr := c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, &total) })
+	finishErr := c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, total) })
 	if err := cmp.Or(eraseErr, finishErr); err != nil {
-		return total, err
+		return err
 	}
 
 	c.log.Info("recipient.erased",
@@ -462,7 +516,7 @@ func (c *Client) eraseAll(
 		"inFlight", total.InFlight,
 		"actor", p.Operation.Actor,
 	)
-	return total, nil
+	return nil
 }
 
 // eraseAddresses erases the data that belongs to an address and not to a job.
@@ -520,10 +574,11 @@ func writtenForms(recipients []string) []string {
 	return texts
 }
 
-// eraseJobs repeats until a pass erases nothing, because jobs can finish during a pass. It adds its counts to total.
-func (c *Client) eraseJobs(ctx context.Context, erasure *store.Erasure, total *Erased) error {
+// eraseJobs repeats until a pass erases nothing, because jobs can finish during a pass.
+func (c *Client) eraseJobs(ctx context.Context, erasure *store.Erasure, progress *erasureProgress) error {
+	total := &progress.counts
 	for {
-		if err := c.withdrawForErasure(ctx, erasure, total); err != nil {
+		if err := c.withdrawForErasure(ctx, erasure, progress); err != nil {
 			return err
 		}
 
@@ -537,7 +592,7 @@ func (c *Client) eraseJobs(ctx context.Context, erasure *store.Erasure, total *E
 	}
 }
 
-func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure, total *Erased) error {
+func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure, progress *erasureProgress) error {
 	after := uuid.Nil
 	for {
 		found, err := c.store.Withdrawable(ctx, c.pool, erasure, after, eraseBatch)
@@ -549,8 +604,14 @@ func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure,
 		}
 
 		var cancelled int
+		var essential []string
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
+			essential, err = c.store.EssentialCategories(ctx, q, found[:limit])
+			if err != nil {
+				return err
+			}
+
 			cancelled, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
 			if err != nil {
 				return err
@@ -569,7 +630,10 @@ func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure,
 			return err
 		}
 
-		total.Cancelled += cancelled
+		progress.counts.Cancelled += cancelled
+		if !c.isReplay() { // the original erasure has warned
+			progress.addEssential(essential)
+		}
 	}
 }
 

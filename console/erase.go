@@ -95,12 +95,15 @@ func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool 
 	params := notifyq.EraseParams{Recipient: recipient, DryRun: true}
 	options := core.Options{SkipCopies: true}
 
-	own, err := core.With(tenant, options).Erase(req.ctx(), params)
+	// These trials must not add their warnings to the page.
+	ctx, _ := req.client.WithWarnings(req.ctx())
+
+	own, err := core.With(tenant, options).Erase(ctx, params)
 	if err != nil {
 		return false
 	}
 
-	all, err := core.With(req.client, options).Erase(req.ctx(), params)
+	all, err := core.With(req.client, options).Erase(ctx, params)
 	if err != nil {
 		return false
 	}

@@ -162,6 +162,14 @@ func (req *request) setWarningCookie(text string, maxAge int) {
 	})
 }
 
+// keepWarnings shows this request's warnings on the page to which it redirects.
+func (req *request) keepWarnings() {
+	if text := req.warnings(); text != "" {
+		const maxAgeSeconds = 60
+		req.setWarningCookie(text, maxAgeSeconds)
+	}
+}
+
 // warning returns the warnings of this request, or else those of the action that redirected to it.
 func (req *request) warning() string {
 	if req.warnings == nil {
@@ -189,10 +197,7 @@ func (req *request) warning() string {
 
 // redirectWithNotice redirects to a page that shows the given notice.
 func (req *request) redirectWithNotice(to, notice string) error {
-	if text := req.warnings(); text != "" {
-		const maxAgeSeconds = 60
-		req.setWarningCookie(text, maxAgeSeconds)
-	}
+	req.keepWarnings()
 
 	sign := "?"
 	if strings.Contains(to, "?") {

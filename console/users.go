@@ -382,6 +382,7 @@ func (u *userRequest) eraseUser() error {
 		return err
 	}
 	if erased.InFlight > 0 { // the page says that the erasure is incomplete
+		u.keepWarnings()
 		return redirectUp(1)(u.request)
 	}
 

@@ -118,6 +118,31 @@ func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
 	require.Contains(t, page, want)
 }
 
+func TestAnErasureWarnsIfItCancelsAnEssentialJob(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	const want = "The erasure cancelled an essential job"
+	openEssential := func() (*browser, string) {
+		b, path, _ := openWithUsers(t)
+		require.NoError(t, b.client.Policies().Set(t.Context(), "news", notifyq.Policy{Essential: true}, notifyq.Operation{}))
+
+		jar, err := cookiejar.New(nil) // a cookie carries the warning past the redirect
+		require.NoError(t, err)
+		b.server.Client().Jar = jar
+		return b, path
+	}
+
+	b, _ := openEssential()
+	_, page := b.post("erase", url.Values{"Recipient": {"wlee@example.com"}})
+	require.Contains(t, page, "The erasure would cancel an essential job")
+	_, page = b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
+	require.Contains(t, page, want)
+
+	b, path := openEssential()
+	_, page = b.post(path+"/erase", nil)
+	require.Contains(t, page, want)
+}
+
 func TestOnlyProgramsWithUsersLinkThem(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
@@ -57,12 +58,16 @@ const (
 // another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
 // hashes in the suppression list. Erased.Warning names other people's jobs that still have an address, for example as cc.
 //
+// Waiting jobs are cancelled, with a warning if one is essential. [docs/guides/personal-data.md] shows how to send a last message.
+//
 // The work takes several transactions, so a client from [Client.In] or [Client.InSQL] cannot call it. It first waits for open
 // transactions that have notified or changed the user. After an error, or if InFlight is not zero, repeat the call. Until it
 // finishes, the user counts as unknown and [Client.Put] refuses the ID. An unknown user is not an error.
 //
 // A user's latest 50 past addresses and 50 past devices are kept for this call. It spares a national phone number that matches
 // numbers in several countries, but still erases the user's own jobs.
+//
+// [docs/guides/personal-data.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/personal-data.md
 func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error) {
 	err := cmp.Or(
 		c.setupErr,
@@ -207,6 +212,12 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		total.Cancelled += erased.Cancelled
 		total.Erased += erased.Erased
 
+		// This warning is about essential jobs. The user's own jobs may have caused the same one.
+		if !strings.Contains(total.Warning, erased.Warning) {
+			core.Warn(ctx, c.log, "erase", erased.Warning)
+			total.Warning = strings.TrimSpace(total.Warning + " " + erased.Warning)
+		}
+
 		// A sum would count the user's own jobs twice, because their address finds them again.
 		total.InFlight = max(total.InFlight, erased.InFlight)
 
@@ -217,7 +228,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	}
 
 	if c.replayedAt.IsZero() {
-		total.Warning = c.core.WarnOfCopies(ctx, &c.tenant, id, addresses)
+		total.Warning = strings.TrimSpace(total.Warning + " " + c.core.WarnOfCopies(ctx, &c.tenant, id, addresses))
 	}
 	return nil
 }

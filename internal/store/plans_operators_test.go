@@ -263,6 +263,9 @@ func (p *planTables) explainPlans() map[string]planned {
 			sql: p.store.sql(holdsOnSQL), args: []any{"EMAIL", []int16{4}, []string{"many"}, []string{""}, []int64{0}},
 			reads: []string{"holds_pkey", queueByID, outcomeByID}, bounds: map[string]string{"holds_pkey": "recipient = "},
 		},
+		"essential categories": {
+			sql: p.store.sql(essentialCategoriesSQL), args: []any{uuids(p.ids())}, reads: []string{jobByID, "category_policies_pkey", queueByID},
+		},
 		"erase holds":         {sql: p.store.sql(eraseHoldsSQL), args: []any{int64(1), "many"}, reads: []string{"holds_pkey"}},
 		"erase holds of jobs": {sql: p.store.sql(eraseHoldsOfJobsSQL), args: []any{int16(ScopeRecipient), uuids(p.ids())}, reads: []string{"holds_pkey"}},
 		"the event of an end": {sql: p.store.sql(jobEventSQL), args: []any{id}, reads: []string{"notification_outcomes_pkey", "outbox_events_pkey"}},

@@ -3480,6 +3480,14 @@ with keys as materialized (
 )
 delete from "notifyq".category_usage u using mine where u.job_id = any(array[mine.job_id]);
 
+-- name: store.essentialCategoriesSQL
+select p.category from unnest($1::uuid[]) x (id)
+ cross join lateral (select n.category, coalesce(n.shared_fallbacks, array[n.fallback_id]) || n.id as jobs
+                       from "notifyq".notifications n where n.id = x.id offset 0) n
+ cross join lateral (select p.category, p.rules from "notifyq".category_policies p
+                      where p.override = false and p.tenant = '' and p.category = n.category offset 0) p
+ where p.rules ->> 'essential' = 'true' and exists (select from "notifyq".notification_queue q where q.id = any(n.jobs) offset 0);
+
 -- name: store.eventBacklogsSQL
 with recursive backlog(endpoint, untried) as (
     select ''::text collate "C", false

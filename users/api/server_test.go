@@ -39,6 +39,8 @@ type server struct {
 	t       *testing.T
 	handler http.Handler
 	logs    bytes.Buffer
+	db      *dbtest.DB
+	people  *users.Client
 }
 
 // authenticate takes keys of the form tenant:scope+scope.
@@ -66,10 +68,14 @@ func serve(t *testing.T) *server {
 		"mention/email.tmpl": {Data: []byte(`{{define "subject"}}{{.Data.issue}}{{end}}{{define "text"}}Hello{{end}}`)},
 		"mention/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.issue}}{{end}}`)},
 		"mention/push.tmpl":  {Data: []byte(`{{.Data.issue}}`)},
+
+		"account-deleted/email.tmpl": {Data: []byte(`{{define "subject"}}Goodbye{{end}}{{define "text"}}Your account was deleted{{end}}`)},
 	}})
 	require.NoError(t, err)
 	people, err := users.New(db.Pool, queue, users.Config{Templates: set, URL: "https://notify.example", Origins: []string{"https://app.example"}})
 	require.NoError(t, err)
+	s.db = db
+	s.people = people
 	s.handler, err = api.New(api.Config{
 		Config: httpapi.Config{Client: queue, Authenticate: authenticate, Logger: log, Channels: channels, Timeout: 1 << 40}, Users: people,
 	})

@@ -232,7 +232,7 @@ type eraseUser struct {
 type erasedUser struct {
 	_ struct{} `additionalProperties:"true"`
 	wire.Erased
-	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase, or if other people's jobs may still have an address of the user"`
+	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase, if an essential job was cancelled, or if other people's jobs may still have an address of the user"`
 }
 
 func (s server) eraseUser(ctx context.Context, call *route.Call) (route.Reply, error) {

@@ -120,6 +120,16 @@ func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
 	require.Contains(t, l.ok(t, "erase", "ann@example.com", "-reason", "r", "-yes"), want)
 }
 
+func TestAnErasureWarnsIfItCancelsAnEssentialJob(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	for _, command := range [][]string{{"users", "erase", "u42", "-tenant", "acme"}, {"erase", "ann@example.com"}} {
+		l, _, _ := newLiveUsers(t)
+		require.NoError(t, l.client.Policies().Set(t.Context(), "news", notifyq.Policy{Essential: true}, notifyq.Operation{}))
+		require.Contains(t, l.ok(t, append(command, "-reason", "r", "-yes")...), `cancelled an essential job in "news"`)
+	}
+}
+
 func TestExportAndEraseNeverGuessTheUser(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()
