@@ -481,7 +481,12 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 		}
 	}
 
-	similar.err = c.validate(n)
+	err := c.validate(n)
+	if err != nil && !failsForEveryUser(n.Payload, err) {
+		similar.left = -1
+		return err
+	}
+	similar.err = err
 
 	// A valid job decides for the others only if it can be rendered. Otherwise the validators saw no message.
 	similar.left--
@@ -489,6 +494,18 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 		similar.left = 0
 	}
 	return similar.err
+}
+
+// failsForEveryUser reports whether a validator's error is about a part of the payload that no template has rendered.
+func failsForEveryUser(payload []byte, err error) bool {
+	if !content.IsTemplate(payload) {
+		return true
+	}
+
+	path, isMember := strings.CutPrefix(asInvalid("Payload", err).Field, "Payload.")
+	name, _, _ := strings.Cut(path, ".")
+	name, _, _ = strings.Cut(name, "[")
+	return isMember && strictjson.Member(payload, name) != nil
 }
 
 // NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after

@@ -59,6 +59,9 @@ type fanOut struct {
 	fallbackIDs     []uuid.UUID
 	fallbackSets    []*fallbackSet
 	refusedContacts int // contacts that the client's validators refused
+
+	firstChannel notifyq.Channel // of the first job or inbox item
+	manyChannels bool            // another channel has one too
 }
 
 // An addressee is a known user of a notice.
@@ -82,7 +85,30 @@ type addressee struct {
 
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
-	refused  []notifyq.Channel // the channels of contacts that a validator refused
+	refused  []refusedContact
+}
+
+// A refusedContact got no job, because the contact or its channel's content was invalid.
+type refusedContact struct {
+	channel notifyq.Channel
+	why     skipReason
+}
+
+// refusalOn returns why all of the user's contacts on a category's channel were refused, if they were.
+func (a *addressee) refusalOn(channel notifyq.Channel) skipReason {
+	var count int
+	var why skipReason
+	for _, refused := range a.refused {
+		if covers(channel, refused.channel) {
+			count++
+			why = refused.why
+		}
+	}
+
+	if count < len(a.contactsOn(channel)) {
+		return notSkipped
+	}
+	return why
 }
 
 // unreachedSuffix follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
@@ -182,7 +208,38 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return nil
 	}
 
-	return f.storePlanned(ctx)
+	if err := f.storePlanned(ctx); err != nil {
+		return err
+	}
+	return f.checkOtherChannels()
+}
+
+func (f *fanOut) noteReached(channel notifyq.Channel) {
+	f.firstChannel = cmp.Or(f.firstChannel, channel)
+	f.manyChannels = f.manyChannels || channel != f.firstChannel
+}
+
+// checkOtherChannels refuses a notice with unusable content, unless another channel has reached somebody.
+func (f *fanOut) checkOtherChannels() error {
+	failures := f.payloads.failures
+	if len(failures) == 0 || f.manyChannels {
+		return nil
+	}
+
+	for _, failed := range failures {
+		if f.firstChannel != "" && !covers(failed.channel, f.firstChannel) {
+			return nil
+		}
+	}
+
+	// A repeat tries only the users whom the first call did not reach, and must succeed as that did.
+	for _, user := range f.knownUsers {
+		if user.replayed {
+			return nil
+		}
+	}
+
+	return failures[0].cause
 }
 
 // errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
@@ -206,7 +263,7 @@ func (f *fanOut) storePlanned(ctx context.Context) error {
 		return err
 	}
 
-	if f.refusedContacts > 0 {
+	if slices.ContainsFunc(f.toNotify, func(user *addressee) bool { return user.refused != nil }) {
 		return f.recordRefusals(ctx)
 	}
 	return nil
@@ -233,6 +290,7 @@ func (f *fanOut) writeRecordsAndJobs(ctx context.Context) error {
 	for _, user := range f.toNotify {
 		if user.item != nil {
 			items++
+			f.noteReached(Inbox)
 		}
 	}
 	if err := f.checkInboxCap(ctx, items); err != nil {
@@ -254,12 +312,8 @@ func (f *fanOut) recordRefusals(ctx context.Context) error {
 		rows.add(f.client.tenant, user.ref.String(), f.notice.Key)
 		user.jobs = nil
 		for channel := range user.channels {
-			refused := len(coveredChannels(channel, user.refused))
-			contacts := len(user.contactsOn(channel))
-
-			// A channel counts as skipped only if all of its contacts were refused.
-			if refused == max(contacts, 1) {
-				user.channels[channel] = skipInvalid
+			if why := user.refusalOn(channel); why != notSkipped {
+				user.channels[channel] = why
 			}
 		}
 	}
@@ -690,7 +744,7 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 
 	for i, g := range gaps {
 		if i < maxGaps {
-			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
+			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason+g.detail, ".")))
 		}
 
 		f.client.log.WarnContext(ctx, "notice.incomplete",

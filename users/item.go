@@ -5,39 +5,41 @@ package users
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
 	"sort"
 
-	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// inboxItem returns the content of a user's inbox item.
+// inboxItem returns the content of a user's inbox item. It is nil if the template fails only for this user.
 func (p *payloadBuilder) inboxItem(u *User) ([]byte, error) {
 	shape, err := p.shapeFor(u, &contact{channel: Inbox}, nil)
 	if err != nil {
 		return nil, err
 	}
-	if p.templates == nil {
-		return storedItem("Extra[INBOX]", shape.extra)
+	if p.templates != nil {
+		return p.renderItem(u)
 	}
 
-	item, err := p.renderItem(u)
-	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
-		return nil, invalid(invalidErr.Field, invalidErr.Rule+"; an inbox item cannot show a content reference")
+	// Without a template, all users get the same item.
+	if failed := p.failureOn(Inbox); failed != nil {
+		return nil, failed
 	}
-	return item, err
+
+	item, err := storedItem("Extra[INBOX]", shape.extra)
+	if err != nil {
+		return nil, p.unusable(Inbox, err)
+	}
+	return item, nil
 }
 
 // inboxExtra returns the entry of Notice.Extra for the inbox, shortened once for all users.
 func (p *payloadBuilder) inboxExtra() []byte {
 	if given := p.notice.Extra[Inbox]; p.fittedExtra == nil && given != nil {
-		p.fittedExtra = p.shortenItem(bytes.TrimSpace(given))
+		p.fittedExtra, p.extraTooLarge = p.shortenItem(bytes.TrimSpace(given))
 	}
 	return p.fittedExtra
 }
@@ -47,24 +49,26 @@ func (p *payloadBuilder) fitRendered(item []byte) []byte {
 	if extra := p.inboxExtra(); strictjson.Member(extra, "body") == nil && strictjson.Member(extra, "title") == nil {
 		return item
 	}
-	return p.shortenItem(item)
+
+	fitted, _ := p.shortenItem(item) // storedItem refuses it if it is too large
+	return fitted
 }
 
 // shortenItem shortens the longer of an inbox item's body and title, and then the other if necessary. It leaves the item as it is if
 // that is not enough, or if it is malformed.
-func (p *payloadBuilder) shortenItem(item []byte) []byte {
+func (p *payloadBuilder) shortenItem(item []byte) (fitted []byte, tooLarge bool) {
 	// A short item fits even if every byte must be escaped, so it need not be parsed.
 	const maxEscapeBytes = len(`\u0000`)
 	if len(item) <= size.InboxBytes/maxEscapeBytes {
-		return item
+		return item, false
 	}
 
 	var parts itemParts
 	if err := json.Unmarshal(item, &parts); err != nil {
-		return item
+		return item, false
 	}
 	if parts.fits() {
-		return item
+		return item, false
 	}
 
 	texts := []*string{&parts.Body, &parts.Title}
@@ -75,11 +79,11 @@ func (p *payloadBuilder) shortenItem(item []byte) []byte {
 	for _, text := range texts {
 		if parts.shorten(text) {
 			p.warn(Inbox, fmt.Sprintf("the item was shortened, because it must be at most %d bytes", size.InboxBytes))
-			return parts.encode()
+			return parts.encode(), false
 		}
 	}
 
-	return item
+	return item, true
 }
 
 // itemParts are the only members that are stored, so that the inbox shows what was checked.

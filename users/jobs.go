@@ -124,9 +124,12 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 
 	// A result can add jobs to the list: those of further devices, or a replacement for a refused contact.
 	for len(waiting) > 0 {
-		batch, err := f.nextBatch(waiting)
+		batch, err := f.nextBatch(&waiting)
 		if err != nil {
 			return err
+		}
+		if len(batch) == 0 {
+			break
 		}
 
 		results, err := queue.ScheduleManyTx(ctx, f.unit, batch)
@@ -166,14 +169,20 @@ func (f *fanOut) contentSharer(ctx context.Context) func(text string) (string, e
 	}
 }
 
-// nextBatch returns the requests for as many of the first jobs as fit into one batch.
-func (f *fanOut) nextBatch(jobs []plannedJob) ([]notifyq.Notification, error) {
-	count := min(len(jobs), notifyq.MaxBatch)
-	batch := make([]notifyq.Notification, 0, count)
+// nextBatch returns the requests for as many of the first jobs as fit into one batch. It replaces the jobs whose content is unusable.
+func (f *fanOut) nextBatch(jobs *[]plannedJob) ([]notifyq.Notification, error) {
+	batch := make([]notifyq.Notification, 0, min(len(*jobs), notifyq.MaxBatch))
 	size := 0
 
-	for i := range count {
-		request, err := f.buildNotification(&jobs[i])
+	for len(batch) < min(len(*jobs), notifyq.MaxBatch) {
+		i := len(batch)
+		job := &(*jobs)[i]
+
+		request, err := f.buildNotification(job)
+		if failed, ok := errors.AsType[*contentError](err); ok {
+			*jobs = slices.Replace(*jobs, i, i+1, f.skipContent(*job, failed)...)
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -247,8 +256,8 @@ func (f *fanOut) buildNotification(job *plannedJob) (notifyq.Notification, error
 	return request, nil
 }
 
-// handleScheduled records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:
-// one user's address must not keep a notice from everybody else.
+// handleScheduled records a job's result, and returns the jobs to store next. If only a contact or a channel's content was refused,
+// the others take its place: one address or one message must not keep a notice from everybody else.
 func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (next []plannedJob, err error) {
 	if result.Err == nil {
 		return f.noteStoredJob(job, result), nil
@@ -273,24 +282,56 @@ func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (nex
 
 	// The built-in validator names the subscription in the field. An application's validator may only mention it in its text.
 	badSubscription := refused.device && strings.Contains(field+invalidErr.Rule, "subscription")
-	if field != "Recipient" && !badSubscription {
-		return nil, invalid(field, invalidErr.Rule+" (channel "+string(refused.channel)+")")
+	if field == "Recipient" || badSubscription {
+		f.refusedContacts++
+
+		// The warning omits the validator's rule, which may quote the contact.
+		f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
+		return f.skipContact(job, refused, skipInvalid), nil
 	}
 
-	f.refusedContacts++
-	job.user.refused = append(job.user.refused, refused.channel)
+	// A reference may have expired. The caller can then store the content again, and repeat the whole notice.
+	cause := invalid(field, invalidErr.Rule+" (channel "+string(refused.channel)+")")
+	inPayload := field == "Payload" || strings.HasPrefix(field, "Payload.")
+	if !inPayload || f.payloads.hasReference(refused.channel) {
+		return nil, cause
+	}
 
-	// The warning omits the validator's rule, which may quote the contact.
-	f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
+	f.payloads.noteFailure(&contentError{channel: refused.channel, cause: cause})
+	f.payloads.addGap(channelGap{
+		channel: refused.channel,
+		reason:  "messages that the channel's validator refused were skipped",
+		detail:  ": " + field + " " + invalidErr.Rule,
+	})
+	return f.skipContact(job, refused, skipNoContent), nil
+}
+
+// skipContent returns the jobs that replace one whose own payload or whose fallback's could not be built.
+func (f *fanOut) skipContent(job plannedJob, failed *contentError) []plannedJob {
+	if job.window > 0 { // as in handleScheduled
+		job.window = 0
+		return []plannedJob{job}
+	}
+
+	f.payloads.skip(failed)
+	if covers(failed.channel, job.contact.channel) {
+		return f.skipContact(job, job.contact, skipNoContent)
+	}
+	return f.skipContact(job, job.fallbacks[0], skipNoContent)
+}
+
+// skipContact records that a job's contact or its first fallback gets nothing, and returns the jobs for the remaining contacts.
+func (f *fanOut) skipContact(job plannedJob, skipped *contact, why skipReason) []plannedJob {
+	job.user.refused = append(job.user.refused, refusedContact{channel: skipped.channel, why: why})
 
 	switch {
 	case job.fallbacks == nil:
-		return nil, nil
-	case inFallback:
-		return jobsFor(job.user, job.via, job.contacts, job.fallbacks[1:]), nil
+		return nil
+	case skipped != job.contact:
+		return jobsFor(job.user, job.via, job.contacts, job.fallbacks[1:])
 	}
 
-	return jobsFor(job.user, job.via, job.contacts[1:], job.fallbacks), nil
+	return jobsFor(job.user, job.via, job.contacts[1:], job.fallbacks)
 }
 
 // noteStoredJob records a new job. If that has a fallback, it returns the jobs for the other devices on both channels.
@@ -306,6 +347,7 @@ func (f *fanOut) noteStoredJob(job plannedJob, result *notifyq.Scheduled) (other
 	}
 
 	job.user.reached = true
+	f.noteReached(job.contact.channel)
 	f.jobIDs = append(f.jobIDs, result.ID)
 
 	if job.set != nil {

@@ -2,6 +2,7 @@ package users
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -207,21 +208,22 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 		return f.whyOff(user, Inbox), nil
 	}
 
+	item, err := f.payloads.inboxItem(&user.User)
+	if unusable, ok := errors.AsType[*contentError](err); ok {
+		f.payloads.skip(unusable)
+		return skipNoContent, nil
+	}
+	if err != nil || item == nil {
+		return skipNoContent, err
+	}
+
 	if scheduled {
 		user.noticeID = noticeID(user.sendAt)
 		user.createdAt = user.sendAt
 		user.dueAt = latestTime(user.dueAt, user.sendAt)
 	}
 
-	item, err := f.payloads.inboxItem(&user.User)
-	if err != nil {
-		return skipNoContent, err
-	}
-
 	user.item = item
-	user.reached = item != nil
-	if !user.reached {
-		return skipNoContent, nil
-	}
+	user.reached = true
 	return notSkipped, nil
 }

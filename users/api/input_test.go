@@ -206,3 +206,21 @@ func TestTimingIsSetAndItsMistakesAreNamed(t *testing.T) {
 	require.Contains(t, listed, "When somebody names you")
 	require.JSONEq(t, listed, s.ok(acme, "PATCH /users/"+ann+"/preferences", listed))
 }
+
+func TestALargeInboxItemDoesNotRefuseTheMail(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := serve(t)
+	notice := `{"idempotencyKey": "k", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"},
+		"extra": {"INBOX": {"data": {"diff": "` + strings.Repeat("x", 17_000) + `"}}}`
+	refusal := s.refused(acme, "POST /notices", notice+`, "channels": ["INBOX"]}`, http.StatusBadRequest, "invalid_request")
+	require.Equal(t, "extra.INBOX", refusal.Errors[0].Field)
+
+	result := parse[struct {
+		Jobs    []string
+		Warning string
+	}](t, s.ok(acme, "POST /notices", notice+`}`))
+	require.Len(t, result.Jobs, 1)
+	require.Regexp(t, `^INBOX: .* within 16384 bytes`, result.Warning)
+	require.JSONEq(t, `{"jobs": [], "replayed": ["`+ann+`"], "unreached": []}`, s.ok(acme, "POST /notices", notice+`}`))
+}
