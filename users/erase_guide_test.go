@@ -25,8 +25,11 @@ func finishDeletion(ctx context.Context, app *users.App, id string) (done bool, 
 
 	// A user gets a key once, so only the first call stores the mail.
 	result, err := app.Users.Notify(ctx, users.Notice{Key: name, Category: name, To: []string{id}})
-	if err != nil || len(result.Jobs) > 0 {
+	if err != nil {
 		return false, err
+	}
+	if len(result.Jobs) > 0 { // a read replica may not list them yet
+		return false, nil
 	}
 
 	page, err := app.Queue.List(ctx, notifyq.ListParams{User: id, Category: name})

@@ -213,8 +213,11 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 		f.payloads.skip(unusable)
 		return skipNoContent, nil
 	}
-	if err != nil || item == nil {
+	if err != nil {
 		return skipNoContent, err
+	}
+	if item == nil {
+		return skipNoContent, nil
 	}
 
 	if scheduled {
