@@ -361,7 +361,7 @@ type AuditEntry struct {
 	Endpoint string
 	Topic    string
 	KeyName  string // of an API key
-	User     string // whose data was revealed or exported; empty once they are erased
+	User     string // whose data was revealed, exported or retracted; empty once they are erased
 }
 
 // AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.

@@ -159,7 +159,7 @@ const (
 	ReasonErased       = "erased"        // CANCELLED: by EraseRecipient
 
 	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace, or by the parts of a split digest
-	ReasonRetracted       = "retracted"        // CANCELLED: by Retract of package users
+	ReasonRetracted       = "retracted"        // CANCELLED: by Retract or RetractForUser of package users
 	ReasonGroupCancelled  = "group_cancelled"  // CANCELLED: by Group.Cancel
 	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight
 	ReasonFallbackStarted = "fallback_started" // CANCELLED: the job was still pending at its fallback's deadline

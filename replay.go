@@ -34,7 +34,7 @@ const (
 	// TopicTenantPurged is written when a purge starts.
 	TopicTenantPurged = "tenant.purged"
 	// TopicNoticeWithdrawn is written when notices are retracted, or a group's scheduled inbox items are removed. One event has up
-	// to 500 notices.
+	// to 500 notices. A retraction for one user has the topic "notice.withdrawn_for_user" instead.
 	TopicNoticeWithdrawn = "notice.withdrawn"
 	// TopicContactChanged is written when a device is added or removed, or an existing user gains or loses an address. Registering
 	// an unchanged device has no event.
@@ -113,6 +113,7 @@ type Replayed struct {
 //   - An opt-out without a [TopicSuppressionAdded] event is stored as a hash. Removals by time are not replayed. A
 //     removed suppression leaves no record, so a later call that has only the older opt-out applies it again.
 //   - A retraction removes its inbox items, cancels its jobs and blocks its keys. A notice that was stored later stays.
+//     A retraction for one user changes nothing for other users.
 //   - The scheduled inbox items of a cancelled or replaced group are removed again.
 //   - A device or address is removed if its latest event says so, or gives the device to another user. A later
 //     registration stays.

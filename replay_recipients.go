@@ -54,6 +54,31 @@ func (names hashedNames) userID(tenant, hash string) string {
 	return ""
 }
 
+// userOf returns the ID of the stored user whom an event changes, or ErrNotFound. It returns "" if that user is gone for good.
+func (names hashedNames) userOf(event *journal.Event, erasedProfiles map[string]bool) (string, error) {
+	if id := names.userID(event.Tenant, event.ProfileHash); id != "" {
+		return id, nil
+	}
+	if erasedProfiles[event.ProfileHash] {
+		return "", nil
+	}
+
+	// The application may have stored a lost user again.
+	if id := names.userID(event.Tenant, event.UserHash); id != "" {
+		return id, nil
+	}
+	return "", ErrNotFound
+}
+
+// erasedProfiles returns the hashes of the stored users whom the events erase.
+func (r *replay) erasedProfiles() map[string]bool {
+	erased := map[string]bool{}
+	for _, event := range r.eventsOfType(journal.RecipientErased) {
+		erased[event.ProfileHash] = true
+	}
+	return erased
+}
+
 // erasedName returns the first of an erasure's names that is in data from before it, or "". Newer data is from a person who has returned.
 func (names hashedNames) erasedName(event *journal.Event, hashes ...string) string {
 	for _, hash := range hashes {
@@ -95,27 +120,19 @@ func (r *replay) applyPreferences(ctx context.Context) error {
 		latest[preferenceKeyOf(event)] = event
 	}
 
-	erased := map[string]bool{}
-	for _, event := range r.eventsOfType(journal.RecipientErased) {
-		erased[event.ProfileHash] = true
-	}
-
+	erased := r.erasedProfiles()
 	return r.applyEach(ctx, &r.Preferences, events, func(ctx context.Context, _ *Client, event *journal.Event) (bool, error) {
 		// Only the last event of each setting is applied.
 		if latest[preferenceKeyOf(event)] != event {
 			return false, nil
 		}
 
-		id := names.userID(event.Tenant, event.ProfileHash)
-		if id == "" {
-			if erased[event.ProfileHash] {
-				return false, nil
-			}
-			id = names.userID(event.Tenant, event.UserHash) // the application may have stored a lost user again
+		id, err := names.userOf(event, erased)
+		if err != nil {
+			return false, err
 		}
-
 		if id == "" {
-			return false, ErrNotFound
+			return false, nil
 		}
 		if r.users == nil {
 			return false, errNoUsers
@@ -267,7 +284,7 @@ func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, ent
 }
 
 func (r *replay) applyWithdrawals(ctx context.Context) error {
-	events := r.eventsOfType(journal.NoticeWithdrawn)
+	events := r.eventsOfType(journal.NoticeWithdrawn, journal.WithdrawnForUser)
 	if len(events) == 0 {
 		return nil
 	}
@@ -292,6 +309,12 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 		return err
 	}
 
+	names, err := r.findNames(ctx, r.eventsOfType(journal.WithdrawnForUser), false)
+	if err != nil {
+		return err
+	}
+
+	erased := r.erasedProfiles()
 	return r.applyEach(ctx, &r.Withdrawals, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
 		w, ok := r.secret.ReadWithdrawal(event)
 		if !ok {
@@ -308,8 +331,18 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 		if r.users == nil {
 			return false, errNoUsers
 		}
+		if event.Type == journal.NoticeWithdrawn {
+			return r.users.ReplayWithdrawal(ctx, event, w, keys)
+		}
 
-		return r.users.ReplayWithdrawal(ctx, event, w, keys)
+		id, err := names.userOf(event, erased)
+		if err != nil {
+			return false, err
+		}
+		if id == "" {
+			return false, nil
+		}
+		return r.users.ReplayUserWithdrawal(ctx, id, event, w, keys)
 	})
 }
 

@@ -44,6 +44,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"set_category":                {text: "Category set"},
 	"delete_category":             {text: "Category deleted"},
 	"retract":                     {text: "Notices retracted", counts: "notice"},
+	"retract_for_user":            {text: "Notices retracted for a user", counts: "notice"},
 	"set_policy":                  {text: "Policy set"},
 	"delete_policy":               {text: "Policy deleted"},
 	"set_limits":                  {text: "Limits changed"},

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
@@ -475,6 +476,7 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicPreferenceChanged, "A stored user's preference changed", aboutRestore, restore)
 	add(notifyq.TopicRecipientErased, "An address or a user was erased", aboutRestore, restore)
 	add(notifyq.TopicNoticeWithdrawn, "Notices were retracted, or their scheduled inbox items were removed", aboutRestore, restore)
+	add(journal.WithdrawnForUser, "Notices were retracted for one user", aboutRestore, restore)
 	add(notifyq.TopicTimingChanged, "A stored user's frequency or quiet hours changed", aboutRestore, restore)
 	add(notifyq.TopicContactChanged, "A stored user's device or address was added or removed", aboutRestore, restore)
 

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -114,6 +115,8 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	require.NoError(t, people.ForTenant("acme").AddDevice(ctx, "ann", users.Device{Channel: notifyq.ChannelPush, Token: "phone"}))
 	_, err = people.ForTenant("acme").Retract(ctx, users.Retraction{Key: "comment"})
 	require.NoError(t, err)
+	_, err = people.ForTenant("acme").RetractForUser(ctx, "ann", users.Retraction{Key: "reply"}, notifyq.Operation{})
+	require.NoError(t, err)
 	_, err = people.ForTenant("acme").Erase(ctx, "ann", notifyq.Operation{})
 	require.NoError(t, err)
 	_, err = client.PurgeTenant(ctx, "gone", notifyq.Operation{})
@@ -126,6 +129,7 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	s := serve(t, nil)
 	document := s.serves.OpenAPI()
 	topics := inSources(t, `\bTopic[A-Z]\w* += "([a-z_.]+)"`, "../*.go")
+	topics = append(topics, journal.WithdrawnForUser)
 	require.ElementsMatch(t, topics, slices.Collect(maps.Keys(document.Webhooks)))
 
 	operator, tenant := &inbox{bodies: map[string][]string{}}, &inbox{bodies: map[string][]string{}}
@@ -133,7 +137,7 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	shared := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return topic == notifyq.TopicWebhookTest })
 	private := []string{
 		notifyq.TopicSuppressionChanged, notifyq.TopicPreferenceChanged, notifyq.TopicRecipientErased, notifyq.TopicTenantPurged,
-		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged, notifyq.TopicTimingChanged,
+		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged, notifyq.TopicTimingChanged, journal.WithdrawnForUser,
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
 	defer func() { require.ElementsMatch(t, topics, slices.Collect(maps.Keys(tenant.await(t, topics...)))) }()

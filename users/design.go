@@ -35,6 +35,9 @@ package users
 //     for other users. Notify reads that row under a shared lock, which Retract takes exclusively. A digest drops
 //     retracted items even in a retry. A vendor that refuses the changed content has already accepted the earlier
 //     attempt, so no message is lost.
+//   - A retraction for one user clears only that user's rows, and blocks the key with a row under the user's ref. Digests and
+//     fallbacks never span users, so it needs nothing else. It has its own method, route and topic, because an empty field, or
+//     one that an older release ignores, would mean everybody.
 //   - Each key and group has its own lock, which is an uncommitted row under an exclusion constraint
 //     (migrate/functions/notices.sql). An advisory lock for each name would fill the server's lock table, and names that
 //     share one would deadlock. A committed row cannot be the lock, because the transaction that first inserts it would

@@ -43,6 +43,7 @@ type fanOut struct {
 	chosen     map[uuid.UUID]choices // by ref
 	knownUsers map[string]*addressee
 	toNotify   []*addressee // those who have not had the notice, in the order of their IDs
+	blocked    []string     // the users for whom its key was retracted before they had it; they are not in knownUsers
 	keyReused  bool         // somebody had a different notice with the key
 	replaces   bool         // it is the first call of a notice with Replace
 	outdated   bool         // a newer notice has replaced it
@@ -334,7 +335,8 @@ select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL 
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
        u.secret, n.fingerprint, n.sensitive_hash, ` + contactsSQL + `,
        ` + chosenSQL + `,
-       exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0)
+       exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
+       exists (select from @user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
                exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
@@ -374,7 +376,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	f.chosen = map[uuid.UUID]choices{}
 
 	var row addressee
-	var purging bool
+	var purging, hasTombstone bool
 	var definition string
 	var contacts, preferences []string
 	var secret, earlier, hash []byte
@@ -399,6 +401,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 		&contacts,
 		&preferences,
 		&row.hasPastAddresses,
+		&hasTombstone,
 	}
 
 	tombstones := f.notice.tombstones()
@@ -409,6 +412,12 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	err := f.client.query(ctx, f.unit, audienceSQL, args, targets, func() error {
 		// If no user is known, the only row has just the category and the tenant's state.
 		if row.ID == "" {
+			return nil
+		}
+
+		// Counting this user as a repeat would keep a notice with Replace from replacing anything for the others.
+		if hasTombstone && earlier == nil {
+			f.blocked = append(f.blocked, row.ID)
 			return nil
 		}
 
@@ -714,6 +723,8 @@ func (f *fanOut) result(ctx context.Context) Result {
 
 		user := f.knownUsers[id]
 		switch {
+		case slices.Contains(f.blocked, id):
+			result.Unreached = append(result.Unreached, id)
 		case user == nil:
 			result.Unreached = append(result.Unreached, id)
 			unknown++
@@ -722,6 +733,10 @@ func (f *fanOut) result(ctx context.Context) Result {
 		case !user.reached:
 			result.Unreached = append(result.Unreached, id)
 		}
+	}
+
+	if len(f.blocked) > 0 {
+		core.WarningsOf(ctx).Add(fmt.Sprintf("The notice was retracted for %d of its users, who did not get it.", len(f.blocked)))
 	}
 
 	f.reportGaps(ctx)

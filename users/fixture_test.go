@@ -30,7 +30,10 @@ func TestMain(m *testing.M) {
 			"TestStreamsUseTheirOwnContextsUnderRowLevelSecurity",
 			"TestRelatedNoticesWaitInABulkTransaction",
 		},
-		"a node takes its snapshot when the transaction first reaches it": {"TestRetractAndNotifyTakeTurns"},
+		"a node takes its snapshot when the transaction first reaches it": {
+			"TestRetractAndNotifyTakeTurns",
+			"TestRetractForUserAndNotifyTakeTurns",
+		},
 	})
 	dbtest.ExtendTimeouts()
 	dbtest.Main(m)

@@ -12,7 +12,8 @@ import (
 )
 
 // Notify takes shared locks on its key and group, and Retract takes an exclusive one, so each sees what the other has stored.
-// Each name has its own lock; see lock_notices in migrate/functions.
+// Each name has its own lock; see lock_notices in migrate/functions. RetractForUser takes the same lock as Retract, because a lock
+// for each user would slow every notice down.
 const (
 	sharedLockSQL = `@lock_notices($1::text[], false)::text`
 
@@ -70,8 +71,8 @@ func (c *Client) probe(ctx context.Context, q store.Querier, sql string, args ..
 
 // checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
 // Only another connection can see them.
-func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL, name string) error {
-	seen, err := c.queryIDs(ctx, q, noticesSQL, c.tenant, name)
+func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL string, args ...any) error {
+	seen, err := c.queryIDs(ctx, q, noticesSQL, args...)
 	if err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL,
 		visible[id] = true
 	}
 
-	committed, err := c.committedIDs(ctx, noticesSQL, c.tenant, name)
+	committed, err := c.committedIDs(ctx, noticesSQL, args...)
 	if err != nil {
 		return err
 	}

@@ -97,10 +97,11 @@ type Result struct {
 	Replayed []string
 
 	// Unreached lists the users who got neither a job nor an inbox item: they are unknown, have no contact or have opted out,
-	// or a newer notice has replaced this one. A repeat tries them again.
+	// or the notice was retracted or replaced. A repeat tries them again.
 	Unreached []string
 
-	// Retracted means that the call stored nothing, because of [Client.Retract].
+	// Retracted means that the call stored nothing, because of [Client.Retract]. [Client.RetractForUser] does not set it, because
+	// the notice's other users still get it.
 	Retracted bool
 
 	// Warning says which channels will fail or were left out, such as a push message that is too long. It also names probable

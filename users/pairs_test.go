@@ -94,6 +94,10 @@ func (s *site) notifyIn(group, key string, replace bool) error {
 	return errorOf(s.Notify(s.ctx, n))
 }
 
+func (s *site) retractForAnn(r Retraction) error {
+	return errorOf(s.RetractForUser(s.ctx, "ann", r, byTest))
+}
+
 func mailIn(group, key string, replace bool) notifyq.Notification {
 	return notifyq.Notification{
 		IdempotencyKey: key,
@@ -126,6 +130,9 @@ func writesOfUsers() []joinedWrite {
 		{"Retract new key", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Key: "new"})) }},
 		{"Retract old key", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Key: "due"})) }},
 		{"Retract group", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Group: "thread"})) }},
+		{"RetractForUser new key", func(c *caller) error { return c.retractForAnn(Retraction{Key: "new"}) }},
+		{"RetractForUser old key", func(c *caller) error { return c.retractForAnn(Retraction{Key: "due"}) }},
+		{"RetractForUser group", func(c *caller) error { return c.retractForAnn(Retraction{Group: "thread"}) }},
 		{"Inbox", func(c *caller) error { return errorOf(c.Inbox(c.ctx, "ann", InboxParams{})) }},
 		{"Mark shown item", func(c *caller) error { return errorOf(c.Mark(c.ctx, "ann", Read, Selection{Key: "shown"})) }},
 		{"Mark due item", func(c *caller) error { return errorOf(c.Mark(c.ctx, "ann", Read, Selection{Key: "due"})) }},
@@ -316,6 +323,10 @@ func TestSystemTheSameTwoCallsNeverDeadlock(t *testing.T) {
 		"Notify one key, then Retract group",
 		"Notify own key, then Retract group",
 		"Notify replacing, then Retract group",
+		"Notify one key, then RetractForUser new key",
+		"Notify one key, then RetractForUser group",
+		"Notify own key, then RetractForUser group",
+		"Notify replacing, then RetractForUser group",
 	}
 	// Their first calls differ, and must not wait for each other; see TestDifferentChoicesAndItemsOfAUserDoNotWait.
 	overwritesTheOthersChoice := []string{
@@ -410,7 +421,7 @@ func TestSystemANoticeWaitsOnlyForItsKeyOrGroup(t *testing.T) {
 		require.NoError(t, w.call(open), w.name)
 
 		open.requireNoWait("a login code after "+w.name, func() error { return errorOf(other.Notify(s.ctx, code)) })
-		if w.name != "Retract group" {
+		if w.name != "Retract group" && w.name != "RetractForUser group" {
 			open.requireNoWait("a notice after "+w.name, func() error { return other.notifyIn("thread", "another", false) })
 		}
 		require.NoError(t, other.endAfter(open.endAfter(nil)))

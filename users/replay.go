@@ -206,12 +206,13 @@ const (
 	olderNoticeSQL = `coalesce(n.stored_at < $4::timestamptz, n.scheduled_content is not null or n.created_at < $4::timestamptz)`
 
 	// $3 is the event's DueFrom, or empty for a retraction.
-	replayWithdrawalSQL = `
+	replayedNoticesSQL = `
 with found as materialized (
     select n.tenant, n.ref, n.key, n.due_at, ` + olderNoticeSQL + ` and ` + groupHashSQL + ` as named,
            case when $3::text = '' then n.retracted_at is null
                 else n.created_at >= nullif($3::text, '')::timestamptz and coalesce(n.content, n.scheduled_content) is not null end as remains,
-           case when $3::text = '' then $4::timestamptz end as at, ` + groupHashSQL + ` as in_group` + ofKeySQL + ` for update
+           case when $3::text = '' then $4::timestamptz end as at, ` + groupHashSQL + ` as in_group`
+	clearReplayedSQL = ` for update
 ), cleared as (
     update @user_notices n set content = null, scheduled_content = null, retracted_at = f.at
       from (select * from found where found.named and found.remains offset 0) f
@@ -221,9 +222,28 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
        greatest(max(due_at) filter (where named), $4::timestamptz)
   from found`
 
+	replayWithdrawalSQL = replayedNoticesSQL + ofKeySQL + clearReplayedSQL
 	olderJobsOfKeySQL   = jobsOfKeySQL + ` and j.created_at < $4::timestamptz and ` + groupHashSQL
+
+	// $6 is the user's ID.
+	replayUserWithdrawalSQL = replayedNoticesSQL + ` from @user_notices n
+     where n.tenant = $1 and n.ref = (select u.ref from @users u where u.tenant = $1 and u.id = $6::text) and n.key = $2::text` + clearReplayedSQL
+	olderJobsOfUserKeySQL = olderJobsOfKeySQL + ` and j.user_id = $6::text`
+
 	addNewTombstonesSQL = addTombstonesSQL + ` returning true`
 )
+
+// A withdrawalReplay applies one event, either for everybody or for one user.
+type withdrawalReplay struct {
+	store.Withdrawal
+	event *journal.Event
+	keys  map[uuid.UUID]string // the known keys, by their hashes
+
+	clear        string
+	jobs         string
+	moreArgs     []any // of both statements
+	addTombstone tombstoneAdder
+}
 
 // ReplayWithdrawal implements core.Restorer.
 func (d directory) ReplayWithdrawal(
@@ -233,63 +253,103 @@ func (d directory) ReplayWithdrawal(
 	keys map[uuid.UUID]string,
 ) (changed bool, err error) {
 	c := d.forReplay(event.Tenant, event.At)
-	var group, dueFrom string
-	if event.GroupHash != "" {
-		group = hex.EncodeToString(w.Scope[:])
-	}
-	if !event.DueFrom.IsZero() {
-		dueFrom = event.DueFrom.Format(time.RFC3339Nano)
-	}
-
-	err = c.atomically(ctx, "replay", func(q store.Querier) error {
-		changed = false
-		var tombstones columns
-		for _, ref := range w.Refs {
-			var cleared, reused bool
-			due := pgtype.Timestamptz{Time: event.At}
-
-			key := keys[ref]
-			if key != "" {
-				args := []any{c.tenant, key, dueFrom, event.At, group}
-				if err := c.queryRow(ctx, q, replayWithdrawalSQL, args...).Scan(&cleared, &reused, &due); err != nil {
-					return err
-				}
-				changed = changed || cleared
-			}
-
-			if dueFrom != "" { // only a retraction cancels jobs and leaves a tombstone
-				continue
-			}
-
-			if key != "" {
-				cancelled, err := c.cancelOlderJobs(ctx, q, key, event.At, group)
-				if err != nil {
-					return err
-				}
-				changed = changed || cancelled
-			}
-
-			if !reused && time.Since(due.Time) < c.cfg.Retention {
-				addHashedTombstone(&tombstones, ref, w.Scope, due.Time)
-			}
-		}
-
-		if tombstones == nil {
-			return nil
-		}
-
-		return c.queryRow(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant)...).Scan(&changed)
+	err = c.atomically(ctx, "replay", func(q store.Querier) (err error) {
+		changed, err = c.replayWithdrawal(ctx, q, &withdrawalReplay{
+			Withdrawal:   w,
+			event:        event,
+			keys:         keys,
+			clear:        replayWithdrawalSQL,
+			jobs:         olderJobsOfKeySQL,
+			addTombstone: tombstonesIn(w.Scope),
+		})
+		return err
 	})
-	if err != nil {
+	return changed, err
+}
+
+// ReplayUserWithdrawal implements core.Restorer.
+func (d directory) ReplayUserWithdrawal(
+	ctx context.Context,
+	id string,
+	event *journal.Event,
+	w store.Withdrawal,
+	keys map[uuid.UUID]string,
+) (changed bool, err error) {
+	c := d.forReplay(event.Tenant, event.At)
+	err = c.atomically(ctx, "replay", func(q store.Querier) error {
+		ref, err := c.lockUser(ctx, q, id)
+		if err != nil {
+			return err
+		}
+
+		changed, err = c.replayWithdrawal(ctx, q, &withdrawalReplay{
+			Withdrawal:   w,
+			event:        event,
+			keys:         keys,
+			clear:        replayUserWithdrawalSQL,
+			jobs:         olderJobsOfUserKeySQL,
+			moreArgs:     []any{id},
+			addTombstone: tombstonesOfUser(ref),
+		})
+		return err
+	})
+	return changed, err
+}
+
+func (c *Client) replayWithdrawal(ctx context.Context, q store.Querier, r *withdrawalReplay) (changed bool, err error) {
+	var group, dueFrom string
+	if r.event.GroupHash != "" {
+		group = hex.EncodeToString(r.Scope[:])
+	}
+	if !r.event.DueFrom.IsZero() {
+		dueFrom = r.event.DueFrom.Format(time.RFC3339Nano)
+	}
+
+	var tombstones columns
+	for _, hash := range r.Refs {
+		var cleared, reused bool
+		due := pgtype.Timestamptz{Time: r.event.At}
+
+		key := r.keys[hash]
+		if key != "" {
+			args := append([]any{c.tenant, key, dueFrom, r.event.At, group}, r.moreArgs...)
+			if err := c.queryRow(ctx, q, r.clear, args...).Scan(&cleared, &reused, &due); err != nil {
+				return false, err
+			}
+			changed = changed || cleared
+		}
+
+		if dueFrom != "" { // only a retraction cancels jobs and leaves a tombstone
+			continue
+		}
+
+		if key != "" {
+			args := append([]any{c.tenant, key, wire.NoticeInfix, r.event.At, group}, r.moreArgs...)
+			cancelled, err := c.cancelOlderJobs(ctx, q, r.jobs, args)
+			if err != nil {
+				return false, err
+			}
+			changed = changed || cancelled
+		}
+
+		if !reused && time.Since(due.Time) < c.cfg.Retention {
+			r.addTombstone(&tombstones, hash, due.Time)
+		}
+	}
+
+	if tombstones == nil {
+		return changed, nil
+	}
+
+	if err := c.queryRow(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant)...).Scan(&changed); err != nil {
 		return false, err
 	}
-
 	return changed, nil
 }
 
-func (c *Client) cancelOlderJobs(ctx context.Context, q store.Querier, key string, at time.Time, group string) (changed bool, err error) {
+func (c *Client) cancelOlderJobs(ctx context.Context, q store.Querier, jobsSQL string, args []any) (changed bool, err error) {
 	var done Retracted
-	jobs, err := c.cancelJobs(ctx, q, &done, olderJobsOfKeySQL, c.tenant, key, wire.NoticeInfix, at, group)
+	jobs, err := c.cancelJobs(ctx, q, &done, jobsSQL, args...)
 	if err != nil {
 		return false, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -477,6 +478,63 @@ func TestReplayKeepsRetractedNoticesGone(t *testing.T) {
 
 	_, elsewhere := newRestorable(t)
 	require.Equal(t, counts{Failed: 4}, replayTwice(t, elsewhere, events).Withdrawals, "another key")
+}
+
+func TestReplayRetractsForOnlyTheSameUser(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, rival, root := newRestorableInbox(t)
+	a.worker.RequestEvents = false
+	rival.put(person("ann", "rival@x.test"))
+	rival.notify(news("by-key", "ann"))
+	a.notify(news("by-key", "ann", "bob"))
+	a.notify(groupNews("by-group", "project", time.Hour, "ann", "bob"))
+	restore := a.backUp()
+
+	a.put(person("lost", "lost@x.test"))
+	a.notify(groupNews("after-backup", "project", 0, "ann"))
+	for _, r := range []users.Retraction{{Key: "by-key"}, {Group: "project"}, {Key: "never-sent"}} {
+		a.retractFor("ann", r)
+	}
+	a.retractFor("lost", users.Retraction{Key: "by-key"})
+	events := a.received()
+	require.NotRegexp(t, `by-|project|never|ann|lost|"notice.withdrawn"`, events)
+
+	restore()
+	a.notify(groupNews("newer", "project", 0, "ann"))
+	require.Equal(t, counts{Applied: 3, Unmatched: 1}, replayTwice(t, root, events).Withdrawals)
+	require.Equal(t, []string{"by-group", "by-key", "by-key", "newer"}, a.keysWithItems())
+	for _, n := range []users.Notice{news("never-sent", "ann", "bob"), groupNews("after-backup", "project", 0, "ann", "bob")} {
+		require.Equal(t, []string{"ann"}, a.notify(n).Unreached, n.Key)
+	}
+
+	a.put(person("lost", "lost@x.test"))
+	require.Equal(t, counts{Applied: 1, Unchanged: 3}, replayTwice(t, root, events).Withdrawals)
+	require.Empty(t, a.notify(news("by-key", "lost")).Jobs)
+	require.ElementsMatch(t, []string{
+		"ann@x.test [newer]", "rival@x.test [by-key]",
+		"bob@x.test [by-key]", "bob@x.test [by-group]", "bob@x.test [never-sent]", "bob@x.test [after-backup]",
+	}, a.run(2*time.Hour))
+
+	withoutUser := strings.ReplaceAll(events, "profileHash", "otherHash")
+	_, err := root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(withoutUser), Operation: op})
+	requireInvalid(t, "Events", err)
+}
+
+// The index of topics lists only the restore events of 0.8.0 by name.
+func TestAUsersRetractionIsOneOfNotifyqsOwnEvents(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, _ := newRestorableInbox(t)
+	a.retractFor("ann", users.Retraction{Key: "comment"})
+
+	by := store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}
+	events, err := core.InterfaceOf(a.queue).Store().ClaimEvents(t.Context(), a.pool, by, store.Cursor{}, 10, 1<<20)
+	require.NoError(t, err)
+	require.Len(t, events, 1)
+	require.Equal(t, topics.Topic{Name: "notice.withdrawn_for_user", Own: true}, events[0].Source())
+	require.Contains(t, topics.OwnNames(), events[0].Topic)
+	require.NotContains(t, string(events[0].Body), "channel")
 }
 
 func TestReplayKeepsCancelledItemsGone(t *testing.T) {

@@ -14,9 +14,10 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
-// Retraction selects the notices for [Client.Retract]. Exactly one field must be set.
+// Retraction selects the notices for [Client.Retract] or [Client.RetractForUser]. Exactly one field must be set.
 type Retraction struct {
 	// Key selects the notice with this Notice.Key.
 	Key string
@@ -36,10 +37,7 @@ func (r Retraction) check() error {
 	}
 }
 
-// name returns the field that is set.
-func (r Retraction) name() string { return cmp.Or(r.Group, r.Key) }
-
-// Retracted is the result of [Client.Retract].
+// Retracted is the result of [Client.Retract] and [Client.RetractForUser].
 type Retracted struct {
 	// Notices counts each notice once for each of its users, even if it was already retracted.
 	Notices int `json:"notices"`
@@ -70,13 +68,47 @@ type Retracted struct {
 // The call is one transaction, and leaves the payloads of jobs until their retention ends. At REPEATABLE READ and above, it and
 // [Client.Notify] cause a serialization failure if their snapshot has missed the other call. Retract needs a second connection
 // for that check, and briefly opens one if the pool has none to spare.
-func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err error) {
+func (c *Client) Retract(ctx context.Context, r Retraction) (Retracted, error) {
 	if err := r.check(); err != nil {
 		return Retracted{}, err
 	}
 
-	err = c.write(ctx, "retract", func(q store.Querier) (err error) {
-		done, err = c.retract(ctx, q, r)
+	return c.writeRetraction(ctx, "retract", func(q store.Querier) (Retracted, error) {
+		return c.retract(ctx, q, r)
+	})
+}
+
+// RetractForUser is like [Client.Retract], but takes the notices back from only one user, such as one who has lost access to a
+// project. Other users keep their items and jobs, even at the same address. It returns [notifyq.ErrNotFound] for an unknown user.
+// If it has taken a notice back, it records op in the audit log.
+//
+// Within Config.Retention, [Client.Notify] then leaves the user out of notices with those keys, and serves their other users as
+// usual. That applies to Key even if its notice has not arrived yet. A group still accepts the notices that the user has not had.
+// Erasing the user also unblocks the keys.
+//
+// Until its transaction ends, a call of Notify with the key or group waits, even for other users. Jobs that the application has
+// scheduled with Notification.User belong to no notice, and are not cancelled.
+func (c *Client) RetractForUser(ctx context.Context, id string, r Retraction, op notifyq.Operation) (Retracted, error) {
+	err := cmp.Or(
+		c.checkID("ID", id),
+		r.check(),
+		checkText("Actor", op.Actor, maxOperationBytes),
+		checkText("Reason", op.Reason, maxOperationBytes),
+	)
+	if err != nil {
+		return Retracted{}, err
+	}
+
+	return c.writeRetraction(ctx, "retract for user", func(q store.Querier) (Retracted, error) {
+		return c.retractForUser(ctx, q, id, r, op)
+	})
+}
+
+// writeRetraction runs retract atomically, and logs its warning.
+func (c *Client) writeRetraction(ctx context.Context, action string, retract func(store.Querier) (Retracted, error)) (Retracted, error) {
+	var done Retracted
+	err := c.write(ctx, action, func(q store.Querier) (err error) {
+		done, err = retract(q)
 		return err
 	})
 	if err != nil {
@@ -85,7 +117,7 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err
 
 	c.inboxCaps.endRefusal(c.tenant)
 	if done.Warning != "" {
-		c.log.WarnContext(ctx, "operation.warning", "action", "retract", "warning", done.Warning)
+		c.log.WarnContext(ctx, "operation.warning", "action", action, "warning", done.Warning)
 	}
 	return done, nil
 }
@@ -123,7 +155,7 @@ with found as materialized (` + noticeColumnsSQL + ofGroupSQL + ` for update
 	// $3 is wire.NoticeInfix. What follows it in a job's key is ASCII, and does not contain it again.
 	jobsOfKeySQL = `
 select j.id, j.fallback_for is not null
-  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.created_at from @notifications j
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.user_id, j.created_at from @notifications j
          where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
          order by j.idempotency_key offset 0) j
  where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0`
@@ -137,7 +169,8 @@ with found as materialized (
     select u.tenant, u.ref, substring(j.idempotency_key from '^(.*)' || $3::text) as key
       from (select j.user_id, j.idempotency_key` + groupJobsSQL + ` offset 0) j
      cross join lateral (select u.tenant, u.ref from @users u where u.tenant = $1 and u.id = j.user_id offset 0) u
-)
+)` + setGroupSQL
+	setGroupSQL = `
 update @user_notices n set group_name = $2::text from found f
  where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null`
 	ungroupedSQL = `
@@ -165,21 +198,128 @@ select f.ref, f.key
 	awaitItemSQL = `select true from @user_notices n where n.tenant = $1 and n.ref = $2::uuid and n.key = $3 for key share`
 )
 
+// These statements find one user's share of the same rows. $3 is the user's ID, and $4 is wire.NoticeInfix.
+const (
+	ofUserSQL      = ` from @user_notices n where n.tenant = $1 and n.ref = (select u.ref from @users u where u.tenant = $1 and u.id = $3::text)`
+	ofUserKeySQL   = ofUserSQL + ` and n.key = $2::text`
+	ofUserGroupSQL = ofUserSQL + ` and n.group_name = any(array[$2::text]) and n.group_name <> '' order by n.group_name`
+
+	retractUserKeySQL = `
+with found as materialized (` + noticeColumnsSQL + ofUserKeySQL + ` for update
+), cleared as (` + clearNoticesSQL + `
+)` + countFoundSQL
+
+	retractUserGroupSQL = `
+with found as materialized (` + noticeColumnsSQL + ofUserGroupSQL + ` for update
+), cleared as (` + clearNoticesSQL + `
+)` + countFoundSQL
+
+	noticesOfUserKeySQL   = `select n.id` + ofUserKeySQL
+	noticesOfUserGroupSQL = `select n.id` + ofUserGroupSQL
+
+	lockedItemOfUserKeySQL = `
+select f.ref, f.key
+  from (` + changingItemsSQL + ofUserKeySQL + ` offset 0) f` + firstLockedSQL
+
+	lockedItemOfUserGroupSQL = `
+select f.ref, f.key
+  from (` + changingItemsSQL + ofUserGroupSQL + ` offset 0) f` + firstLockedSQL
+
+	// These read the user's jobs, because a key or a group can have millions.
+	userJobsSQL = `
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name from @notifications j
+         where j.user_id = any(array[$3::text]) and j.tenant = $1 order by j.user_id offset 0) j`
+	userGroupJobsSQL = userJobsSQL + `
+ where j.group_name = $2::text and strpos(j.idempotency_key, $4::text) > 0`
+
+	jobsOfUserGroupSQL = `select j.id, j.fallback_for is not null` + userGroupJobsSQL
+	jobsOfUserKeySQL   = `select j.id, j.fallback_for is not null` + userJobsSQL + `
+ where starts_with(j.idempotency_key, $2::text || $4::text) and strpos(substr(j.idempotency_key, length($2::text || $4::text)), $4::text) = 0`
+
+	restoreUserGroupSQL = `
+with found as materialized (
+    select u.tenant, u.ref, j.key
+      from (select substring(j.idempotency_key from '^(.*)' || $4::text) as key` + userGroupJobsSQL + `) j
+     cross join (select u.tenant, u.ref from @users u where u.tenant = $1 and u.id = $3::text offset 0) u
+)` + setGroupSQL
+
+	// num_nulls keeps the planner from user_notices_ungrouped, which has the items of all users.
+	userUngroupedSQL = `
+select true from @user_notices n where n.ref = $1::uuid and n.content is not null and num_nulls(n.group_name) = 1 limit 1`
+)
+
+// A retractionTarget has the statements that find a retraction's rows, either for everybody or for one user.
+type retractionTarget struct {
+	Retraction
+	args []any
+
+	lockedItem string
+	notices    string
+	clear      string
+
+	// These take jobArgs.
+	jobs         string
+	restoreGroup string // empty for a key
+}
+
+func (t *retractionTarget) jobArgs() []any { return append(slices.Clone(t.args), wire.NoticeInfix) }
+
+func (c *Client) targetEverybody(r Retraction) *retractionTarget {
+	if r.Group == "" {
+		return &retractionTarget{
+			Retraction: r,
+			args:       []any{c.tenant, r.Key},
+			lockedItem: lockedItemOfKeySQL,
+			notices:    noticesOfKeySQL,
+			clear:      retractKeySQL,
+			jobs:       jobsOfKeySQL,
+		}
+	}
+
+	return &retractionTarget{
+		Retraction:   r,
+		args:         []any{c.tenant, r.Group},
+		lockedItem:   lockedItemOfGroupSQL,
+		notices:      noticesOfGroupSQL,
+		clear:        retractGroupSQL,
+		jobs:         jobsOfGroupSQL,
+		restoreGroup: restoreGroupSQL,
+	}
+}
+
+func (c *Client) targetUser(id string, r Retraction) *retractionTarget {
+	if r.Group == "" {
+		return &retractionTarget{
+			Retraction: r,
+			args:       []any{c.tenant, r.Key, id},
+			lockedItem: lockedItemOfUserKeySQL,
+			notices:    noticesOfUserKeySQL,
+			clear:      retractUserKeySQL,
+			jobs:       jobsOfUserKeySQL,
+		}
+	}
+
+	return &retractionTarget{
+		Retraction:   r,
+		args:         []any{c.tenant, r.Group, id},
+		lockedItem:   lockedItemOfUserGroupSQL,
+		notices:      noticesOfUserGroupSQL,
+		clear:        retractUserGroupSQL,
+		jobs:         jobsOfUserGroupSQL,
+		restoreGroup: restoreUserGroupSQL,
+	}
+}
+
 // awaitReader waits for an open transaction that has shown or expired one of the items; see probe. It holds none of the other
 // items meanwhile.
-func (c *Client) awaitReader(ctx context.Context, q store.Querier, retraction Retraction) error {
+func (c *Client) awaitReader(ctx context.Context, q store.Querier, target *retractionTarget) error {
 	if !c.inCallerTx() {
 		return nil
 	}
 
-	sql := lockedItemOfKeySQL
-	if retraction.Group != "" {
-		sql = lockedItemOfGroupSQL
-	}
-
 	var ref uuid.UUID
 	var key string
-	if err := c.probe(ctx, q, sql, c.tenant, retraction.name()).Scan(&ref, &key); err != nil {
+	if err := c.probe(ctx, q, target.lockedItem, target.args...).Scan(&ref, &key); err != nil {
 		return err
 	}
 	if ref == uuid.Nil {
@@ -189,22 +329,19 @@ func (c *Client) awaitReader(ctx context.Context, q store.Querier, retraction Re
 }
 
 func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retraction) (Retracted, error) {
-	now, err := c.lockForRetraction(ctx, q, retraction)
+	target := c.targetEverybody(retraction)
+	now, err := c.lockForRetraction(ctx, q, target)
 	if err != nil {
 		return Retracted{}, err
 	}
 
 	var done Retracted
-	keys, changed, err := c.clearNotices(ctx, q, &done, retraction, now)
+	keys, changed, err := c.clearNotices(ctx, q, &done, target, now, tombstonesIn(store.TombstoneScope(retraction.Group)))
 	if err != nil {
 		return Retracted{}, err
 	}
 
-	jobsSQL := jobsOfKeySQL
-	if retraction.Group != "" {
-		jobsSQL = jobsOfGroupSQL
-	}
-	if _, err := c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, retraction.name(), wire.NoticeInfix); err != nil {
+	if _, err := c.cancelJobs(ctx, q, &done, target.jobs, target.jobArgs()...); err != nil {
 		return Retracted{}, err
 	}
 
@@ -226,17 +363,94 @@ func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retrac
 		}
 	}
 
-	done.Warning = retractWarning(retraction, done.Notices, ungrouped)
+	switch {
+	case done.Notices == 0 && retraction.Key != "":
+		done.Warning = "No user of this tenant has a notice with this key. If the notice arrives later, it will reach nobody."
+	case done.Notices == 0:
+		done.Warning = "No user of this tenant has a notice in this group."
+	}
+
+	if ungrouped {
+		done.warnOfUngrouped()
+	}
 	return done, nil
 }
 
+func (c *Client) retractForUser(
+	ctx context.Context,
+	q store.Querier,
+	id string,
+	retraction Retraction,
+	op notifyq.Operation,
+) (Retracted, error) {
+	target := c.targetUser(id, retraction)
+	now, err := c.lockForRetraction(ctx, q, target)
+	if err != nil {
+		return Retracted{}, err
+	}
+
+	ref, err := c.lockUser(ctx, q, id)
+	if err != nil {
+		return Retracted{}, err
+	}
+
+	var done Retracted
+	keys, changed, err := c.clearNotices(ctx, q, &done, target, now, tombstonesOfUser(ref))
+	if err != nil {
+		return Retracted{}, err
+	}
+
+	if _, err := c.cancelJobs(ctx, q, &done, target.jobs, target.jobArgs()...); err != nil {
+		return Retracted{}, err
+	}
+
+	err = c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+		base := c.restoreEvent(secret, journal.WithdrawnForUser, id, ref.String())
+		return secret.WithdrawalEvents(base, retraction.Group, keys)
+	})
+	if err != nil {
+		return Retracted{}, err
+	}
+
+	if changed > 0 {
+		group := store.GroupKey{Tenant: c.tenant, Name: retraction.Group}
+		if err := c.store.AuditUserRetraction(ctx, q, group, ref, changed, store.By(op)); err != nil {
+			return Retracted{}, err
+		}
+	}
+
+	var ungrouped bool
+	if retraction.Group != "" {
+		if err := c.queryRow(ctx, q, userUngroupedSQL, ref).Scan(&ungrouped); err != nil {
+			return Retracted{}, err
+		}
+	}
+
+	switch {
+	case done.Notices == 0 && retraction.Key != "":
+		done.Warning = "The user has no notice with this key. If the notice arrives later, it will not reach this user."
+	case done.Notices == 0:
+		done.Warning = "The user has no notice in this group."
+	}
+
+	if ungrouped {
+		done.warnOfUngrouped()
+	}
+	return done, nil
+}
+
+func (r *Retracted) warnOfUngrouped() {
+	r.Warning = cmp.Or(r.Warning, "Some items may remain.") +
+		" Inbox items from before version 0.5.0 have no group, and cannot be found unless they still have a job. Retract them by key."
+}
+
 // lockForRetraction locks the key or group, and makes sure that q sees all of its notices. It returns the database's time.
-func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, retraction Retraction) (time.Time, error) {
-	if err := c.awaitReader(ctx, q, retraction); err != nil {
+func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, target *retractionTarget) (time.Time, error) {
+	if err := c.awaitReader(ctx, q, target); err != nil {
 		return time.Time{}, err
 	}
 
-	now, oldSnapshot, err := c.lockExclusively(ctx, q, retraction)
+	now, oldSnapshot, err := c.lockExclusively(ctx, q, target.Retraction)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -244,11 +458,7 @@ func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, retract
 		return now, nil
 	}
 
-	noticesSQL := noticesOfKeySQL
-	if retraction.Group != "" {
-		noticesSQL = noticesOfGroupSQL
-	}
-	if err := c.checkSnapshot(ctx, q, noticesSQL, retraction.name()); err != nil {
+	if err := c.checkSnapshot(ctx, q, target.notices, target.args...); err != nil {
 		return time.Time{}, err
 	}
 
@@ -261,13 +471,12 @@ func (c *Client) clearNotices(
 	ctx context.Context,
 	q store.Querier,
 	done *Retracted,
-	retraction Retraction,
+	target *retractionTarget,
 	now time.Time,
+	addTombstone tombstoneAdder,
 ) (keys []string, changed int, err error) {
-	clearSQL := retractKeySQL
-	if retraction.Group != "" {
-		clearSQL = retractGroupSQL
-		if err := c.exec(ctx, q, restoreGroupSQL, c.tenant, retraction.Group, wire.NoticeInfix); err != nil {
+	if target.Group != "" {
+		if err := c.exec(ctx, q, target.restoreGroup, target.jobArgs()...); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -278,11 +487,11 @@ func (c *Client) clearNotices(
 	targets := []any{&key, &notices, &items, &cleared, &due}
 
 	var tombstones columns
-	err = c.query(ctx, q, clearSQL, []any{c.tenant, retraction.name()}, targets, func() error {
+	err = c.query(ctx, q, target.clear, target.args, targets, func() error {
 		done.Notices += notices
 		done.Items += items
 		changed += cleared
-		addTombstone(&tombstones, key, retraction.Group, due.Time)
+		addTombstone(&tombstones, store.TombstoneRef(key), due.Time)
 		keys = append(keys, key)
 		return nil
 	})
@@ -290,9 +499,9 @@ func (c *Client) clearNotices(
 		return nil, 0, err
 	}
 
-	if done.Notices == 0 && retraction.Key != "" { // the notice may still arrive
-		addTombstone(&tombstones, retraction.Key, "", now)
-		keys = append(keys, retraction.Key)
+	if done.Notices == 0 && target.Key != "" { // the notice may still arrive
+		addTombstone(&tombstones, store.TombstoneRef(target.Key), now)
+		keys = append(keys, target.Key)
 	}
 
 	if tombstones != nil {
@@ -302,22 +511,6 @@ func (c *Client) clearNotices(
 	}
 
 	return keys, changed, nil
-}
-
-func retractWarning(r Retraction, notices int, ungrouped bool) string {
-	var text string
-	switch {
-	case notices == 0 && r.Key != "":
-		text = "No user of this tenant has a notice with this key. If the notice arrives later, it will reach nobody."
-	case notices == 0:
-		text = "No user of this tenant has a notice in this group."
-	}
-
-	if ungrouped {
-		text = cmp.Or(text, "Some items may remain.") +
-			" Inbox items from before version 0.5.0 have no group, and cannot be found unless they still have a job. Retract them by key."
-	}
-	return text
 }
 
 const (
@@ -399,26 +592,45 @@ func (c *Client) queryIDs(ctx context.Context, q store.Querier, sql string, args
 
 // A tombstone says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes
 // for its ref and key. It lasts as long as the notice's other rows.
+//
+// A tombstone for one user has that user's ref instead, so erasure deletes it. Its key is a line feed, which no notice's key has,
+// and the hash. It cannot have the notice's own key: a replay may know only the hash, and 0.8.0 would refuse the whole notice.
 const addTombstonesSQL = `
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
 select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
   from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
 on conflict (tenant, ref, key) do nothing`
 
-func addTombstone(tombstones *columns, key, group string, due time.Time) {
-	addHashedTombstone(tombstones, store.TombstoneRef(key), store.TombstoneScope(group), due)
+// addSharedTombstone blocks a key for everybody. hash is its store.TombstoneRef, and scope is a store.TombstoneScope.
+func addSharedTombstone(tombstones *columns, hash, scope uuid.UUID, due time.Time) {
+	tombstones.add(hash.String(), hex.EncodeToString(scope[:]), due.UTC().Format(time.RFC3339Nano))
 }
 
-func addHashedTombstone(tombstones *columns, ref, scope uuid.UUID, due time.Time) {
-	tombstones.add(ref.String(), hex.EncodeToString(scope[:]), due.UTC().Format(time.RFC3339Nano))
+// addUserTombstone blocks a key for one user, in all groups. audienceSQL reads it.
+func addUserTombstone(tombstones *columns, hash, ref uuid.UUID, due time.Time) {
+	tombstones.add(ref.String(), "\n"+hash.String(), due.UTC().Format(time.RFC3339Nano))
 }
 
-// tombstones returns the tombstones that would retract the notice. They have the same ref.
+// A tombstoneAdder adds one retraction's tombstone for the key with a hash.
+type tombstoneAdder func(tombstones *columns, hash uuid.UUID, due time.Time)
+
+func tombstonesIn(scope uuid.UUID) tombstoneAdder {
+	return func(tombstones *columns, hash uuid.UUID, due time.Time) {
+		addSharedTombstone(tombstones, hash, scope, due)
+	}
+}
+
+func tombstonesOfUser(ref uuid.UUID) tombstoneAdder {
+	return func(tombstones *columns, hash uuid.UUID, due time.Time) { addUserTombstone(tombstones, hash, ref, due) }
+}
+
+// tombstones returns the tombstones that would retract the notice for everybody. They have the same ref.
 func (n *Notice) tombstones() columns {
 	var tombstones columns
-	addTombstone(&tombstones, n.Key, "", time.Time{})
+	hash := store.TombstoneRef(n.Key)
+	addSharedTombstone(&tombstones, hash, store.TombstoneScope(""), time.Time{})
 	if n.Group != "" {
-		addTombstone(&tombstones, n.Key, n.Group, time.Time{})
+		addSharedTombstone(&tombstones, hash, store.TombstoneScope(n.Group), time.Time{})
 	}
 	return tombstones
 }
@@ -431,8 +643,14 @@ const (
 
 // probeTombstones causes a serialization failure if the snapshot has missed a tombstone, by inserting it.
 func (f *fanOut) probeTombstones() {
+	tombstones := f.notice.tombstones()
+	hash := store.TombstoneRef(f.notice.Key)
+	for _, user := range f.toNotify {
+		addUserTombstone(&tombstones, hash, user.ref, time.Time{})
+	}
+
 	f.unit.Defer(probeSavepointSQL, nil, nil)
-	f.unit.Defer(f.client.qualify(addTombstonesSQL), f.notice.tombstones().args(f.client.tenant), nil)
+	f.unit.Defer(f.client.qualify(addTombstonesSQL), tombstones.args(f.client.tenant), nil)
 	f.unit.Defer(undoProbeSavepointSQL, nil, nil)
 	f.unit.Defer(releaseProbeSavepointSQL, nil, nil)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/fstest"
@@ -56,6 +57,68 @@ func TestSystemAnUnsentDigestOmitsRetractedItems(t *testing.T) {
 	require.Equal(t, notifyq.ReasonRetracted, a.job(a.provider.Deliveries()[0].Key).Reason)
 }
 
+func (a *app) retractFor(id string, r users.Retraction) users.Retracted {
+	a.t.Helper()
+	done, err := a.RetractForUser(a.t.Context(), id, r, op)
+	require.NoError(a.t, err)
+	return done
+}
+
+func TestSystemOnlyOneUsersDigestOmitsItemsAtASharedAddress(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", "team@example.com"), person("ben", "team@example.com"))
+	a.answer(email, func() error { return notifyq.RetryAfter(errors.New("busy"), 10*time.Minute) })
+	for _, key := range []string{"a", "b", "c"} {
+		a.notify(grouped(key, key, "ann", "ben"))
+	}
+
+	const all = "team@example.com [a][b][c]"
+	require.Equal(t, 1, a.retractFor("ann", users.Retraction{Key: "a"}).Cancelled)
+	require.Equal(t, []string{all, "team@example.com [b][c]"}, a.run(2*time.Minute))
+	a.retractFor("ann", users.Retraction{Group: "b"})
+	require.Equal(t, []string{all, "team@example.com [c]"}, a.run(time.Hour))
+	a.retractFor("ann", users.Retraction{Key: "c"})
+	require.Equal(t, []string{all}, a.run(time.Hour))
+}
+
+func TestSystemARetractionForOneUserKeepsSharedContent(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	ids := names("u", 10)
+	for _, id := range ids {
+		a.put(person(id, id+"@example.com"))
+	}
+	n := grouped("project", "plan", ids...)
+	n.Data, _ = json.Marshal(map[string]any{"text": "hi", "list": names("article ", 3000)})
+	a.notify(n)
+	require.Equal(t, 1, a.count("contents"))
+
+	a.retractFor("u0", users.Retraction{Group: "project"})
+	a.retractFor("u0", users.Retraction{Key: "late"})
+	notices := a.profile("u0").Notices
+	require.Len(t, notices, 1)
+	require.NotZero(t, notices[0].RetractedAt)
+	for _, outcome := range notices[0].Outcomes {
+		require.Contains(t, outcome.Text, "retracted")
+	}
+	require.Zero(t, a.profile("u1").Notices[0].RetractedAt)
+
+	var export strings.Builder
+	require.NoError(t, a.Export(t.Context(), "u0", &export, ticket))
+	require.Equal(t, 1, strings.Count(export.String(), `"retractedAt"`))
+
+	_, err := a.Erase(t.Context(), "u0", op)
+	require.NoError(t, err)
+	require.Equal(t, 9, a.count("user_notices"), "no tombstone remains")
+
+	calls := a.run(0)
+	require.Len(t, calls, 9)
+	require.Equal(t, "u1@example.com [hi]", calls[0])
+}
+
 func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
@@ -67,6 +130,10 @@ func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
 		},
 		"retract group": func(name string) (int, error) {
 			done, err := a.Retract(ctx, users.Retraction{Group: name})
+			return done.InFlight, err
+		},
+		"retract for user": func(name string) (int, error) {
+			done, err := a.RetractForUser(ctx, name, users.Retraction{Group: name}, op)
 			return done.InFlight, err
 		},
 		"cancel group": func(name string) (int, error) {

@@ -167,6 +167,163 @@ func TestRetractAndNotifyTakeTurns(t *testing.T) {
 	require.Equal(t, []string{"f"}, titles(s.page(InboxParams{})))
 }
 
+func (s *site) takeBackFrom(id string, r Retraction) Retracted {
+	s.t.Helper()
+	done, err := s.RetractForUser(s.ctx, id, r, byTest)
+	require.NoError(s.t, err)
+	return done
+}
+
+func (s *site) titlesOf(id string) []string {
+	s.t.Helper()
+	page, err := s.Inbox(s.ctx, id, InboxParams{})
+	require.NoError(s.t, err)
+	return titles(page)
+}
+
+func TestRetractForUserLeavesOtherUsersAlone(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email, Fallback: sms})
+	s.move("ben", annsEmail)
+	rival := s.all.ForTenant("rival")
+	require.NoError(t, rival.Put(s.ctx, User{ID: "ann"}))
+	require.NoError(t, errorOf(rival.Notify(s.ctx, inGroup("project", "archived", "ann"))))
+
+	job := s.send(inGroup("project", "archived", "ann")).Jobs[0]
+	s.send(inGroup("project", "archived", "ben"))
+	s.mark(Archived, "archived")
+	s.send(inGroup("project", "shown", "ann", "ben"))
+	later := inGroup("project", "scheduled", "ann", "ben")
+	later.SendAt = time.Now().Add(time.Hour)
+	s.send(later)
+	require.NoError(t, s.queue.Group("project").Pause(s.ctx, byTest))
+	s.send(inGroup("project", "paused", "ann", "ben"))
+	s.send(inGroup("other", "unrelated", "ann"))
+
+	project := Retraction{Group: "project"}
+	tx := s.begin()
+	require.NoError(t, errorOf(s.In(tx).RetractForUser(s.ctx, "ann", project, byTest)))
+	require.NoError(t, tx.Rollback(s.ctx))
+	require.Equal(t, Retracted{Notices: 4, Items: 4, Cancelled: 4}, s.takeBackFrom("ann", project))
+	require.Equal(t, Retracted{Notices: 4}, s.takeBackFrom("ann", project))
+	require.Equal(t, notifyq.ReasonRetracted, s.job(job).Reason)
+	require.Equal(t, notifyq.StatusCancelled, s.job(s.job(job).FallbackID).Status)
+
+	require.NoError(t, s.queue.Group("project").Resume(s.ctx, byTest))
+	require.Len(t, s.work(2*time.Hour), 5, "four for ben, and one for ann")
+	require.Equal(t, []string{"unrelated"}, s.titlesOf("ann"))
+	require.Equal(t, 1, s.page(InboxParams{}).Unread)
+	require.Empty(t, s.page(InboxParams{Archived: true}).Items)
+	require.Len(t, s.titlesOf("ben"), 4)
+	page, err := rival.Inbox(s.ctx, "ann", InboxParams{})
+	require.NoError(t, err)
+	require.Len(t, page.Items, 1)
+
+	s.move("cy", "cy@example.com")
+	repeat := s.send(inGroup("project", "shown", "ann", "cy"))
+	require.Equal(t, []string{"ann"}, repeat.Replayed)
+	require.False(t, repeat.Retracted)
+	require.Equal(t, []string{"shown"}, s.titlesOf("cy"))
+	s.send(inGroup("project", "new", "ann"))
+	require.Equal(t, []string{"new", "unrelated"}, s.titlesOf("ann"))
+}
+
+func TestRetractForUserNeverMeansEverybody(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
+	s.tell("a", "a/notice:b")
+
+	requireRefused(t, "ID", errorOf(s.RetractForUser(s.ctx, "", Retraction{Key: "a"}, byTest)))
+	for _, r := range []Retraction{{}, {Key: "a", Group: "g"}, {Key: "a\n"}} {
+		requireRefused(t, "Key", s.retractForAnn(r))
+	}
+	require.ErrorIs(t, errorOf(s.RetractForUser(s.ctx, "nobody", Retraction{Key: "a"}, byTest)), notifyq.ErrNotFound)
+	require.Contains(t, s.takeBackFrom("ann", Retraction{Group: "typo"}).Warning, "no notice in this group")
+	require.Contains(t, s.logs.String(), `"action":"retract for user"`)
+
+	require.Equal(t, Retracted{Notices: 1, Items: 1, Cancelled: 1}, s.takeBackFrom("ann", Retraction{Key: "a"}))
+	require.Equal(t, []string{"a/notice:b"}, s.titlesOf("ann"))
+	require.Len(t, s.work(0), 1)
+}
+
+func TestALateNoticeSkipsOnlyTheUserItWasRetractedFor(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
+	s.move("ben", "ben@example.com")
+	old := s.send(inGroup("g", "old", "ben")).Jobs[0]
+	require.Contains(t, s.takeBackFrom("ann", Retraction{Key: "late"}).Warning, "no notice with this key")
+
+	late := inGroup("g", "late", "ann", "ben")
+	late.Replace = true
+	result := s.send(late)
+	require.Equal(t, []string{"ann"}, result.Unreached)
+	require.Len(t, result.Jobs, 1)
+	require.False(t, result.Retracted)
+	require.Contains(t, result.Warning, "retracted for 1 of its users")
+	require.NotContains(t, s.logs.String(), "notice.unreached")
+	require.Equal(t, notifyq.ReasonReplaced, s.job(old).Reason)
+	require.Empty(t, s.titlesOf("ann"))
+	require.Equal(t, []string{"late", "old"}, s.titlesOf("ben"))
+
+	require.NoError(t, errorOf(s.Erase(s.ctx, "ann", byTest)))
+	s.move("ann", annsEmail)
+	require.Empty(t, s.send(late).Unreached, "a new user with the same ID")
+}
+
+func TestRetractForUserFindsOldItemsThroughTheirJobs(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
+	require.NoError(t, s.Put(s.ctx, User{ID: "cy"}))
+	s.send(inGroup("g", "old", "ann", "cy")) // cy has no job
+	s.asReleased()
+
+	require.Equal(t, Retracted{Notices: 1, Items: 1, Cancelled: 1}, s.takeBackFrom("ann", Retraction{Group: "g"}))
+	require.Contains(t, s.takeBackFrom("cy", Retraction{Group: "g"}).Warning, "have no group")
+}
+
+func TestRetractForUserAndNotifyTakeTurns(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newBusySite(t)
+	s.move("ben", "ben@example.com")
+	before := s.titlesOf("ann")
+	notify := func(key string) func(*site) error {
+		return func(s *site) error { return errorOf(s.Notify(s.ctx, inGroup(key, key, "ann", "ben"))) }
+	}
+	retract := func(r Retraction) func(*site) error {
+		return func(s *site) error { return s.retractForAnn(r) }
+	}
+
+	for _, calls := range [][2]func(*site) error{
+		{notify("a"), retract(Retraction{Key: "a"})},
+		{notify("b"), retract(Retraction{Group: "b"})},
+		{retract(Retraction{Key: "c"}), notify("c")},
+	} {
+		open := s.caller(0)
+		require.NoError(t, calls[0](open.site))
+		second, blocked := open.blocks(func() error { return calls[1](s) })
+		require.True(t, blocked)
+		require.NoError(t, open.tx.Commit(s.ctx))
+		require.NoError(t, <-second)
+	}
+	require.Equal(t, before, s.titlesOf("ann"))
+	require.Equal(t, []string{"c", "b", "a"}, s.titlesOf("ben"))
+
+	// A snapshot that has missed the other call fails, but only if that concerns the same user.
+	old := s.caller(0)
+	old.run(`set transaction isolation level repeatable read; select 1`)
+	s.takeBackFrom("ann", Retraction{Key: "d"})
+	s.send(inGroup("e", "e", "ann"))
+	require.Equal(t, "40001", store.Code(notify("d")(old.site)))
+	require.Equal(t, "40001", store.Code(old.retractForAnn(Retraction{Key: "e"})))
+	require.Equal(t, "40001", store.Code(old.retractForAnn(Retraction{Group: "e"})))
+	require.NoError(t, errorOf(old.Notify(s.ctx, inGroup("d", "d", "ben"))))
+	require.NoError(t, errorOf(old.RetractForUser(s.ctx, "ben", Retraction{Group: "e"}, byTest)))
+}
+
 func TestItemsAreSelectedByKeyGroupAndCategory(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
@@ -268,4 +425,7 @@ func TestTheStreamReportsARetractedItemThatWasRead(t *testing.T) {
 		s.takeBack(Retraction{Key: key})
 		require.Equal(t, first, stream.line("data: "))
 	}
+
+	s.takeBackFrom("ann", Retraction{Key: "newest"})
+	require.Contains(t, stream.line("data: "), `"unread":0`)
 }

@@ -62,7 +62,10 @@ func (a *app) write(c *users.Client) {
 	_, err = c.Notify(ctx, later)
 	require.NoError(t, err)
 	for _, r := range []users.Retraction{{Group: awkward}, {Key: later.Key}} {
-		done, err := c.Retract(ctx, r)
+		done, err := c.RetractForUser(ctx, awkward, r, op)
+		require.NoError(t, err)
+		require.Equal(t, 1, done.Notices)
+		done, err = c.Retract(ctx, r)
 		require.NoError(t, err)
 		require.Equal(t, 1, done.Notices)
 	}

@@ -244,7 +244,7 @@ func (c *caller) users() {
 		notify-users {"idempotencyKey": "second", "category": "mention", "to": ["u1", "nobody"], "data": {"issue": "It"}}
 		add-suppression explain-user export-user`)
 	c.run(lists)
-	c.run("retract-notices explain-user remove-device erase-user delete-category")
+	c.run("retract-user-notices retract-notices explain-user remove-device erase-user delete-category")
 }
 
 func (c *caller) settings() {

@@ -60,6 +60,8 @@ type Restorer interface {
 	ReplayErasure(ctx context.Context, id string, e *journal.Event, by store.By) error
 	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.TombstoneRef.
 	ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
+	// ReplayUserWithdrawal is like ReplayWithdrawal, and changes only the notices of the user with the ID.
+	ReplayUserWithdrawal(ctx context.Context, id string, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
 	// ReplayRemoval removes a contact unless it was registered after at.
 	ReplayRemoval(ctx context.Context, k store.Contact, at time.Time) (bool, error)
 }

@@ -187,6 +187,16 @@ func (s *Store) AuditRetraction(ctx context.Context, tx Querier, group GroupKey,
 	return err
 }
 
+var auditUserRetractionSQL = register(`
+insert into @operations (id, what, tenant, group_name, user_ref, affected, actor, reason) overriding system value
+values ({operation_id}, 'retract_for_user', $1, nullif($2::text, ''), $3::uuid, $4::integer, $5, $6)`)
+
+// AuditUserRetraction is like AuditRetraction, for the notices of one user.
+func (s *Store) AuditUserRetraction(ctx context.Context, tx Querier, group GroupKey, ref uuid.UUID, notices int, by By) error {
+	_, err := tx.Exec(ctx, s.sql(auditUserRetractionSQL), group.Tenant, group.Name, ref.String(), notices, by.Actor, by.Reason)
+	return err
+}
+
 var auditUserSQL = register(`
 insert into @operations (id, what, tenant, user_ref, actor, reason) overriding system value values ({operation_id}, $1, $2, $3::uuid, $4, $5)`)
 

@@ -51,10 +51,12 @@ func (k *Secret) Pseudonym(kind, name string) string {
 
 var (
 	eventTimeSQL = register(`select statement_timestamp()`)
-	// The rows have no tenant or recipient, so that no purge or erasure deletes them.
+	// The rows have no tenant or recipient, so that no purge or erasure deletes them. The empty channel marks them as
+	// notifyq's own, even if isOwnEventSQL does not list their topic, and adds nothing to their bodies.
 	restoreEventsSQL = register(`
-insert into @outbox_events (id, topic, key, body)
-select id::uuid, topic, id, convert_to(body, 'UTF8') from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e`)
+insert into @outbox_events (id, topic, key, body, channel)
+select id::uuid, topic, id, convert_to(body, 'UTF8'), ''::text
+  from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e`)
 )
 
 // WriteRestoreEvents writes events to the outbox if RestoreEvents is set. It gives them their IDs and the database's time.
@@ -156,37 +158,37 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 	}
 
 	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
-		block := secret.tombstoneCipher()
-		keyed := func(hash uuid.UUID) string {
-			block.Encrypt(hash[:], hash[:])
-			return hex.EncodeToString(hash[:])
-		}
-
-		var events []journal.Event
-		for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
-			e := journal.Event{
-				Type:       journal.NoticeWithdrawn,
-				Tenant:     tenant,
-				TenantHash: secret.Pseudonym(NameTenant, tenant),
-				DueFrom:    dueFrom.UTC(),
-			}
-
-			if group != "" {
-				e.GroupHash = keyed(TombstoneScope(group))
-			}
-
-			for _, key := range some {
-				e.NoticeHashes = append(e.NoticeHashes, keyed(TombstoneRef(key)))
-			}
-
-			events = append(events, e)
-		}
-
-		return events
+		base := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, DueFrom: dueFrom.UTC()}
+		return secret.WithdrawalEvents(base, group, keys)
 	})
 }
 
-// Withdrawal is the content of an event from WriteWithdrawal.
+// WithdrawalEvents returns as many copies of base as it takes to name the keys. group is empty for a retraction by key.
+func (k *Secret) WithdrawalEvents(base journal.Event, group string, keys []string) []journal.Event {
+	block := k.tombstoneCipher()
+	keyed := func(hash uuid.UUID) string {
+		block.Encrypt(hash[:], hash[:])
+		return hex.EncodeToString(hash[:])
+	}
+
+	base.TenantHash = k.Pseudonym(NameTenant, base.Tenant)
+	if group != "" {
+		base.GroupHash = keyed(TombstoneScope(group))
+	}
+
+	var events []journal.Event
+	for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
+		e := base
+		for _, key := range some {
+			e.NoticeHashes = append(e.NoticeHashes, keyed(TombstoneRef(key)))
+		}
+		events = append(events, e)
+	}
+
+	return events
+}
+
+// Withdrawal is the content of an event from WithdrawalEvents.
 type Withdrawal struct {
 	Scope uuid.UUID
 	Refs  []uuid.UUID

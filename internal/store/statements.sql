@@ -677,6 +677,10 @@ insert into "notifyq".operations (id, what, tenant, actor, reason) overriding sy
 insert into "notifyq".operations (id, what, tenant, actor, reason) overriding system value select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1::text, nullif($2::text, ''), $3::text, $4::text
 returning 1;
 
+-- name: store.auditUserRetractionSQL
+insert into "notifyq".operations (id, what, tenant, group_name, user_ref, affected, actor, reason) overriding system value
+values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'retract_for_user', $1, nullif($2::text, ''), $3::uuid, $4::integer, $5, $6);
+
 -- name: store.auditUserSQL
 insert into "notifyq".operations (id, what, tenant, user_ref, actor, reason) overriding system value values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3::uuid, $4, $5);
 
@@ -9104,12 +9108,14 @@ update "notifyq".redrives r
  where r.ended_at is null and r.per_second > 0 and starts_with(coalesce(r.channel, $1) || '.', $1 || '.');
 
 -- name: store.restoreEventsSQL
-insert into "notifyq".outbox_events (id, topic, key, body)
-select id::uuid, topic, id, convert_to(body, 'UTF8') from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e;
+insert into "notifyq".outbox_events (id, topic, key, body, channel)
+select id::uuid, topic, id, convert_to(body, 'UTF8'), ''::text
+  from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e;
 
 -- name: store.restoreEventsSQL on Citus
-insert into "notifyq".outbox_events (id, topic, key, body)
-select id::uuid, topic, id, convert_to(body, 'UTF8') from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e
+insert into "notifyq".outbox_events (id, topic, key, body, channel)
+select id::uuid, topic, id, convert_to(body, 'UTF8'), ''::text
+  from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e
 returning 1;
 
 -- name: store.restoreFormatsSQL
@@ -10950,7 +10956,8 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
        array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
                               round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
                from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
-       exists (select from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0)
+       exists (select from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
+       exists (select from "notifyq".user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from "notifyq".tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
                exists (select from "notifyq".user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from "notifyq".user_categories c where c.name = $4::text), '') as definition,
@@ -11208,10 +11215,22 @@ select j.id, j.fallback_for is not null from "notifyq".notifications j
 
 -- name: users.jobsOfKeySQL
 select j.id, j.fallback_for is not null
-  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.created_at from "notifyq".notifications j
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.user_id, j.created_at from "notifyq".notifications j
          where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
          order by j.idempotency_key offset 0) j
  where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0;
+
+-- name: users.jobsOfUserGroupSQL
+select j.id, j.fallback_for is not null
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name from "notifyq".notifications j
+         where j.user_id = any(array[$3::text]) and j.tenant = $1 order by j.user_id offset 0) j
+ where j.group_name = $2::text and strpos(j.idempotency_key, $4::text) > 0;
+
+-- name: users.jobsOfUserKeySQL
+select j.id, j.fallback_for is not null
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name from "notifyq".notifications j
+         where j.user_id = any(array[$3::text]) and j.tenant = $1 order by j.user_id offset 0) j
+ where starts_with(j.idempotency_key, $2::text || $4::text) and strpos(substr(j.idempotency_key, length($2::text || $4::text)), $4::text) = 0;
 
 -- name: users.keepUnreadCountsSQL
 with free as materialized (select j.id from "notifyq".notifications j where j.id = any($1::text[]::uuid[]) for no key update skip locked)
@@ -11317,6 +11336,22 @@ select f.ref, f.key
                         for key share skip locked) free on true
  where f.changing and free.ref is null limit 1;
 
+-- name: users.lockedItemOfUserGroupSQL
+select f.ref, f.key
+  from (select n.tenant, n.ref, n.key,
+               n.scheduled_content is not null and n.created_at <= statement_timestamp() or n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null as changing from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.group_name = any(array[$2::text]) and n.group_name <> '' order by n.group_name offset 0) f
+  left join lateral (select n.ref from "notifyq".user_notices n where f.changing and n.tenant = f.tenant and n.ref = f.ref and n.key = f.key
+                        for key share skip locked) free on true
+ where f.changing and free.ref is null limit 1;
+
+-- name: users.lockedItemOfUserKeySQL
+select f.ref, f.key
+  from (select n.tenant, n.ref, n.key,
+               n.scheduled_content is not null and n.created_at <= statement_timestamp() or n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null as changing from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.key = $2::text offset 0) f
+  left join lateral (select n.ref from "notifyq".user_notices n where f.changing and n.tenant = f.tenant and n.ref = f.ref and n.key = f.key
+                        for key share skip locked) free on true
+ where f.changing and free.ref is null limit 1;
+
 -- name: users.markIDsSQL
 with found as materialized (
     select n.* from unnest($4::text[]::uuid[]) x (id) cross join lateral unnest($3::smallint[]) s (state)
@@ -11366,6 +11401,12 @@ select n.id from "notifyq".user_notices n where n.group_name = any(array[$2::tex
 -- name: users.noticesOfKeySQL
 select n.id from "notifyq".user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key;
 
+-- name: users.noticesOfUserGroupSQL
+select n.id from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.group_name = any(array[$2::text]) and n.group_name <> '' order by n.group_name;
+
+-- name: users.noticesOfUserKeySQL
+select n.id from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.key = $2::text;
+
 -- name: users.obsoleteNoticesSQL
 select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (job, tenant, id, key)
  cross join lateral (select u.tenant, u.ref from "notifyq".users u where u.tenant = x.tenant and u.id = x.id offset 0) u
@@ -11374,10 +11415,17 @@ select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[]
 
 -- name: users.olderJobsOfKeySQL
 select j.id, j.fallback_for is not null
-  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.created_at from "notifyq".notifications j
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.user_id, j.created_at from "notifyq".notifications j
          where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
          order by j.idempotency_key offset 0) j
  where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0 and j.created_at < $4::timestamptz and coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true);
+
+-- name: users.olderJobsOfUserKeySQL
+select j.id, j.fallback_for is not null
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.user_id, j.created_at from "notifyq".notifications j
+         where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
+         order by j.idempotency_key offset 0) j
+ where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0 and j.created_at < $4::timestamptz and coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true) and j.user_id = $6::text;
 
 -- name: users.oneUserSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id = $2;
@@ -11511,6 +11559,22 @@ select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''),
 on conflict (tenant, ref, category, channel) do update
    set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end where t.changed_at < excluded.changed_at returning true;
 
+-- name: users.replayUserWithdrawalSQL
+with found as materialized (
+    select n.tenant, n.ref, n.key, n.due_at, coalesce(n.stored_at < $4::timestamptz, n.scheduled_content is not null or n.created_at < $4::timestamptz) and coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true) as named,
+           case when $3::text = '' then n.retracted_at is null
+                else n.created_at >= nullif($3::text, '')::timestamptz and coalesce(n.content, n.scheduled_content) is not null end as remains,
+           case when $3::text = '' then $4::timestamptz end as at, coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true) as in_group from "notifyq".user_notices n
+     where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $6::text) and n.key = $2::text for update
+), cleared as (
+    update "notifyq".user_notices n set content = null, scheduled_content = null, retracted_at = f.at
+      from (select * from found where found.named and found.remains offset 0) f
+     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
+)
+select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named) and bool_or(in_group), false),
+       greatest(max(due_at) filter (where named), $4::timestamptz)
+  from found;
+
 -- name: users.replayWithdrawalSQL
 with found as materialized (
     select n.tenant, n.ref, n.key, n.due_at, coalesce(n.stored_at < $4::timestamptz, n.scheduled_content is not null or n.created_at < $4::timestamptz) and coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true) as named,
@@ -11566,6 +11630,18 @@ with found as materialized (
 update "notifyq".user_notices n set group_name = $2::text from found f
  where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null;
 
+-- name: users.restoreUserGroupSQL
+with found as materialized (
+    select u.tenant, u.ref, j.key
+      from (select substring(j.idempotency_key from '^(.*)' || $4::text) as key
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name from "notifyq".notifications j
+         where j.user_id = any(array[$3::text]) and j.tenant = $1 order by j.user_id offset 0) j
+ where j.group_name = $2::text and strpos(j.idempotency_key, $4::text) > 0) j
+     cross join (select u.tenant, u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text offset 0) u
+)
+update "notifyq".user_notices n set group_name = $2::text from found f
+ where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null;
+
 -- name: users.retractGroupSQL
 with found as materialized (
     select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item from "notifyq".user_notices n where n.group_name = any(array[$2::text]) and n.tenant = $1 and n.group_name <> '' order by n.group_name for update
@@ -11580,6 +11656,28 @@ select key, count(*), count(*) filter (where item), count(*) filter (where retra
 -- name: users.retractKeySQL
 with found as materialized (
     select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item from "notifyq".user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key for update
+), cleared as (
+    update "notifyq".user_notices n set content = null, scheduled_content = null, retracted_at = f.now
+      from (select found.*, statement_timestamp() as now from found where found.retracted_at is null offset 0) f
+     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
+)
+select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
+  from found group by key;
+
+-- name: users.retractUserGroupSQL
+with found as materialized (
+    select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.group_name = any(array[$2::text]) and n.group_name <> '' order by n.group_name for update
+), cleared as (
+    update "notifyq".user_notices n set content = null, scheduled_content = null, retracted_at = f.now
+      from (select found.*, statement_timestamp() as now from found where found.retracted_at is null offset 0) f
+     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
+)
+select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
+  from found group by key;
+
+-- name: users.retractUserKeySQL
+with found as materialized (
+    select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.key = $2::text for update
 ), cleared as (
     update "notifyq".user_notices n set content = null, scheduled_content = null, retracted_at = f.now
       from (select found.*, statement_timestamp() as now from found where found.retracted_at is null offset 0) f
@@ -11768,6 +11866,9 @@ select u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, 
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel) from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing;
+
+-- name: users.userUngroupedSQL
+select true from "notifyq".user_notices n where n.ref = $1::uuid and n.content is not null and num_nulls(n.group_name) = 1 limit 1;
 
 -- name: users.waitingForUserSQL
 with recursive 

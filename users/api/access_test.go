@@ -29,6 +29,7 @@ var routes = [][2]string{
 	{"GET /users/{user}/devices", "users"},
 	{"POST /users/{user}/devices/remove", "users"},
 	{"POST /notices", "schedule"},
+	{"POST /users/{user}/retract", "schedule"},
 	{"POST /notices/retract", "schedule"},
 	{"POST /users/{user}/tokens", "users"},
 	{"GET /users/{user}/preferences", "users"},
@@ -112,7 +113,7 @@ func TestOtherTenantsNeitherSeeNorChangeAUser(t *testing.T) {
 	before := state()
 	for _, key := range []string{"rival:schedule+users+operate", backend} { // the second acts in the default tenant
 		for _, r := range routes[5 : len(routes)-1] {
-			if _, request, body := s.example(r[0]); r[1] == "users" {
+			if _, request, body := s.example(r[0]); r[1] == "users" || r[0] == "POST /users/{user}/retract" {
 				s.refused(key, request, body, http.StatusNotFound, "not_found")
 			} else {
 				require.Contains(t, s.ok(key, request, body), `"warning":`, request)

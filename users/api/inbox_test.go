@@ -54,6 +54,31 @@ func TestItemsAreSelectedAndRetracted(t *testing.T) {
 	require.Equal(t, "idempotencyKey", s.refused(acme, "POST /notices/retract", `{}`, http.StatusBadRequest, "invalid_request").Errors[0].Field)
 }
 
+func TestNoticesAreRetractedForOneUser(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := serve(t)
+	s.ok(acme, "PUT /users/ben", "{}")
+	s.ok(acme, "POST /notices", `{"idempotencyKey": "k", "category": "mention", "group": "g", "data": {"issue": "x"}, "to": ["`+ann+`", "ben"]}`)
+
+	const group = `{"group": "g", "reason": "left"}`
+	retract := "POST /users/" + ann + "/retract"
+	require.Contains(t, s.refused(acme, "POST /users/nobody/retract", group, http.StatusNotFound, "not_found").Detail, "user")
+	require.Equal(t, "idempotencyKey", s.refused(acme, retract, `{}`, http.StatusBadRequest, "invalid_request").Errors[0].Field)
+	require.NotEqual(t, http.StatusOK, s.do(acme, "POST /users//retract", group).Code)
+	s.refused(acme, "POST /notices/retract", `{"group": "g", "user": "ben"}`, http.StatusBadRequest, "invalid_request")
+	require.Contains(t, s.ok(acme, retract, `{"group": "typo"}`), `"warning"`)
+
+	require.JSONEq(t, `{"notices": 1, "items": 1, "cancelled": 1, "inFlight": 0}`, s.ok(acme, retract, group))
+	require.Contains(t, s.ok(acme, "GET /users/"+ann+"/inbox", ""), `"items":[]`)
+	require.Contains(t, s.ok(acme, "GET /users/ben/inbox", ""), `"key":"k"`)
+
+	entries := parse[struct {
+		Items []struct{ Tenant, Group, User, Actor, Reason string }
+	}](t, s.ok("*:read+users+tenants", "GET /audit-log?action=retract_for_user", "")).Items
+	require.Equal(t, "[{acme g "+ann+" test left}]", fmt.Sprint(entries))
+}
+
 func TestARetractionOutlastsTheUsualTimeout(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

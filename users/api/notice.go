@@ -40,6 +40,17 @@ func (s server) noticeRoutes() []route.Route {
 		Body:      route.JSON[retraction](`{"idempotencyKey": "comment-17"}`),
 		Successes: route.OK[retracted]("What was retracted"),
 		Problems:  []int{http.StatusConflict},
+	}, {
+		// Below the user, the path must not be that of the route above, which a client would reach with the ID "..".
+		Op: newOperation("retract-user-notices", http.MethodPost, userPath+"/retract", "Retract notices for one user",
+			"Like POST /notices/retract, but other users keep their items and jobs. Later requests with the notices' idempotency keys "+
+				"leave out only this user. If nothing is found, the response has a warning."),
+		Scope:     auth.ScopeSchedule,
+		Serve:     s.retractForUser,
+		Slow:      true,
+		Body:      route.JSON[wire.UserRetraction](`{"idempotencyKey": "comment-17", "reason": "Left the project"}`),
+		Successes: route.OK[retracted]("What was retracted"),
+		Problems:  notFoundOrPurgingProblems,
 	}}
 }
 
@@ -101,7 +112,7 @@ type noticeResult struct {
 	_         struct{} `additionalProperties:"true"`
 	Jobs      []string `json:"jobs" nullable:"false" doc:"The IDs of the new jobs, without their fallbacks"`
 	Replayed  []string `json:"replayed" nullable:"false" doc:"The users who got the notice from an earlier request"`
-	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was replaced"`
+	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was retracted or replaced"`
 	Retracted bool     `json:"retracted,omitempty" doc:"The notice was retracted, so nothing was stored"`
 	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached, if a channel will fail or was left out, or after a probable mistake such as an unused entry of extra"`
 }
@@ -190,6 +201,21 @@ func (s server) retract(ctx context.Context, call *route.Call) (route.Reply, err
 
 	ctx = core.WithActor(ctx, call.Actor)
 	done, err := s.clientFor(call).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: retracted{Retracted: done}}, nil
+}
+
+func (s server) retractForUser(ctx context.Context, call *route.Call) (route.Reply, error) {
+	var body wire.UserRetraction
+	if err := call.Decode(&body); err != nil {
+		return route.Reply{}, err
+	}
+
+	retraction := users.Retraction{Key: body.IdempotencyKey, Group: body.Group}
+	done, err := s.clientFor(call).RetractForUser(ctx, userID(call), retraction, call.Operation(body.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}

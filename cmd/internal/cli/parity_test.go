@@ -147,6 +147,7 @@ var exceptions = [][4]string{
 	{"Schedule", "POST /notifications, POST /notifications/batch", "send", ""},
 	{"CancelTx, CancelSQLTx, CancelByKeyTx, CancelByKeySQLTx, PublishTx", "", "", ""},
 	{"CancelByKey", "POST /notifications/cancel-by-key", "cancel -key", ""},
+	{"users.Client.RetractForUser", "POST /users/{user}/retract", "users retract", ""},
 	{"Policies.Update", "PATCH /policies/{category}", "policies update", ""},
 	{"Deliverability", "GET /deliverability", "deliverability", ""}, // the console has the counts on other pages
 	{"Usage", "GET /usage", "usage", ""},

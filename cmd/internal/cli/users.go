@@ -29,22 +29,33 @@ const (
 func usersCommand() command {
 	return command{
 		name:    "users",
-		args:    "list|show|export|erase [ID|ADDRESS]",
-		summary: "list, show, export or erase stored users",
+		args:    "list|show|export|retract|erase [ID|ADDRESS]",
+		summary: "list, show, export or erase stored users, or retract one user's notices",
 		details: "A key for all tenants needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
-			"export and erase take only an ID. With a key for all tenants, they need -tenant for the user of a tenant.",
+			"export, retract and erase take only an ID. With a key for all tenants, they need -tenant for the user of a tenant.\n" +
+			"retract removes the user's inbox items with -key or -group, and cancels their jobs. Other users keep theirs.",
 		example: "notifyq users list -tenant acme",
-		access:  "the scopes read and users. export also needs reveal, and erase needs operate",
+		access:  "the scopes read and users. export also needs reveal, retract needs schedule, and erase needs operate",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			tenant := bindTenantChoice(flags)
 			reason := bindReason(flags)
 			limit := flags.Int("limit", 0, "maximum `number` of users to list (default 50), or of notices to show (default 10)")
+			key := flags.String("key", "", "retract the notice with this idempotency `key`")
+			group := flags.String("group", "", "retract the notices of this `group`")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 
 			return func(s *session, ctx context.Context, args []string) error {
+				if err := rejectEmpty(flags, "key", "group"); err != nil {
+					return err
+				}
+
 				switch {
-				case len(args) == 0 || !slices.Contains([]string{"list", "show", "export", "erase"}, args[0]):
-					return usageError("expected list, show, export or erase")
+				case len(args) == 0 || !slices.Contains([]string{"list", "show", "export", "retract", "erase"}, args[0]):
+					return usageError("expected list, show, export, retract or erase")
+				case args[0] == "retract" && (*key == "") == (*group == ""):
+					return usageError("retract needs either -key or -group")
+				case args[0] != "retract" && (*key != "" || *group != ""):
+					return usageError("-key and -group apply only to retract")
 				case *limit < 0:
 					return usageError("-limit must be at least 1")
 				case args[0] == "list":
@@ -62,10 +73,15 @@ func usersCommand() command {
 				if err := s.requireExact(ctx, user, args[1], tenant); err != nil {
 					return err
 				}
-				if args[0] == "export" {
+
+				switch args[0] {
+				case "export":
 					return s.exportUser(ctx, user, reason)
+				case "retract":
+					return s.retractForUser(ctx, user, api.UserRetraction{IdempotencyKey: *key, Group: *group, Reason: *reason}, *yes)
+				default:
+					return s.eraseUser(ctx, user, reason, *yes)
 				}
-				return s.eraseUser(ctx, user, reason, *yes)
 			}
 		},
 	}
@@ -237,7 +253,7 @@ func (s *session) requireExact(ctx context.Context, user userKey, term string, t
 	}
 
 	return &hintedError{
-		error: &exitError{code: exitNotFound, text: "NOT FOUND: export and erase need the user's ID and tenant"},
+		error: &exitError{code: exitNotFound, text: "NOT FOUND: export, retract and erase need the user's ID and tenant"},
 		hints: []string{
 			"A search for " + term + " finds user " + user.String() + ". If that is the right person, pass " + user.arguments(),
 		},
@@ -422,6 +438,49 @@ func (s *session) exportUser(ctx context.Context, user userKey, reason *string) 
 		return fmt.Errorf("the export is incomplete: %w", err)
 	}
 	return nil
+}
+
+// retracted has the counts of users.Retracted.
+type retracted struct {
+	Notices   int
+	Items     int
+	Cancelled int
+	InFlight  int
+}
+
+func (s *session) retractForUser(ctx context.Context, user userKey, request api.UserRetraction, yes bool) error {
+	what := "the notice " + request.IdempotencyKey
+	if request.Group != "" {
+		what = "the notices of group " + request.Group
+	}
+
+	question := "Permanently retract " + what + " for user " + user.String() + "?"
+	if err := s.approve(ctx, question, &request.Reason, yes); err != nil {
+		return err
+	}
+
+	s.http.Timeout = transferTimeout
+	var result retracted
+	raw, err := s.post(ctx, user.path("retract"), request, &result)
+	if err != nil {
+		return explainMissingRoute(err)
+	}
+
+	if result == (retracted{}) {
+		if err := s.printResult(raw); err != nil {
+			return err
+		}
+		return &exitError{code: exitNotFound, text: "NOT FOUND: user " + user.String() + " has no such notice"}
+	}
+
+	lines := []string{
+		"Retracted " + countNoun(result.Notices, "notice") + " for user " + user.String() + ".",
+		"Removed " + countNoun(result.Items, "inbox item") + ", and cancelled " + countNoun(result.Cancelled, "pending job") + ".",
+	}
+	if result.InFlight > 0 {
+		lines = append(lines, "Workers may still send "+countNoun(result.InFlight, "job")+" in flight.")
+	}
+	return s.printResult(raw, lines...)
 }
 
 func (s *session) eraseUser(ctx context.Context, user userKey, reason *string, yes bool) error {

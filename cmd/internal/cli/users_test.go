@@ -26,7 +26,7 @@ func newLiveUsers(t *testing.T) (l *live, people *users.Client, readOnly *atomic
 	handler, err := usersapi.New(usersapi.Config{Users: people, Config: httpapi.Config{
 		Client: l.client, Logger: slog.New(slog.DiscardHandler), Timeout: time.Minute,
 		Authenticate: func(*http.Request) (httpapi.Identity, error) {
-			id := httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "operate", "users", "tenants"}}
+			id := httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "operate", "users", "tenants", "schedule"}}
 			if readOnly.Load() {
 				id.Scopes = id.Scopes[:1]
 			}
@@ -105,6 +105,38 @@ func TestUsersAreListedExportedAndErased(t *testing.T) {
 	require.Equal(t, exitUsage, l.run(t, "users", "erase", "u42", "-tenant", "acme", "-reason", "r").code)
 	require.Contains(t, l.ok(t, "users", "erase", "u42", "-tenant", "acme", "-reason", "r", "-yes"), "Erased user u42 in tenant acme")
 	require.Equal(t, exitNotFound, l.run(t, "users", "erase", "u42", "-reason", "r", "-yes").code)
+}
+
+func TestRetractTakesBackOneUsersNotice(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l, people, _ := newLiveUsers(t)
+	notifyUser(t, people.ForTenant("acme"), "older", "ben", "ann@example.com")
+	run := func(args ...string) output {
+		return l.run(t, append([]string{"users", "-tenant", "acme", "-reason", "left", "-yes"}, args...)...)
+	}
+
+	for _, args := range [][]string{
+		{"retract", "u42"},
+		{"retract", "-key", "older"},
+		{"retract", "", "-key", "older"},
+		{"retract", "u42", "-key", "older", "-group", "g"},
+		{"retract", "u42", "-key", "older", "-group", ""},
+		{"erase", "u42", "-group", "g"},
+	} {
+		require.Equal(t, exitUsage, run(args...).code, args)
+	}
+	require.Equal(t, exitNotFound, run("retract", "nobody", "-key", "older").code)
+
+	typo := run("retract", "u42", "-group", "typo")
+	require.Equal(t, exitNotFound, typo.code)
+	require.Contains(t, typo.err, "no notice in this group")
+
+	done := run("retract", "u42", "-key", "older")
+	require.Zero(t, done.code, done.err)
+	require.Equal(t, "Retracted 1 notice for user u42 in tenant acme.\nRemoved 0 inbox items, and cancelled 1 pending job.\n", done.out)
+	require.Contains(t, run("show", "ben").out, "PENDING")
+	require.Regexp(t, `retract_for_user\s+acme\s+u42`, l.ok(t, "audit"))
 }
 
 func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {

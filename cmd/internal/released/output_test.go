@@ -138,6 +138,7 @@ webhooks enable | crm -tenant acme -reason r
 webhooks delete | crm -tenant acme -yes -reason r
 users list |
 users show | u1
+users retract | u1 -group g -yes -reason r
 users erase | u1 -yes -reason r
 purge | acme -yes -reason r
 templates check | {templates}`

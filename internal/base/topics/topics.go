@@ -207,6 +207,6 @@ func OwnNames() []string {
 		Sent.Name, Failed.Name, DeadLettered.Name,
 		"notification.delivered", "notification.bounced", "notification.complained", "notification.dropped",
 		"request.finished", "suppression.added", "suppression.removed", "suppression.changed", "preference.changed",
-		"timing.changed", "notice.withdrawn", "contact.changed", "recipient.erased", "tenant.purged",
+		"timing.changed", "notice.withdrawn", "notice.withdrawn_for_user", "contact.changed", "recipient.erased", "tenant.purged",
 	}
 }

@@ -23,6 +23,9 @@ func _(people *users.Client, tx pgx.Tx) {
 	done, err := people.In(tx).Retract(ctx, users.Retraction{Key: "comment-981"})
 	use(done, err)
 
+	done, err = people.In(tx).RetractForUser(ctx, "u42", users.Retraction{Group: "project-7"}, notifyq.Operation{Reason: "left"})
+	use(done, err)
+
 	page, err := people.Inbox(ctx, "u42", users.InboxParams{Limit: 10})
 	changed, err := people.Mark(ctx, "u42", users.Read, users.Selection{UpTo: page.UpTo})
 	use(changed, err)

@@ -27,6 +27,13 @@ type BulkRetried struct {
 	Remaining int      `json:"remaining" minimum:"0" doc:"Number of matching jobs that remain, capped at 100,000"`
 }
 
+// UserRetraction is a request to retract notices for one user.
+type UserRetraction struct {
+	IdempotencyKey string `json:"idempotencyKey,omitempty" maxLength:"180" doc:"The key of a notice, even one that has not arrived yet. Required unless group is given"`
+	Group          string `json:"group,omitempty" maxLength:"255" doc:"Selects the notices that the user has in the group now"`
+	Reason         string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+}
+
 // Erase is a request to erase the personal data of a recipient or a user.
 type Erase struct {
 	Recipient string `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Matches the same spellings as a search, but never an idempotency key. Required unless user is given"`
@@ -204,7 +211,7 @@ type AuditEntry struct {
 	Endpoint   Text     `json:"endpoint" doc:"The name of a webhook endpoint"`
 	Topic      Text     `json:"topic" doc:"The topic whose events were redriven or discarded"`
 	KeyName    Text     `json:"keyName" doc:"The name of an API key"`
-	User       Text     `json:"user" doc:"The user whose data was revealed or exported; null once they are erased, or if the caller may not list them"`
+	User       Text     `json:"user" doc:"The user whose data was revealed, exported or retracted; null once they are erased, or if the caller may not list them"`
 }
 
 // AuditLog is one page of the audit log.

@@ -33,7 +33,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// Topics that a replay applies. The first seven are written only for it.
+// Topics that a replay applies. The first eight are written only for it.
 const (
 	SuppressionChanged = "suppression.changed"
 	PreferenceChanged  = "preference.changed"
@@ -41,6 +41,7 @@ const (
 	RecipientErased    = "recipient.erased"
 	TenantPurged       = "tenant.purged"
 	NoticeWithdrawn    = "notice.withdrawn"
+	WithdrawnForUser   = "notice.withdrawn_for_user" // not NoticeWithdrawn, which 0.8.0 would replay for everybody
 	ContactChanged     = "contact.changed"
 	SuppressionAdded   = "suppression.added"
 	SuppressionRemoved = "suppression.removed"
@@ -418,7 +419,7 @@ func replayedTopic(body []byte) (string, error) {
 	switch kind.Type {
 	case Sent, DeadLettered, RequestFinished, SuppressionAdded, SuppressionRemoved:
 		return kind.Type, nil
-	case SuppressionChanged, PreferenceChanged, TimingChanged, RecipientErased, TenantPurged, NoticeWithdrawn, ContactChanged:
+	case SuppressionChanged, PreferenceChanged, TimingChanged, RecipientErased, TenantPurged, NoticeWithdrawn, WithdrawnForUser, ContactChanged:
 		if !bytes.Contains(body, []byte("Hash")) { // an application may use the same topic
 			return "", nil
 		}
@@ -470,8 +471,9 @@ func (e *Event) isComplete() bool {
 	case TenantPurged:
 		return e.Tenant != "" && e.TenantHash != ""
 	case NoticeWithdrawn:
-		hasNotices := len(e.NoticeHashes) > 0 && len(e.NoticeHashes) <= MaxNoticeHashes
-		return hasNotices && e.TenantHash != "" && !e.AllTenants
+		return e.namesNotices()
+	case WithdrawnForUser:
+		return e.namesNotices() && e.ProfileHash != "" && e.DueFrom.IsZero()
 	case ContactChanged:
 		hasContact := e.Channel != "" && len(e.AddressHashes) == 1 && e.AddressHashes[0] != ""
 		removesDevice := e.Device && e.Removed
@@ -479,4 +481,10 @@ func (e *Event) isComplete() bool {
 	default:
 		return false
 	}
+}
+
+// namesNotices reports whether e names some notices of one tenant.
+func (e *Event) namesNotices() bool {
+	hasNotices := len(e.NoticeHashes) > 0 && len(e.NoticeHashes) <= MaxNoticeHashes
+	return hasNotices && e.TenantHash != "" && !e.AllTenants
 }

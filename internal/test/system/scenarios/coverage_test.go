@@ -72,6 +72,7 @@ var situations = map[string]func(*job) bool{
 	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,
 	"a whole channel is turned off": nil, "notices are retracted in bulk": nil, "a filter cancels a scheduled item": nil,
 	"a job waits for its user's quiet hours": nil, "a plain digest is translated": nil,
+	"a notice is retracted for one of its users": nil, "a late notice skips one user": nil,
 }
 
 func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }

@@ -20,7 +20,7 @@ import (
 //	version   a notice has replaced its group
 //	item      the state of an inbox item
 //	scheduled an inbox item is not due yet
-//	retracted a notice was taken back
+//	retracted a notice was taken back, from one user if it names one
 //	erasing   a user's erasure must be repeated
 var facts = []string{"category", "user", "token", "had", "prefer", "frequency", "kept", "muted", "left", "remains", "notified", "version", "item", "scheduled", "retracted", "erasing"}
 

@@ -164,6 +164,7 @@ func generate(seed uint64) script {
 	g.addContent()
 	g.addOutbox()
 	g.addAccounts()
+	g.addUserRetraction()
 	return g.script
 }
 

@@ -2,37 +2,55 @@ package scenarios
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/users"
 )
 
 // retract takes back a notice, even one that comes later. With whole-group, it takes back the notices of that notice's group.
+// With user, it takes them back from only that user.
 func (r *runner) retract(ctx context.Context, s step) error {
 	notice, now := r.sends[s.text("key")], r.current()
 	if notice.verb != "notify" {
 		return nil
 	}
 	what, keys := users.Retraction{Key: s.text("key")}, []string{s.text("key")}
-	selects := func(other step) bool { return other.text("key") == s.text("key") }
+	named := func(other step) bool { return other.text("key") == s.text("key") }
 	if s.has("whole-group") && notice.has("group") {
 		what, keys = users.Retraction{Group: notice.text("group")}, nil
-		selects = func(other step) bool {
+		named = func(other step) bool {
 			sent := r.sends[other.text("key")]
 			return sent.verb == "notify" && sent.text("tenant") == notice.text("tenant") && sent.text("group") == what.Group
 		}
 	}
-	call := r.usersOf(userOf(notice)).Retract
+	u := user{notice.text("tenant"), s.text("user")}
+	selects := func(other step) bool { return named(other) && (u.id == "" || other.text("user") == u.id) }
+
+	call := r.usersOf(u).Retract
 	if s.has("bulk") && now.category(notice.text("category")).exists() {
 		call = func(ctx context.Context, what users.Retraction) (users.Retracted, error) {
 			return r.retractInBulk(ctx, notice, what)
 		}
 	}
+	if u.id != "" {
+		call = func(ctx context.Context, what users.Retraction) (users.Retracted, error) {
+			return r.usersOf(u).RetractForUser(ctx, u.id, what, op)
+		}
+	}
+
 	done, err := call(ctx, what)
+	if u.id != "" && !now.knows(u) {
+		if errors.Is(err, notifyq.ErrNotFound) {
+			return nil
+		}
+		return errors.Join(fmt.Errorf("it returned %+v for an unknown user", done), err)
+	}
 	if err != nil {
 		return err
 	}
@@ -46,7 +64,10 @@ func (r *runner) retract(ctx context.Context, s step) error {
 		keys = append(keys, fact.text("key"))
 	}
 	for _, key := range keys {
-		r.note(ctx, "retracted tenant=%s key=%s", notice.text("tenant"), key)
+		r.note(ctx, "retracted %v key=%s", u, key)
+	}
+	if len(notified) > 0 && len(notified) < len(filter(now.all("notified"), named)) {
+		r.reach("a notice is retracted for one of its users")
 	}
 	isItem := func(fact step) bool { return (fact.verb == "item" || fact.verb == "scheduled") && selects(fact) }
 	r.drop(isItem)
@@ -56,8 +77,14 @@ func (r *runner) retract(ctx context.Context, s step) error {
 	return nil
 }
 
+// retracted reports whether a notice was taken back from everybody, or from the request's user.
 func (s settings) retracted(request step) bool {
-	return s.find("retracted tenant=%s key=%s", request.text("tenant"), request.text("key")).exists()
+	key := request.text("key")
+	return s.retractedFor(user{tenant: request.text("tenant")}, key) || s.retractedFor(userOf(request), key)
+}
+
+func (s settings) retractedFor(u user, key string) bool {
+	return s.find("retracted %v key=%s", u, key).exists()
 }
 
 func (l *ledger) everRetracted(r *request) bool {

@@ -209,6 +209,8 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 		if u := (user{s.text("tenant"), id}); now.find("notified %v key=%s", u, n.Key).exists() {
 			replayed = append(replayed, id)
 			r.reach("a notice is replayed")
+		} else if now.retractedFor(u, n.Key) {
+			r.reach("a late notice skips one user")
 		} else if now.knows(u) {
 			fresh = append(fresh, u)
 		}

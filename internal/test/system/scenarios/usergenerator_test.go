@@ -131,6 +131,28 @@ func (g *generator) addUsers() {
 	}
 }
 
+// addUserRetraction takes a notice back from one of its users in some scripts. That may happen before the notice is sent.
+func (g *generator) addUserRetraction() {
+	shared := filter(g.script, func(s step) bool { return s.verb == "notify" && strings.Contains(s.text("users"), ",") })
+	if len(shared) == 0 || g.IntN(4) == 0 {
+		return
+	}
+
+	notice := shared[g.IntN(len(shared))]
+	key := notice.text("key")
+	at := slices.IndexFunc(g.script, func(s step) bool { return s.verb == "notify" && s.text("key") == key })
+	retract := newStep("retract key=%s user=%s %s", key, g.pick(userIDs...), g.maybe("whole-group"))
+
+	switch g.IntN(3) {
+	case 0:
+		g.script = slices.Insert(g.script, at, retract)
+	case 1:
+		g.script = slices.Insert(g.script, at+1, retract, newStep("replay key=%s", key))
+	default:
+		g.insertAfter(at, retract)
+	}
+}
+
 // categoryWith returns a declared category, preferably one that passes test.
 func (g *generator) categoryWith(test func(step) bool) step {
 	all := settings(g.script).all("category")
