@@ -224,6 +224,8 @@ func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
 	require.ErrorIs(t, gone.Put(ctx, person("ben")), notifyq.ErrTenantPurging)
 	_, err = gone.Notify(ctx, news("b", "ann"))
 	require.ErrorIs(t, err, notifyq.ErrTenantPurging)
+	_, err = gone.RetractForUser(ctx, "ann", users.Retraction{Key: "b"}, op)
+	require.ErrorIs(t, err, notifyq.ErrTenantPurging)
 
 	a.worker.RecoveryInterval, a.worker.Logger = 100*time.Millisecond, slog.New(slog.DiscardHandler)
 	worker, err := notifyq.NewWorker(a.pool, a.worker)
