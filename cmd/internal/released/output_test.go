@@ -270,7 +270,7 @@ func serveUsersAPI(t *testing.T, db *dbtest.DB, client *notifyq.Client) string {
 	require.NoError(t, people.Put(t.Context(), users.User{ID: "u1", Addresses: map[notifyq.Channel]string{"EMAIL": "u1@example.com"}}))
 	h, err := usersapi.New(usersapi.Config{Users: people, Config: httpapi.Config{
 		Client: client, Timeout: time.Minute, Authenticate: func(*http.Request) (httpapi.Identity, error) {
-			return httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "users", "operate"}}, nil
+			return httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "users", "operate", "schedule"}}, nil
 		},
 	}})
 	require.NoError(t, err)
