@@ -481,12 +481,7 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 		}
 	}
 
-	err := c.validate(n)
-	if err != nil && !failsForEveryUser(n.Payload, err) {
-		similar.left = -1
-		return err
-	}
-	similar.err = err
+	similar.err = c.validate(n)
 
 	// A valid job decides for the others only if it can be rendered. Otherwise the validators saw no message.
 	similar.left--
@@ -494,18 +489,6 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 		similar.left = 0
 	}
 	return similar.err
-}
-
-// failsForEveryUser reports whether a validator's error is about a part of the payload that no template has rendered.
-func failsForEveryUser(payload []byte, err error) bool {
-	if !content.IsTemplate(payload) {
-		return true
-	}
-
-	path, isMember := strings.CutPrefix(asInvalid("Payload", err).Field, "Payload.")
-	name, _, _ := strings.Cut(path, ".")
-	name, _, _ = strings.Cut(name, "[")
-	return isMember && strictjson.Member(payload, name) != nil
 }
 
 // NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after

@@ -466,8 +466,6 @@ type missingError struct {
 
 func (e *missingError) Error() string { return e.location + ": " + e.source + " is missing" }
 
-func (e *missingError) Is(target error) bool { return target == content.ErrMissingVariable }
-
 // Capture groups of execError.
 const (
 	execLocationGroup = 1

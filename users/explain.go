@@ -108,7 +108,7 @@ var skipTexts = map[skipReason]string{
 	skipOptIn:      "The channel is off until the user turns it on.",
 	skipNoContact:  "The user had no {contact}.",
 	skipInvalid:    "The channel's validator refused the user's {contact}.",
-	skipNoContent:  "The notice's content for this channel was missing, invalid or too large, or its template failed for this user.",
+	skipNoContent:  "The notice's content for this channel was missing or too large, or its template failed for this user.",
 	skipExpired:    "The notice would have expired before it was due.",
 	skipReplaced:   "A newer notice had replaced this one.",
 	skipSensitive:  "A sensitive notice creates no inbox item.",

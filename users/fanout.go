@@ -60,9 +60,6 @@ type fanOut struct {
 	fallbackIDs     []uuid.UUID
 	fallbackSets    []*fallbackSet
 	refusedContacts int // contacts that the client's validators refused
-
-	firstChannel notifyq.Channel // of the first job or inbox item
-	manyChannels bool            // another channel has one too
 }
 
 // An addressee is a known user of a notice.
@@ -86,30 +83,7 @@ type addressee struct {
 
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
-	refused  []refusedContact
-}
-
-// A refusedContact got no job, because the contact or its channel's content was invalid.
-type refusedContact struct {
-	channel notifyq.Channel
-	why     skipReason
-}
-
-// refusalOn returns why all of the user's contacts on a category's channel were refused, if they were.
-func (a *addressee) refusalOn(channel notifyq.Channel) skipReason {
-	var count int
-	var why skipReason
-	for _, refused := range a.refused {
-		if covers(channel, refused.channel) {
-			count++
-			why = refused.why
-		}
-	}
-
-	if count < len(a.contactsOn(channel)) {
-		return notSkipped
-	}
-	return why
+	refused  []notifyq.Channel // the channels of contacts that a validator refused
 }
 
 // unreachedSuffix follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
@@ -209,38 +183,7 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return nil
 	}
 
-	if err := f.storePlanned(ctx); err != nil {
-		return err
-	}
-	return f.checkOtherChannels()
-}
-
-func (f *fanOut) noteReached(channel notifyq.Channel) {
-	f.firstChannel = cmp.Or(f.firstChannel, channel)
-	f.manyChannels = f.manyChannels || channel != f.firstChannel
-}
-
-// checkOtherChannels refuses a notice with unusable content, unless another channel has reached somebody.
-func (f *fanOut) checkOtherChannels() error {
-	failures := f.payloads.failures
-	if len(failures) == 0 || f.manyChannels {
-		return nil
-	}
-
-	for _, failed := range failures {
-		if f.firstChannel != "" && !covers(failed.channel, f.firstChannel) {
-			return nil
-		}
-	}
-
-	// A repeat tries only the users whom the first call did not reach, and must succeed as that did.
-	for _, user := range f.knownUsers {
-		if user.replayed {
-			return nil
-		}
-	}
-
-	return failures[0].cause
+	return f.storePlanned(ctx)
 }
 
 // errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
@@ -264,10 +207,24 @@ func (f *fanOut) storePlanned(ctx context.Context) error {
 		return err
 	}
 
+	if f.payloads.tooLarge != nil && !f.reachesAnybody() {
+		return f.payloads.tooLarge
+	}
+
 	if slices.ContainsFunc(f.toNotify, func(user *addressee) bool { return user.refused != nil }) {
 		return f.recordRefusals(ctx)
 	}
 	return nil
+}
+
+// reachesAnybody also counts earlier calls, because a repeat must succeed as they did.
+func (f *fanOut) reachesAnybody() bool {
+	for _, user := range f.knownUsers {
+		if user.reached || user.replayed {
+			return true
+		}
+	}
+	return false
 }
 
 func (f *fanOut) writeRecordsAndJobs(ctx context.Context) error {
@@ -291,7 +248,6 @@ func (f *fanOut) writeRecordsAndJobs(ctx context.Context) error {
 	for _, user := range f.toNotify {
 		if user.item != nil {
 			items++
-			f.noteReached(Inbox)
 		}
 	}
 	if err := f.checkInboxCap(ctx, items); err != nil {
@@ -313,8 +269,17 @@ func (f *fanOut) recordRefusals(ctx context.Context) error {
 		rows.add(f.client.tenant, user.ref.String(), f.notice.Key)
 		user.jobs = nil
 		for channel := range user.channels {
-			if why := user.refusalOn(channel); why != notSkipped {
-				user.channels[channel] = why
+			refused := len(coveredChannels(channel, user.refused))
+			contacts := len(user.contactsOn(channel))
+
+			// A channel counts as skipped only if all of its contacts were refused.
+			if refused < max(contacts, 1) {
+				continue
+			}
+
+			user.channels[channel] = skipInvalid
+			if len(coveredChannels(channel, f.payloads.longChannels)) > 0 {
+				user.channels[channel] = skipNoContent
 			}
 		}
 	}
@@ -759,7 +724,7 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 
 	for i, g := range gaps {
 		if i < maxGaps {
-			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason+g.detail, ".")))
+			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
 		}
 
 		f.client.log.WarnContext(ctx, "notice.incomplete",

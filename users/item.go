@@ -5,41 +5,53 @@ package users
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
 	"sort"
 
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// inboxItem returns the content of a user's inbox item. It is nil if the template fails only for this user.
+// A sizeError says that a channel's content is too large. That channel is skipped. If nothing else is sent, the wrapped
+// *notifyq.InvalidError refuses the notice.
+type sizeError struct{ error }
+
+func (e sizeError) Unwrap() error { return e.error }
+
+// inboxItem returns the content of a user's inbox item, or nil if the user gets none.
 func (p *payloadBuilder) inboxItem(u *User) ([]byte, error) {
 	shape, err := p.shapeFor(u, &contact{channel: Inbox}, nil)
 	if err != nil {
 		return nil, err
 	}
-	if p.templates != nil {
-		return p.renderItem(u)
+
+	var item []byte
+	if p.templates == nil {
+		item, err = storedItem("Extra[INBOX]", shape.extra)
+	} else {
+		item, err = p.renderItem(u)
 	}
 
-	// Without a template, all users get the same item.
-	if failed := p.failureOn(Inbox); failed != nil {
-		return nil, failed
+	if tooLarge, ok := errors.AsType[sizeError](err); ok {
+		p.noteTooLarge(tooLarge)
+		p.warn(Inbox, noItem+ruleOf(err))
+		return nil, nil
 	}
-
-	item, err := storedItem("Extra[INBOX]", shape.extra)
-	if err != nil {
-		return nil, p.unusable(Inbox, err)
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok && p.templates != nil && content.HasReference(p.notice.Data) {
+		return nil, invalid(invalidErr.Field, invalidErr.Rule+"; an inbox item cannot show a content reference")
 	}
-	return item, nil
+	return item, err
 }
 
 // inboxExtra returns the entry of Notice.Extra for the inbox, shortened once for all users.
 func (p *payloadBuilder) inboxExtra() []byte {
 	if given := p.notice.Extra[Inbox]; p.fittedExtra == nil && given != nil {
-		p.fittedExtra, p.extraTooLarge = p.shortenItem(bytes.TrimSpace(given))
+		p.fittedExtra = p.shortenItem(bytes.TrimSpace(given))
 	}
 	return p.fittedExtra
 }
@@ -49,26 +61,24 @@ func (p *payloadBuilder) fitRendered(item []byte) []byte {
 	if extra := p.inboxExtra(); strictjson.Member(extra, "body") == nil && strictjson.Member(extra, "title") == nil {
 		return item
 	}
-
-	fitted, _ := p.shortenItem(item) // storedItem refuses it if it is too large
-	return fitted
+	return p.shortenItem(item)
 }
 
 // shortenItem shortens the longer of an inbox item's body and title, and then the other if necessary. It leaves the item as it is if
 // that is not enough, or if it is malformed.
-func (p *payloadBuilder) shortenItem(item []byte) (fitted []byte, tooLarge bool) {
+func (p *payloadBuilder) shortenItem(item []byte) []byte {
 	// A short item fits even if every byte must be escaped, so it need not be parsed.
 	const maxEscapeBytes = len(`\u0000`)
 	if len(item) <= size.InboxBytes/maxEscapeBytes {
-		return item, false
+		return item
 	}
 
 	var parts itemParts
 	if err := json.Unmarshal(item, &parts); err != nil {
-		return item, false
+		return item
 	}
 	if parts.fits() {
-		return item, false
+		return item
 	}
 
 	texts := []*string{&parts.Body, &parts.Title}
@@ -79,11 +89,11 @@ func (p *payloadBuilder) shortenItem(item []byte) (fitted []byte, tooLarge bool)
 	for _, text := range texts {
 		if parts.shorten(text) {
 			p.warn(Inbox, fmt.Sprintf("the item was shortened, because it must be at most %d bytes", size.InboxBytes))
-			return parts.encode(), false
+			return parts.encode()
 		}
 	}
 
-	return item, true
+	return item
 }
 
 // itemParts are the only members that are stored, so that the inbox shows what was checked.
@@ -144,7 +154,7 @@ func storedItem(field string, item []byte) ([]byte, error) {
 
 	item = parts.encode()
 	if broken := size.Check(size.Inbox, item); len(broken) > 0 {
-		return nil, invalid(field, broken[0].Rule)
+		return nil, sizeError{invalid(field, broken[0].Rule)}
 	}
 	if !isSafeLink(parts.URL) {
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")

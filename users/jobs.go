@@ -124,12 +124,9 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 
 	// A result can add jobs to the list: those of further devices, or a replacement for a refused contact.
 	for len(waiting) > 0 {
-		batch, err := f.nextBatch(&waiting)
+		batch, err := f.nextBatch(waiting)
 		if err != nil {
 			return err
-		}
-		if len(batch) == 0 {
-			break
 		}
 
 		results, err := queue.ScheduleManyTx(ctx, f.unit, batch)
@@ -169,20 +166,14 @@ func (f *fanOut) contentSharer(ctx context.Context) func(text string) (string, e
 	}
 }
 
-// nextBatch returns the requests for as many of the first jobs as fit into one batch. It replaces the jobs whose content is unusable.
-func (f *fanOut) nextBatch(jobs *[]plannedJob) ([]notifyq.Notification, error) {
-	batch := make([]notifyq.Notification, 0, min(len(*jobs), notifyq.MaxBatch))
+// nextBatch returns the requests for as many of the first jobs as fit into one batch.
+func (f *fanOut) nextBatch(jobs []plannedJob) ([]notifyq.Notification, error) {
+	count := min(len(jobs), notifyq.MaxBatch)
+	batch := make([]notifyq.Notification, 0, count)
 	size := 0
 
-	for len(batch) < min(len(*jobs), notifyq.MaxBatch) {
-		i := len(batch)
-		job := &(*jobs)[i]
-
-		request, err := f.buildNotification(job)
-		if failed, ok := errors.AsType[*contentError](err); ok {
-			*jobs = slices.Replace(*jobs, i, i+1, f.skipContent(*job, failed)...)
-			continue
-		}
+	for i := range count {
+		request, err := f.buildNotification(&jobs[i])
 		if err != nil {
 			return nil, err
 		}
@@ -256,8 +247,8 @@ func (f *fanOut) buildNotification(job *plannedJob) (notifyq.Notification, error
 	return request, nil
 }
 
-// handleScheduled records a job's result, and returns the jobs to store next. If only a contact or a channel's content was refused,
-// the others take its place: one address or one message must not keep a notice from everybody else.
+// handleScheduled records a job's result, and returns the jobs to store next. If only a contact or a long message was refused, the
+// other contacts take its place: one address or one channel must not keep a notice from everybody else.
 func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (next []plannedJob, err error) {
 	if result.Err == nil {
 		return f.noteStoredJob(job, result), nil
@@ -282,56 +273,31 @@ func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (nex
 
 	// The built-in validator names the subscription in the field. An application's validator may only mention it in its text.
 	badSubscription := refused.device && strings.Contains(field+invalidErr.Rule, "subscription")
-	if field == "Recipient" || badSubscription {
-		f.refusedContacts++
-
-		// The warning omits the validator's rule, which may quote the contact.
-		f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
-		return f.skipContact(job, refused, skipInvalid), nil
-	}
-
-	// A reference may have expired. The caller can then store the content again, and repeat the whole notice.
-	cause := invalid(field, invalidErr.Rule+" (channel "+string(refused.channel)+")")
 	inPayload := field == "Payload" || strings.HasPrefix(field, "Payload.")
-	if !inPayload || f.payloads.hasReference(refused.channel) {
-		return nil, cause
+	refusal := invalid(field, invalidErr.Rule+" (channel "+string(refused.channel)+")")
+
+	// The warnings omit the validator's rule, which may quote the contact or the payload.
+	switch {
+	case field == "Recipient" || badSubscription:
+		f.refusedContacts++
+		f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
+	case inPayload && slices.Contains(f.payloads.longChannels, refused.channel):
+		f.payloads.noteTooLarge(sizeError{refusal})
+		f.payloads.warn(refused.channel, "the message was skipped, because the channel's validator refused it")
+	default:
+		return nil, refusal
 	}
 
-	f.payloads.noteFailure(&contentError{channel: refused.channel, cause: cause})
-	f.payloads.addGap(channelGap{
-		channel: refused.channel,
-		reason:  "messages that the channel's validator refused were skipped",
-		detail:  ": " + field + " " + invalidErr.Rule,
-	})
-	return f.skipContact(job, refused, skipNoContent), nil
-}
-
-// skipContent returns the jobs that replace one whose own payload or whose fallback's could not be built.
-func (f *fanOut) skipContent(job plannedJob, failed *contentError) []plannedJob {
-	if job.window > 0 { // as in handleScheduled
-		job.window = 0
-		return []plannedJob{job}
-	}
-
-	f.payloads.skip(failed)
-	if covers(failed.channel, job.contact.channel) {
-		return f.skipContact(job, job.contact, skipNoContent)
-	}
-	return f.skipContact(job, job.fallbacks[0], skipNoContent)
-}
-
-// skipContact records that a job's contact or its first fallback gets nothing, and returns the jobs for the remaining contacts.
-func (f *fanOut) skipContact(job plannedJob, skipped *contact, why skipReason) []plannedJob {
-	job.user.refused = append(job.user.refused, refusedContact{channel: skipped.channel, why: why})
+	job.user.refused = append(job.user.refused, refused.channel)
 
 	switch {
 	case job.fallbacks == nil:
-		return nil
-	case skipped != job.contact:
-		return jobsFor(job.user, job.via, job.contacts, job.fallbacks[1:])
+		return nil, nil
+	case inFallback:
+		return jobsFor(job.user, job.via, job.contacts, job.fallbacks[1:]), nil
 	}
 
-	return jobsFor(job.user, job.via, job.contacts[1:], job.fallbacks)
+	return jobsFor(job.user, job.via, job.contacts[1:], job.fallbacks), nil
 }
 
 // noteStoredJob records a new job. If that has a fallback, it returns the jobs for the other devices on both channels.
@@ -347,7 +313,6 @@ func (f *fanOut) noteStoredJob(job plannedJob, result *notifyq.Scheduled) (other
 	}
 
 	job.user.reached = true
-	f.noteReached(job.contact.channel)
 	f.jobIDs = append(f.jobIDs, result.ID)
 
 	if job.set != nil {

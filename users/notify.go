@@ -115,9 +115,8 @@ type Result struct {
 // The call is safe to repeat within Config.Retention, whatever has changed since. It returns [notifyq.ErrKeyReused] if one of
 // the users got a different notice with the same key. It also returns the refusals of [notifyq.Client.Schedule].
 //
-// A channel is skipped with a warning if its content is too large or invalid. The notice is refused instead if no other channel
-// reaches any of its users. It is always refused if Data lacks a variable of the default language, or if a job with a $contentRef
-// is invalid. A user who got another channel does not get the skipped one from a repeat.
+// An inbox item that is too large is left out with a warning, and so is a long payload in Extra that a validator refuses. If
+// the notice then reaches nobody, it is refused. A repeat does not add that channel for a user who got another one.
 //
 // If the inbox items exceed the tenant's cap, it returns [notifyq.ErrCapReached]. An essential category that has other channels
 // is instead sent without its items, and with a warning. A user with no other channel is then unreached, so a repeated request
@@ -276,9 +275,14 @@ func (c *Client) checkExtra(notice *Notice) error {
 		}
 
 		field := fmt.Sprintf("Extra[%s]", channel)
+		limit := c.queue.PayloadLimit(channel)
 
-		// An entry that is only too large for its own channel must not refuse the others.
-		if err := checkObject(field, notice.Extra[channel], content.MaxBytes); err != nil {
+		// Callers may pass an email's text for the inbox too. It is shortened later.
+		if channel == Inbox {
+			limit = max(limit, c.queue.PayloadLimit(notifyq.ChannelEmail))
+		}
+
+		if err := checkObject(field, notice.Extra[channel], limit); err != nil {
 			return err
 		}
 		if content.IsTemplate(notice.Extra[channel]) {

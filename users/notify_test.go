@@ -83,11 +83,8 @@ func TestInvalidNoticesAreRefused(t *testing.T) {
 			func(n *users.Notice) { n.Data = object(60<<10 + 1) },
 			func(n *users.Notice) { n.Data = []byte(strings.Repeat(`{"a":`, 33) + "1" + strings.Repeat("}", 33)) },
 		},
-		"Extra": {extra("a b", `{}`)},
-		"Extra[SMS]": {extra(sms, `1`), extra(sms, ``), extra(sms, `{"$notifyqTemplate":{}}`), func(n *users.Notice) {
-			extra(sms, string(object(64<<10+1)))(n)
-			n.Channels = []notifyq.Channel{sms}
-		}},
+		"Extra":      {extra("a b", `{}`)},
+		"Extra[SMS]": {extra(sms, `1`), extra(sms, ``), extra(sms, `{"$notifyqTemplate":{}}`), extra(sms, string(object(64<<10+1)))},
 	} {
 		for _, edit := range all {
 			n := news("a", "ann")
@@ -116,10 +113,8 @@ func TestNotifyWithoutTemplates(t *testing.T) {
 			users.Inbox: []byte(item), push: []byte(` {"body":"hi" } `),
 		}}
 	}
-	for _, item := range []string{`{}`, `{"title":1}`, `{"title":"a","url":"JavaScript:x"}`, `{"title":"a","url":"/` + strings.Repeat("x", 16<<10) + `"}`} {
-		onlyItem := notice(item)
-		onlyItem.Channels = []notifyq.Channel{users.Inbox}
-		_, err = a.Notify(ctx, onlyItem)
+	for _, item := range []string{`{}`, `{"title":1}`, `{"title":"a","url":"JavaScript:x"}`} {
+		_, err = a.Notify(ctx, notice(item))
 		requireInvalid(t, "Extra[INBOX]", err)
 	}
 	_, err = a.Notify(ctx, news("a", "ann"))
@@ -257,17 +252,10 @@ func TestAnInboxItemCannotShowStoredContent(t *testing.T) {
 	require.NoError(t, err)
 	n := news("a", "ann")
 	n.Data = json.RawMessage(`{"text":{"$contentRef":"` + id + `"}}`)
-	result := a.notify(n)
-	require.Len(t, result.Jobs, 1)
-	require.Contains(t, result.Warning, "an inbox item cannot show a content reference")
-
-	n.Key = "b"
-	n.Channels = []notifyq.Channel{users.Inbox}
 	_, err = a.Notify(t.Context(), n)
 	requireInvalid(t, "Template", err)
 	require.ErrorContains(t, err, "an inbox item cannot show a content reference")
 
-	n.Channels = nil
 	n.Data = json.RawMessage(`{"text":"short","article":{"$contentRef":"` + id + `"}}`)
 	require.Len(t, a.notify(n).Jobs, 1)
 }
@@ -296,11 +284,6 @@ func TestALongTextReachesEveryChannel(t *testing.T) {
 	require.Greater(t, len(page.Items[0].Body), 16_000)
 
 	n.Key, n.Sensitive = "b", true
-	result = a.notify(n)
-	require.Equal(t, []string{"ben", "li"}, result.Unreached)
-	require.Contains(t, result.Warning, "a sensitive message is never shortened")
-
-	n.To = []string{"ben", "li"}
 	_, err = a.Notify(t.Context(), n)
 	require.ErrorContains(t, err, "a sensitive message is never shortened")
 	require.ErrorContains(t, err, "invalid Template: cannot be rendered: ")

@@ -38,7 +38,8 @@ type payloadBuilder struct {
 	lenient bool
 
 	missingChannels []notifyq.Channel // the channels for which check found no file
-	failures        []*contentError   // the first of each channel
+	longChannels    []notifyq.Channel // the channels whose plain payloads are too long
+	tooLarge        error             // refuses the notice if it stores nothing; see sizeError
 	warnings        []channelGap
 	mistake         string // the first likely mistake in a template, such as a relative link
 
@@ -49,90 +50,22 @@ type payloadBuilder struct {
 	lastTemplate []byte
 	lastLocale   string
 	fittedExtra  []byte
-
-	extraTooLarge bool // fittedExtra could not be shortened enough
 }
 
 // A channelGap is the reason why some users do not get a notice on a channel as it was meant.
 type channelGap struct {
 	channel notifyq.Channel
 	reason  string
-	detail  string // follows the reason, but not in the log: the application's validator may quote a payload
 }
 
 func (p *payloadBuilder) warn(channel notifyq.Channel, reason string) {
-	p.addGap(channelGap{channel: channel, reason: reason})
-}
-
-func (p *payloadBuilder) addGap(g channelGap) {
-	known := func(other channelGap) bool { return other.channel == g.channel && other.reason == g.reason }
-	if !slices.ContainsFunc(p.warnings, known) {
+	g := channelGap{channel: channel, reason: reason}
+	if !slices.Contains(p.warnings, g) {
 		p.warnings = append(p.warnings, g)
 	}
 }
 
-// A contentError says that a channel cannot use a notice's content. That channel is skipped. If no other is sent, cause refuses
-// the notice.
-type contentError struct {
-	channel notifyq.Channel
-	cause   error
-}
-
-func (e *contentError) Error() string { return e.cause.Error() }
-
-// unusable turns the failure to build a channel's content into a *contentError. A missing variable is a mistake in the call,
-// so it refuses the whole notice.
-func (p *payloadBuilder) unusable(channel notifyq.Channel, err error) error {
-	refusal := templateRefusal(err)
-	invalidErr, ok := errors.AsType[*notifyq.InvalidError](refusal)
-	if !ok || lacksVariable(err) {
-		return refusal
-	}
-
-	if channel == Inbox && content.HasReference(p.notice.Data) {
-		refusal = invalid(invalidErr.Field, invalidErr.Rule+"; an inbox item cannot show a content reference")
-	}
-	return &contentError{channel: channel, cause: refusal}
-}
-
-// skip records that a user gets nothing on a channel.
-func (p *payloadBuilder) skip(failed *contentError) {
-	p.noteFailure(failed)
-	p.warn(failed.channel, "unusable content was skipped: "+ruleOf(failed.cause))
-}
-
-func (p *payloadBuilder) noteFailure(failed *contentError) {
-	if !slices.ContainsFunc(p.failures, func(known *contentError) bool { return known.channel == failed.channel }) {
-		p.failures = append(p.failures, failed)
-	}
-}
-
-// failureOn returns the first failure of a channel, or of one that covers it. It is nil if there is none.
-func (p *payloadBuilder) failureOn(channel notifyq.Channel) *contentError {
-	for _, failed := range p.failures {
-		if covers(failed.channel, channel) {
-			return failed
-		}
-	}
-	return nil
-}
-
-// checkExtraSize returns an error if a channel's entry of Notice.Extra is too large for every user.
-func (p *payloadBuilder) checkExtraSize(channel notifyq.Channel) error {
-	extra := p.extraFor(channel)
-	switch {
-	case channel == Inbox && p.extraTooLarge:
-		return invalid("Extra[INBOX]", fmt.Sprintf("must keep the inbox item within %d bytes", size.InboxBytes))
-	case channel != Inbox && len(extra) > p.payloadLimit(channel):
-		return invalid(fmt.Sprintf("Extra[%s]", channel), fmt.Sprintf("must be at most %d bytes", p.payloadLimit(channel)))
-	}
-	return nil
-}
-
-// hasReference reports whether the caller has put a $contentRef into a channel's payloads.
-func (p *payloadBuilder) hasReference(channel notifyq.Channel) bool {
-	return content.HasReference(p.notice.Data) || content.HasReference(p.extraFor(channel))
-}
+func (p *payloadBuilder) noteTooLarge(err sizeError) { p.tooLarge = cmp.Or(p.tooLarge, err.error) }
 
 type shapeKey struct {
 	channel notifyq.Channel
@@ -169,8 +102,7 @@ func (p *payloadBuilder) payloadFromShape(shape payloadShape, u *User) []byte {
 }
 
 // check finds the mistakes of a notice whatever its audience, so that no user's devices, language or name decide whether the
-// others are notified. It refuses a notice that lacks a variable of a channel's file in the default language. If such a file
-// works for nobody for another reason, it notes the channel's failure.
+// others are notified. It refuses variables with which a channel's file in the default language works for nobody.
 func (p *payloadBuilder) check(category *Category, audience []*addressee) error {
 	if p.templates == nil {
 		p.dropUnserved(category, audience)
@@ -205,8 +137,11 @@ func (p *payloadBuilder) check(category *Category, audience []*addressee) error 
 			p.lenient = true
 
 			suffix := stem[min(len(channel), len(stem)):] // of a subchannel's file, such as ".ios"
-			if err := p.checkFile(audience, channel+notifyq.Channel(suffix), digest); err != nil {
-				return err
+			err := p.worksForSomebody(audience, channel+notifyq.Channel(suffix), digest)
+			if tooLarge, ok := errors.AsType[sizeError](err); ok {
+				p.noteTooLarge(tooLarge)
+			} else if err != nil {
+				return templateRefusal(err)
 			}
 		}
 	}
@@ -218,24 +153,6 @@ func (p *payloadBuilder) check(category *Category, audience []*addressee) error 
 		}
 	}
 	return nil
-}
-
-// checkFile is check for one file in the default language.
-func (p *payloadBuilder) checkFile(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) error {
-	err := p.checkExtraSize(channel)
-	if err == nil {
-		err = p.worksForSomebody(audience, channel, digest)
-	}
-	if err == nil {
-		return nil
-	}
-
-	err = p.unusable(channel, err)
-	if failed, ok := errors.AsType[*contentError](err); ok {
-		p.noteFailure(failed)
-		return nil
-	}
-	return err
 }
 
 // worksForSomebody returns nil if a channel's file renders for one of the users or for a sample user, and otherwise the first error.
@@ -278,10 +195,12 @@ func (p *payloadBuilder) worksFor(u *User, channel notifyq.Channel, digest *noti
 }
 
 // dropUnserved ignores the contacts for which a plain notice has no payload. If it has none for any job, or has misspelled the
-// channel, unsharedShape decides instead.
+// channel, the notice is refused later instead.
 func (p *payloadBuilder) dropUnserved(category *Category, audience []*addressee) {
+	spellings := map[string]bool{}
 	servesJobs := false
 	for channel := range p.notice.Extra {
+		spellings[core.Stem(string(channel))] = true
 		if channel != Inbox && category.viaFor(channel) != nil {
 			servesJobs = true
 		}
@@ -293,7 +212,7 @@ func (p *payloadBuilder) dropUnserved(category *Category, audience []*addressee)
 	for _, user := range audience {
 		user.contacts = slices.DeleteFunc(user.contacts, func(c contact) bool {
 			lacksPayload := category.viaFor(c.channel) != nil && p.extraFor(c.channel) == nil
-			if !lacksPayload || p.misspells(c.channel) {
+			if !lacksPayload || spellings[core.Stem(string(c.channel))] {
 				return false
 			}
 
@@ -302,16 +221,6 @@ func (p *payloadBuilder) dropUnserved(category *Category, audience []*addressee)
 			return true
 		})
 	}
-}
-
-// misspells reports whether Notice.Extra has another spelling of a channel that it lacks.
-func (p *payloadBuilder) misspells(channel notifyq.Channel) bool {
-	for given := range p.notice.Extra {
-		if core.Stem(string(given)) == core.Stem(string(channel)) {
-			return true
-		}
-	}
-	return false
 }
 
 // shapeFor builds and checks a shape on its first use.
@@ -354,14 +263,12 @@ func (p *payloadBuilder) shapeFor(u *User, contact *contact, digest *notifyq.Dig
 
 // unsharedShape builds and checks a shape that still has its long strings.
 func (p *payloadBuilder) unsharedShape(u *User, contact *contact, digest *notifyq.Digest) (payloadShape, error) {
-	if err := p.checkExtraSize(contact.channel); err != nil {
-		return payloadShape{}, p.unusable(contact.channel, err)
-	}
-
 	extra := p.extraFor(contact.channel)
+
 	if p.templates == nil {
 		if extra == nil {
-			return payloadShape{}, p.missingExtra(contact.channel)
+			field := fmt.Sprintf("Extra[%s]", contact.channel)
+			return payloadShape{}, invalid(field, "is required, because the category has this channel and there are no templates")
 		}
 		if contact.channel != Inbox {
 			p.warnIfTooLong(contact, extra)
@@ -382,15 +289,6 @@ func (p *payloadBuilder) unsharedShape(u *User, contact *contact, digest *notify
 	}
 
 	return shape, nil
-}
-
-// missingExtra returns the error for a channel that a plain notice lacks. A misspelling refuses the whole notice.
-func (p *payloadBuilder) missingExtra(channel notifyq.Channel) error {
-	err := invalid(fmt.Sprintf("Extra[%s]", channel), "is required, because the category has this channel and there are no templates")
-	if p.misspells(channel) {
-		return err
-	}
-	return p.unusable(channel, err)
 }
 
 // sharedParts are the parts of a channel's shapes that every locale has, with references in place of long strings.
@@ -438,8 +336,8 @@ func (p *payloadBuilder) sharedParts(channel notifyq.Channel, shape payloadShape
 	return parts, nil
 }
 
-// checkShape renders the first job of a shape, and warns if it will not be sent as it was meant. It returns an error if the job
-// must not be stored.
+// checkShape renders the first job of a shape, and warns if it will not be sent as it was meant. It returns why the job refuses the
+// notice. After check, that is only a sensitive message that is too long.
 func (p *payloadBuilder) checkShape(u *User, contact *contact, shape payloadShape, digest *notifyq.Digest) error {
 	if contact.subscription != "" { // it implies limits, whatever the channel's name
 		shape.extra = strictjson.WithMember(shape.extra, "subscription", []byte(contact.subscription))
@@ -451,7 +349,7 @@ func (p *payloadBuilder) checkShape(u *User, contact *contact, shape payloadShap
 		return nil
 	}
 	if !p.lenient || isTooLong(err) {
-		return p.unusable(contact.channel, err)
+		return templateRefusal(err)
 	}
 
 	renders := func(locale string) bool { // a lenient job may be too long
@@ -467,15 +365,16 @@ func (p *payloadBuilder) checkShape(u *User, contact *contact, shape payloadShap
 		p.warn(contact.channel, willFail+reason)
 	case renders(""):
 		p.warn(contact.channel, "the default language is used: "+reason)
-	case p.failureOn(contact.channel) != nil: // the job would wait forever, and so would its fallback
-		return p.failureOn(contact.channel)
 	case !slices.ContainsFunc(p.missingChannels, func(c notifyq.Channel) bool { return covers(c, contact.channel) }):
 		p.warn(contact.channel, "jobs wait until the template is corrected: "+reason)
 	}
 	return nil
 }
 
-const willFail = "the provider will probably refuse the message: "
+const (
+	willFail = "the provider will probably refuse the message: "
+	noItem   = "a user got no item: "
+)
 
 // warnIfTooLong warns of a plain payload that is too long for its channel. The client may have no validator that refuses it.
 func (p *payloadBuilder) warnIfTooLong(contact *contact, payload []byte) {
@@ -486,6 +385,7 @@ func (p *payloadBuilder) warnIfTooLong(contact *contact, payload []byte) {
 
 	if broken := size.Check(limits, payload); len(broken) > 0 {
 		p.warn(contact.channel, willFail+broken[0].Field+" "+broken[0].Rule)
+		p.longChannels = append(p.longChannels, contact.channel)
 	}
 }
 
@@ -510,12 +410,6 @@ func ruleOf(err error) string {
 func isTooLong(err error) bool {
 	failed, ok := errors.AsType[*content.RenderError](err)
 	return ok && errors.Is(failed.Cause, content.ErrNeverShortened)
-}
-
-// lacksVariable reports whether a template failed because Notice.Data lacks a value.
-func lacksVariable(err error) bool {
-	failed, ok := errors.AsType[*content.RenderError](err)
-	return ok && errors.Is(failed.Cause, content.ErrMissingVariable)
 }
 
 // templateRefusal converts a content.RenderError to the error that refuses a notice.
@@ -597,7 +491,12 @@ func (p *payloadBuilder) renderInbox(payload []byte, u *User, untranslated bool)
 // renderItem renders an inbox item, in the default language if necessary. It returns nil if the template fails only for this user.
 func (p *payloadBuilder) renderItem(u *User) ([]byte, error) {
 	try := func(untranslated bool) ([]byte, error) {
-		rendered, err := p.renderInbox(p.unsharedPayload(p.extraFor(Inbox), u), u, untranslated)
+		payload := p.unsharedPayload(p.extraFor(Inbox), u)
+		if !p.lenient { // leave the size to storedItem
+			payload = content.ReplaceUser(payload, content.User{ID: u.ID, Name: u.Name, Lenient: true})
+		}
+
+		rendered, err := p.renderInbox(payload, u, untranslated)
 		if err != nil {
 			return nil, err
 		}
@@ -611,14 +510,14 @@ func (p *payloadBuilder) renderItem(u *User) ([]byte, error) {
 
 	stems := p.templates.Files()[p.notice.Template]
 	if !p.lenient || !slices.Contains(stems, "inbox") {
-		return nil, p.unusable(Inbox, err)
+		return nil, templateRefusal(err)
 	}
 
 	item, _ = try(true) // the warning has the first error
 	if item != nil {
 		p.warn(Inbox, "the default language was used: "+ruleOf(err))
 	} else {
-		p.warn(Inbox, "a user got no item: "+ruleOf(err))
+		p.warn(Inbox, noItem+ruleOf(err))
 	}
 	return item, nil
 }

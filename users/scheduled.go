@@ -2,7 +2,6 @@ package users
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"time"
 
@@ -208,25 +207,21 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 		return f.whyOff(user, Inbox), nil
 	}
 
-	item, err := f.payloads.inboxItem(&user.User)
-	if unusable, ok := errors.AsType[*contentError](err); ok {
-		f.payloads.skip(unusable)
-		return skipNoContent, nil
-	}
-	if err != nil {
-		return skipNoContent, err
-	}
-	if item == nil {
-		return skipNoContent, nil
-	}
-
 	if scheduled {
 		user.noticeID = noticeID(user.sendAt)
 		user.createdAt = user.sendAt
 		user.dueAt = latestTime(user.dueAt, user.sendAt)
 	}
 
+	item, err := f.payloads.inboxItem(&user.User)
+	if err != nil {
+		return skipNoContent, err
+	}
+
 	user.item = item
-	user.reached = true
+	user.reached = item != nil
+	if !user.reached {
+		return skipNoContent, nil
+	}
 	return notSkipped, nil
 }

@@ -214,7 +214,7 @@ func TestALargeInboxItemDoesNotRefuseTheMail(t *testing.T) {
 	notice := `{"idempotencyKey": "k", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"},
 		"extra": {"INBOX": {"data": {"diff": "` + strings.Repeat("x", 17_000) + `"}}}`
 	refusal := s.refused(acme, "POST /notices", notice+`, "channels": ["INBOX"]}`, http.StatusBadRequest, "invalid_request")
-	require.Equal(t, "extra.INBOX", refusal.Errors[0].Field)
+	require.Contains(t, refusal.Errors[0].Rule, "within 16384 bytes")
 
 	result := parse[struct {
 		Jobs    []string

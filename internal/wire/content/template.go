@@ -336,8 +336,5 @@ type RenderError struct{ Cause error }
 
 func (e *RenderError) Error() string { return "cannot be rendered: " + e.Cause.Error() }
 
-// ErrMissingVariable matches the Cause of a RenderError if the template needs a value that the job lacks.
-var ErrMissingVariable = errors.New("a variable is missing")
-
 // ErrNeverShortened is wrapped by the Cause of a RenderError for a sensitive message that is too long.
 var ErrNeverShortened = errors.New("a sensitive message is never shortened")
