@@ -84,6 +84,7 @@ type addressee struct {
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
 	refused  []notifyq.Channel // the channels of contacts that a validator refused
+	tooLong  []notifyq.Channel // those of refused for which the message was too long
 }
 
 // unreachedSuffix follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
@@ -278,7 +279,7 @@ func (f *fanOut) recordRefusals(ctx context.Context) error {
 			}
 
 			user.channels[channel] = skipInvalid
-			if len(coveredChannels(channel, f.payloads.longChannels)) > 0 {
+			if len(coveredChannels(channel, user.tooLong)) > 0 {
 				user.channels[channel] = skipNoContent
 			}
 		}

@@ -282,6 +282,7 @@ func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (nex
 		f.refusedContacts++
 		f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
 	case inPayload && slices.Contains(f.payloads.longChannels, refused.channel):
+		job.user.tooLong = append(job.user.tooLong, refused.channel)
 		f.payloads.noteTooLarge(sizeError{refusal})
 		f.payloads.warn(refused.channel, "the message was skipped, because the channel's validator refused it")
 	default:

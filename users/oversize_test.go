@@ -101,6 +101,7 @@ func TestALargeRenderedItemSkipsOnlyTheInbox(t *testing.T) {
 		"data":      {`{{define "title"}}t{{end}}{{define "json"}}{"data":"` + long + `"}{{end}}`, "", `{}`},
 		"link":      {`{{define "title"}}t{{end}}{{define "url"}}/{{.Data.path}}{{end}}`, "", `{"path":"` + long + `"}`},
 		"extra":     {`item`, `{"data":"` + long + `"}`, `{}`},
+		"payload":   {`item`, `{"data":"` + strings.Repeat("x", notifyq.MaxPayloadBytes) + `"}`, `{}`},
 		"reference": {`item`, `{"data":"` + long + `"}`, `{"article":{"$contentRef":"` + article + `"}}`},
 	} {
 		a.withFiles(map[string]string{"inbox": c.source, "email": plainMail, "sms": "sms"})
@@ -124,6 +125,65 @@ func TestAFallbackReplacesALongMessage(t *testing.T) {
 	a.notify(plainNotice("a", sms, `{"text":"`+strings.Repeat("x", 2000)+`"}`, "ann"))
 	require.Equal(t, []string{home + " mail"}, a.run(0))
 	require.Contains(t, a.outcomes("ann"), "SMS=SKIPPED/no_content")
+}
+
+func TestALongMessageIsSkippedForALargeAudience(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
+	a.withoutTemplates(validatorsByChannel{email: ses.Check, sms: twilio.Check})
+	ids := names("u", 25) // their texts are shared, and their records are stored first
+	for _, id := range ids {
+		a.put(person(id, id+"@example.com", mobile))
+	}
+
+	result := a.notify(plainNotice("a", sms, `{"text":"`+strings.Repeat("x", 2000)+`"}`, ids...))
+	require.Len(t, result.Jobs, len(ids))
+	require.Contains(t, a.outcomes("u24"), "SMS=SKIPPED/no_content")
+}
+
+func TestALongRenderedMessageKeepsTheOtherChannels(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newThreeChannels(t)
+	a.withFiles(map[string]string{"inbox": "item", "email": plainMail, "sms": "https://example.com/{{.Data.path}}"})
+
+	n := news("a", "ann")
+	n.Data = []byte(`{"path":"` + strings.Repeat("x", 2000) + `"}`)
+	require.Regexp(t, "^SMS: .*1600", a.notify(n).Warning)
+	require.Contains(t, a.run(0), home+" mail")
+}
+
+func TestARefusedContactIsNotBlamedOnALongMessage(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newThreeChannels(t)
+	a.withoutTemplates(validatorsByChannel{sms: func(json.RawMessage) error {
+		return &notifyq.InvalidError{Field: "Recipient", Rule: "must be a mobile number"}
+	}})
+
+	a.notify(plainNotice("a", sms, `{"text":"`+strings.Repeat("x", 2000)+`"}`, "ann"))
+	require.Contains(t, a.outcomes("ann"), "SMS=SKIPPED/invalid_contact")
+}
+
+func TestReplayRetractsAScheduledNoticeWhoseItemWasSkipped(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableInbox(t)
+	n := groupNews("large", "", time.Hour, "ann")
+	n.Extra = map[notifyq.Channel]json.RawMessage{users.Inbox: []byte(`{"data":"` + strings.Repeat("x", 17_000) + `"}`)}
+	require.Len(t, a.notify(n).Jobs, 1)
+	restore := a.backUp()
+
+	_, err := a.Retract(t.Context(), users.Retraction{Key: n.Key})
+	require.NoError(t, err)
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	n.To = []string{"bob"}
+	require.True(t, a.notify(n).Retracted, "a later page")
+	require.NotZero(t, a.profile("ann").Notices[0].RetractedAt)
 }
 
 func TestAUserWithOnlyTheSkippedChannelIsTriedAgain(t *testing.T) {

@@ -207,12 +207,6 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 		return f.whyOff(user, Inbox), nil
 	}
 
-	if scheduled {
-		user.noticeID = noticeID(user.sendAt)
-		user.createdAt = user.sendAt
-		user.dueAt = latestTime(user.dueAt, user.sendAt)
-	}
-
 	item, err := f.payloads.inboxItem(&user.User)
 	if err != nil {
 		return skipNoContent, err
@@ -223,5 +217,13 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	if !user.reached {
 		return skipNoContent, nil
 	}
+
+	// A record without an item keeps the present time, by which a replay tells that it is older than a retraction.
+	if scheduled {
+		user.noticeID = noticeID(user.sendAt)
+		user.createdAt = user.sendAt
+		user.dueAt = latestTime(user.dueAt, user.sendAt)
+	}
+
 	return notSkipped, nil
 }
