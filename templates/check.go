@@ -288,22 +288,26 @@ func (c *checker) linksFromSample(f *file, j *job, links []string, digest bool) 
 
 	data, _ := marshal(sample) // it was JSON
 	b, _ := j.findBrand()
-	_, rendered, err := c.renderSampleWith(b, f, membersOf(data), j.link, digest)
-	if err != nil { // a function needs the real value, so the template gets the benefit of the doubt
-		return candidates
+	var remaining []string
+	if _, rendered, err := c.renderSampleWith(b, f, membersOf(data), j.link, digest); err == nil {
+		remaining = relativeLinks(stringOf(rendered["html"]))
 	}
 
-	var marked []string
-	var own []string
-	for _, link := range relativeLinks(stringOf(rendered["html"])) {
-		unmarked := strings.ReplaceAll(link, sampleMark, "")
-		if strings.HasPrefix(link, sampleMark) {
-			marked = append(marked, unmarked)
-		} else {
-			own = append(own, unmarked)
+	return slices.DeleteFunc(candidates, func(link string) bool {
+		isMarked := false
+		for _, other := range remaining {
+			if strings.ReplaceAll(other, sampleMark, "") != link {
+				continue
+			}
+			if !strings.HasPrefix(other, sampleMark) {
+				return true
+			}
+			isMarked = true
 		}
-	}
-	return slices.DeleteFunc(marked, func(link string) bool { return slices.Contains(own, link) })
+
+		// The link is gone if a condition or a function needs the real value. Then only the source can show whose it is.
+		return !isMarked && strings.Contains(c.sources[f.path], `="`+link+`"`)
+	})
 }
 
 // mapStrings replaces the strings in a decoded JSON value, which it modifies.

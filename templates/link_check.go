@@ -12,6 +12,8 @@ const (
 	// These keep the search short, whatever the variables are.
 	maxComparisons = 20_000
 	maxSuspects    = 100
+	// comparedBytes of a value count as one comparison.
+	comparedBytes = 128
 
 	unencodedRule = " is not encoded in a link's query, so the link has a wrong value; pass it through urlquery"
 	// unnamedVariable stands for a member whose name may be personal, because the template does not have it.
@@ -340,7 +342,7 @@ func (s *querySearch) isUnencoded(value string) bool {
 	}
 
 	for _, p := range places {
-		s.comparisons++
+		s.comparisons += 1 + min(len(value), maxLinkBytes)/comparedBytes
 		if s.comparisons > maxComparisons || s.suspects >= maxSuspects {
 			return false
 		}
@@ -357,8 +359,9 @@ func (s *querySearch) isUnencoded(value string) bool {
 // text, or be what urlquery prints for another value.
 func (s *querySearch) isExplained(p queryPlace, value, start, shown string) bool {
 	s.suspects++
+	preceding := strings.ToLower(asShown(p.before))
 	isWithin := func(whole string) bool {
-		return p.isWithin(whole, start) || (shown != start && p.isWithin(whole, shown))
+		return s.isWithin(whole, preceding, start) || (shown != start && s.isWithin(whole, preceding, shown))
 	}
 	if isWithin(s.source) {
 		return true

@@ -94,7 +94,7 @@ func (q *queryPlaces) addQuery(text string, at int) int {
 	}
 
 	inValue := false
-	for at < len(text) && !endsLink[text[at]] {
+	for at < len(text) && !endsQuery(text[at:]) {
 		c, width := shownByte(text[at:])
 		at += width
 
@@ -104,6 +104,14 @@ func (q *queryPlaces) addQuery(text string, at int) int {
 		}
 	}
 	return at
+}
+
+// endsQuery reports whether the first byte of s ends a query. The one in ?name=O'Brien or ?plan=(old)&n=1 does not.
+func endsQuery(s string) bool {
+	if (s[0] == '\'' || s[0] == ')') && len(s) > 1 {
+		return !isWordByte(s[1]) && s[1] != '&'
+	}
+	return endsLink[s[0]]
 }
 
 func (q *queryPlaces) add(text string, at int) {
@@ -220,25 +228,34 @@ func (p queryPlace) isForServer() bool {
 	return !strings.HasPrefix(link, "mailto:") && !strings.HasPrefix(link, "sms:")
 }
 
-// harms reports whether a byte of a value changes its meaning if it is not encoded at p.
-func (p queryPlace) harms(value string, i int) bool {
-	switch value[i] {
-	case '+': // in a value that is already encoded, it is meant as a space
-		return p.isForServer() && !hasEscape(value[:min(len(value), maxLinkBytes)])
-	case ';':
-		return p.isForServer()
-	case '%':
-		_, isEscape := escapeAt(value[i:])
-		return !isEscape
-	case ' ': // after other punctuation, the link may have ended before the value
-		return strings.HasSuffix(p.before, "=") || strings.HasSuffix(p.before, "?")
+// harmlessBytes returns those of harmfulBytes that keep their meaning in a value at p.
+func (p queryPlace) harmlessBytes(value string) string {
+	var harmless string
+	if !p.isForServer() {
+		harmless = "+;"
+	} else if hasEscape(value[:min(len(value), maxLinkBytes)]) { // the value is already encoded, so it means a space
+		harmless = "+"
 	}
-	return strings.IndexByte(harmfulBytes, value[i]) >= 0
+
+	// After other punctuation, the link may have ended before the value.
+	if !strings.HasSuffix(p.before, "=") && !strings.HasSuffix(p.before, "?") {
+		harmless += " "
+	}
+	return harmless
+}
+
+// harms reports whether the first byte of rest, which ends a value, changes the value's meaning if it is not encoded.
+func harms(rest, harmless string) bool {
+	if _, isEscape := escapeAt(rest); isEscape {
+		return false
+	}
+	return strings.IndexByte(harmfulBytes, rest[0]) >= 0 && strings.IndexByte(harmless, rest[0]) < 0
 }
 
 // unencoded returns the start of a value that stands at p with a harmful byte, and the text that shows it. Otherwise, it returns
 // empty strings. An attribute encodes only some bytes, so each one may be encoded or not. A function may have changed the case.
 func (p queryPlace) unencoded(value string) (start, shown string) {
+	harmless := p.harmlessBytes(value)
 	at := 0
 	harmfulAt := -1
 	i := 0
@@ -256,8 +273,11 @@ func (p queryPlace) unencoded(value string) (start, shown string) {
 			return "", ""
 		}
 
+		// The attribute href="?size=27" does not show the value 27".
+		closesMarkup := i == len(value)-1 && width == 1 && strings.IndexByte(`"<>`, c) >= 0
+
 		at += width
-		if harmfulAt < 0 && p.harms(value, i) {
+		if harmfulAt < 0 && !closesMarkup && harms(value[i:], harmless) {
 			harmfulAt = i
 		}
 	}
@@ -270,8 +290,9 @@ func (p queryPlace) unencoded(value string) (start, shown string) {
 	return value, asShown(p.text[:at])
 }
 
-// isWithin reports whether a piece of text at p came with a longer text, such as a whole URL.
-func (p queryPlace) isWithin(whole, piece string) bool {
+// isWithin reports whether a piece of a link came with a longer text, such as a whole URL. preceding is the text before the piece,
+// as shown and in lower case. If the search has reached its limit, the template gets the benefit of the doubt.
+func (s *querySearch) isWithin(whole, preceding, piece string) bool {
 	const maxTries = 100
 
 	whole = strings.ToLower(whole)
@@ -287,9 +308,14 @@ func (p queryPlace) isWithin(whole, piece string) bool {
 			return false
 		}
 
+		s.comparisons++
+		if s.comparisons > maxComparisons {
+			return true
+		}
+
 		before := whole[max(from+i-maxLinkBytes/4, 0) : from+i]
 		lead := before[len(strings.TrimRightFunc(before, func(r rune) bool { return !mayBeEncoded(r) })):]
-		if lead != "" && strings.HasSuffix(strings.ToLower(asShown(p.before)), lead) {
+		if lead != "" && strings.HasSuffix(preceding, lead) {
 			return true
 		}
 		from += i + 1

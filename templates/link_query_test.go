@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -64,6 +65,7 @@ func TestAnUnencodedValueInAQueryIsAWarningOnEveryPath(t *testing.T) {
 		{"sms", `{{printf "https://a.example/?v=%s" @}}`},
 		{"sms", `{{printf "%s%s" .Data.prefix @}}`},
 		{"sms", `{{(dict "url" ` + joined + `).url}}`},
+		{"sms", `{{print "https://a.example/?name=O'Brien&plan=(old)&v=" @}}`},
 		{"sms", `a.example/c?v={{@}}`},
 		{"slack", `<{{` + joined + `}}|Open>`},
 		{"slack", `«json:{"slack":{"blocks":[{"url":{{` + joined + `}} }]}}»a`},
@@ -130,6 +132,7 @@ func TestRightLinksCauseNoWarning(t *testing.T) {
 		`<a href="https://a.example/?plan=a+b">{{print .Data.v}}</a>`:        {"v": "a+b"},
 		`<p>{{print "https://a.example/?x=" .Data.x "&b=2"}}`:                {"x": "a", "v": "a&b"},
 		`<p>{{print "Ready?" .Data.v}} {{.Data.url}},{{.Data.v}}`:            {"url": "https://a.example/?a=1", "v": "Ann Lee"},
+		`<a href="{{print "https://a.example/?size=" .Data.n}}">`:            {"n": 27, "label": `27"`},
 		`<p>{{print .Data.comment}}`:                                         {"comment": "see https://a.example/?q=Launch plan", "v": "Launch plan"},
 		`<p>{{$unused := print "https://a.example/?v=" .Data.v}}{{.Data.v}}`: {"v": plusAddress},
 		`<a href="https://a.example/?v={{.Data.v}}">{{print .Data.v}}</a>`:   {"v": plusAddress},
@@ -195,19 +198,23 @@ func TestAMailsJobWarnsOfARelativeLink(t *testing.T) {
 
 func TestATemplatesOwnRelativeLinkIsAWarningWhateverTheSampleHas(t *testing.T) {
 	t.Parallel()
-	const sample = `{"path":"/settings","root":"/","settings":1,"list":[{"url":"c/1"}]}`
+	const sample = `{"path":"/settings","root":"/","settings":1,"kind":"c","list":[{"url":"c/1"}]}`
 	for element, warns := range map[string]bool{
-		`<a href="/settings">`:                                           true,
-		`<a href="/other">`:                                              true,
-		`<a href="settings.html">`:                                       true,
-		`<a href="/settings"><a href="{{.Data.path}}">`:                  true,
-		`<a href="/go?to={{.Data.path}}">`:                               true,
-		`{{if eq .Data.path "/settings"}}<a href="/settings">{{end}}`:    true,
-		`{{template "button" dict "url" "/settings"}}`:                   true,
-		`{{template "button" dict "url" (print "/" .Data.settings)}}`:    true,
-		`{{template "button" dict "url" .Data.path}}`:                    false,
-		`<a href="{{.Data.root}}a?to={{.Data.path}}">`:                   false,
-		`{{range .Data.list}}<img src="{{print .url "/a.png"}}">{{end}}`: false,
+		`<a href="/settings">`:                                                   true,
+		`<a href="/other">`:                                                      true,
+		`<a href="settings.html">`:                                               true,
+		`<a href="/settings"><a href="{{.Data.path}}">`:                          true,
+		`<a href="/go?to={{.Data.path}}">`:                                       true,
+		`{{if eq .Data.path "/settings"}}<a href="/settings">{{end}}`:            true,
+		`{{template "button" dict "url" "/settings"}}`:                           true,
+		`{{template "button" dict "url" (print "/" .Data.settings)}}`:            true,
+		`{{template "button" dict "url" .Data.path}}`:                            false,
+		`{{if eq .Data.kind "c"}}<a href="{{(index .Data.list 0).url}}">{{end}}`: false,
+		`{{if eq .Data.path "/settings"}}<a href="{{.Data.path}}">{{end}}`:       false,
+		`{{if eq .Data.kind "c"}}<a href="cart">{{end}}`:                         true,
+		`<a href="{{slice .Data.path 0 9}}">`:                                    false,
+		`<a href="{{.Data.root}}a?to={{.Data.path}}">`:                           false,
+		`{{range .Data.list}}<img src="{{print .url "/a.png"}}">{{end}}`:         false,
 	} {
 		set := load(t, "layout.tmpl", linkButton, "t/email.tmpl", "«subject:s»«html:"+element+"»", "t/sample.json", sample)
 		if warns {
@@ -216,4 +223,18 @@ func TestATemplatesOwnRelativeLinkIsAWarningWhateverTheSampleHas(t *testing.T) {
 			assert.Empty(t, findingsOf(set), element)
 		}
 	}
+}
+
+func FuzzLinkWarnings(f *testing.F) {
+	f.Add("https://a.example/?v=", plusAddress)
+	f.Add("?a=\\%2#b=&#43;", "%\\+")
+	f.Add("mailto:?a=", strings.Repeat("+", 300)+"%41")
+	set := load(f, "t/email.tmpl", `«subject:s»«text:{{print .Data.url .Data.v}}»«html:<a href="{{print .Data.url .Data.v}}">»`)
+
+	f.Fuzz(func(t *testing.T, link, value string) {
+		var warnings content.Warnings
+		d := notifyq.Delivery{Channel: "EMAIL", Payload: payloadOf(t, variables{"url": link, "v": value + "canary"})}
+		_ = set.Prepare(warnings.In(t.Context()), &d) // the message may be too large
+		require.NotContains(t, warnings.String(), "canary")
+	})
 }
