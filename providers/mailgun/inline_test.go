@@ -130,3 +130,20 @@ func TestIDThatAStoredTemplateUsesStaysWithAWarning(t *testing.T) {
 	require.Contains(t, warning, "attachments[1].contentId is the file's name at Mailgun")
 	require.NotContains(t, warning, "attachments[0]")
 }
+
+func FuzzRenameInlineFiles(f *testing.F) {
+	f.Add(`<img src="cid:logo%40shop.example.com"><p style="background:url(CID:a.exe)">`, "logo@shop.example.com", "a.exe", "image/png")
+	f.Fuzz(func(t *testing.T, page, first, second, mediaType string) {
+		m := new(email.Message)
+		m.HTML = page
+		m.Attachments = []message.Attachment{{ContentID: first, Type: mediaType}, {ContentID: second, Type: "image/png"}}
+
+		renameInlineFiles(m)
+		if first != second {
+			require.NotEqual(t, m.Attachments[0].ContentID, m.Attachments[1].ContentID)
+		}
+		if !strings.Contains(strings.ToLower(page), "cid:") {
+			require.Equal(t, page, m.HTML)
+		}
+	})
+}
