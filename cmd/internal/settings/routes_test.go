@@ -142,6 +142,10 @@ func TestCommentsInAListOfSecretsAreSkipped(t *testing.T) {
 
 	_, err = load("API_KEYS", "# none\n# at all")
 	require.ErrorContains(t, err, "at least one key")
+	require.ErrorContains(t, err, "it has only comments")
+
+	_, err = loadRoute(RoleWorker, "", "ALLOWED_RECIPIENTS=# none\n# at all")
+	require.ErrorContains(t, err, "ALLOWED_RECIPIENTS: ", "an empty list must not allow everybody")
 }
 
 func FuzzRoute(f *testing.F) {

@@ -83,6 +83,9 @@ func withCommentRule(rule, text string) string {
 	if !likeComment.MatchString(text) {
 		return rule
 	}
+	if strings.TrimSpace(commentLine.ReplaceAllString(text, "")) == "" {
+		return rule + "; it has only comments"
+	}
 	return rule + "; only a list can have comments, and " + commentRule
 }
 
