@@ -174,3 +174,27 @@ func TestRequestIsNotRepeatedWhenAReusedConnectionCloses(t *testing.T) {
 		require.Equal(t, "k1", req.Header.Get(c.header), "the caller's request is unchanged")
 	}
 }
+
+// fixedResponse is a transport that refuses every request with its text.
+type fixedResponse string
+
+func (f fixedResponse) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: http.StatusBadRequest, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(string(f)))}, nil
+}
+
+func FuzzSendRedactsTheKey(f *testing.F) {
+	const key = "topsecretkey"
+	f.Add("application/json", `{"a":"b\\`, `{"error":{"message":"bad key=`, `"}}`)
+	f.Add("application/x-www-form-urlencoded", "a=%zz&b=c;d", "Refused:", ".")
+	f.Add("multipart/form-data", "\"\xff\\", "\xff", "\x00")
+
+	f.Fuzz(func(t *testing.T, contentType, body, before, after string) {
+		req := post(t, "https://vendor.invalid/send", body)
+		req.Header.Set("Content-Type", contentType)
+		req.Header.Set("Authorization", "Token key="+key)
+
+		_, err := Send(fixedResponse(before+" "+key+after), req, delivery)
+		require.Error(t, err)
+		require.NotContains(t, err.Error(), key)
+	})
+}
