@@ -218,7 +218,7 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 		return skipNoContent, nil
 	}
 
-	// A record without an item keeps the present time, by which a replay tells that it is older than a retraction.
+	// A record without an item keeps the present time, so that a replay finds it older than a retraction.
 	if scheduled {
 		user.noticeID = noticeID(user.sendAt)
 		user.createdAt = user.sendAt
