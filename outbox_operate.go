@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -42,6 +45,11 @@ type ParkedEvent struct {
 	LastError string // sanitized and truncated to 4 KB
 	CreatedAt time.Time
 	ParkedAt  time.Time
+
+	// Tenant and IdempotencyKey identify the notification in a request of package forward, and are empty for other events.
+	// The key is also empty if the body does not start with a valid one, or the database role may not read bodies.
+	Tenant         string
+	IdempotencyKey string
 }
 
 // ParkedParams holds the filter and pagination options for [Client.ListParked].
@@ -94,6 +102,10 @@ func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, er
 	}
 
 	page := ParkedPage{Events: fromRows(rows, parkedFromRow)}
+	if err := c.identifyRequests(ctx, page.Events); err != nil {
+		return ParkedPage{}, databaseError("list", err)
+	}
+
 	if len(rows) == p.Limit {
 		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
 	}
@@ -110,6 +122,41 @@ func (c *Client) parkedRows(ctx context.Context, p ParkedParams, after uuid.UUID
 		return nil, err
 	}
 	return c.store.Failing(ctx, c.pool, p.Topic, untaken, after, p.Limit)
+}
+
+// identifyRequests sets the tenant and the idempotency key of the events that are forwarded requests.
+func (c *Client) identifyRequests(ctx context.Context, events []ParkedEvent) error {
+	var ids []uuid.UUID
+	for i := range events {
+		if strings.HasPrefix(events[i].Topic, topics.ForwardPrefix) {
+			ids = append(ids, events[i].ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+
+	requests, err := c.store.ForwardedRequests(ctx, c.pool, ids)
+	if err != nil {
+		return err
+	}
+
+	for i := range events {
+		request := requests[events[i].ID]
+		events[i].Tenant = request.Tenant
+		events[i].IdempotencyKey = c.visibleRequestKey(request)
+	}
+	return nil
+}
+
+func (c *Client) visibleRequestKey(request store.ForwardedRequest) string {
+	if checkName("", request.IdempotencyKey, MaxIdempotencyKeyBytes) != nil {
+		return ""
+	}
+	if c.options.MaskKeys {
+		return mask.Key(request.IdempotencyKey, request.Recipient)
+	}
+	return request.IdempotencyKey
 }
 
 const (
@@ -451,17 +498,23 @@ type DiscardEventsParams struct {
 }
 
 // DiscardedEvents is the result of [Client.DiscardEvents]. A counted event that is neither discarded nor in flight was already
-// gone, or no longer failing.
+// gone, or no longer failing. With ParkedOnly, it may also have been redriven.
 type DiscardedEvents struct {
 	Counted      int    // by the dry run
 	Confirmation string // stands for the counted events; empty if there are none
 	Discarded    int    // by this call
 	InFlight     int    // kept because a relay is sending them; repeat the call with the same Confirmation
+
+	ParkedOnly bool // the discard takes only parked requests of package forward
+	Waiting    int  // with ParkedOnly, the topic's failing requests that are kept because they are not parked
 }
 
 // DiscardEvents deletes a topic's failing events, which ParkedParams.Topic lists. It takes two calls: a dry run counts the events,
 // and a call with its Confirmation deletes those of them that are still failing. No other event is deleted, even if it waited
 // behind a counted one and now fails too.
+//
+// A valid request of package forward also fails while it waits, for example for a full backlog. If a topic has parked requests at
+// either call, the discard therefore takes only those. A new count then includes the rest.
 //
 // Each batch of up to 1,000 events has its own transaction and audit entry. The result is valid even with an error, and the call
 // is safe to repeat. If a confirmation deletes nothing, it returns [ErrNotDiscardable] or [ErrEventInFlight].
@@ -481,7 +534,7 @@ func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (Disc
 		return DiscardedEvents{}, err
 	}
 
-	total, err := c.discardCounted(ctx, discard, p.Operation)
+	total, err := c.discardCounted(ctx, &discard, p.Operation)
 	if total.Done > 0 { // also after an error
 		c.log.Info("events.discarded", "discarded", total.Done, "inFlight", total.InFlight, "actor", p.Operation.Actor)
 		c.relayWakers.wake(ctx)
@@ -492,7 +545,13 @@ func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (Disc
 		Confirmation: p.Confirmation,
 		Discarded:    total.Done,
 		InFlight:     total.InFlight,
+		ParkedOnly:   discard.ParkedOnly,
 	}
+	if err != nil {
+		return result, databaseError("discard", err)
+	}
+
+	result.Waiting, err = c.countWaiting(ctx, discard)
 	if err != nil {
 		return result, databaseError("discard", err)
 	}
@@ -513,7 +572,30 @@ func (c *Client) prepareDiscard(ctx context.Context, topic string) (DiscardedEve
 		return DiscardedEvents{}, nil
 	}
 
-	return DiscardedEvents{Counted: discard.Events, Confirmation: discard.ID.String()}, nil
+	waiting, err := c.countWaiting(ctx, discard)
+	if err != nil {
+		return DiscardedEvents{}, databaseError("discard", err)
+	}
+
+	return DiscardedEvents{
+		Counted:      discard.Events,
+		Confirmation: discard.ID.String(),
+		ParkedOnly:   discard.ParkedOnly,
+		Waiting:      waiting,
+	}, nil
+}
+
+// countWaiting returns the number of failing events that a discard spares.
+func (c *Client) countWaiting(ctx context.Context, discard store.Discard) (int, error) {
+	if !discard.ParkedOnly {
+		return 0, nil
+	}
+
+	untaken, err := c.diagnosticReader().UntakenTopics(ctx, discard.Topic)
+	if err != nil {
+		return 0, err
+	}
+	return c.store.CountWaiting(ctx, c.pool, discard.Topic, untaken)
 }
 
 func (c *Client) findDiscard(ctx context.Context, p DiscardEventsParams) (store.Discard, error) {
@@ -534,7 +616,7 @@ func (c *Client) findDiscard(ctx context.Context, p DiscardEventsParams) (store.
 	return discard, nil
 }
 
-func (c *Client) discardCounted(ctx context.Context, discard store.Discard, op Operation) (store.TopicChange, error) {
+func (c *Client) discardCounted(ctx context.Context, discard *store.Discard, op Operation) (store.TopicChange, error) {
 	var total store.TopicChange
 	for batch := range discard.Batches {
 		ids, err := c.store.DiscardBatch(ctx, c.pool, discard.ID, batch)
@@ -548,8 +630,12 @@ func (c *Client) discardCounted(ctx context.Context, discard store.Discard, op O
 			return total, err
 		}
 
+		if err := c.store.NarrowDiscard(ctx, c.pool, discard); err != nil {
+			return total, err
+		}
+
 		err = c.changeEvents(ctx, ids, &total, func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
-			return c.store.DiscardCounted(ctx, q, discard, ids, untaken, store.By(op))
+			return c.store.DiscardCounted(ctx, q, *discard, ids, untaken, store.By(op))
 		})
 		if err != nil {
 			return total, err

@@ -190,3 +190,33 @@ func TestFailingTopicIsShownRedrivenAndDiscarded(t *testing.T) {
 	status, _ = b.post("receivers/topic/discard"+query, form)
 	require.Equal(t, http.StatusConflict, status)
 }
+
+func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	const query = "?name=notifyq.forward.north.normal"
+	b.exec(`insert into @outbox_events (id, topic, key, body, tenant, channel, failure_count)
+		select gen_random_uuid(), 'notifyq.forward.north.normal', '', $1::bytea, 'shop' || i, 'EMAIL', 1 from generate_series(1, 4) i`,
+		[]byte(`{"notification":{"idempotencyKey":"<b>welcome-ann_lee","recipient":"ann.lee@example.com"}}`))
+	b.exec(`update @outbox_events set parked_at = now(), parked_reason = 'refused' where tenant = 'shop1'`)
+
+	for _, list := range []string{"receivers/events", "receivers/topic" + query} {
+		body := b.get(list)
+		require.Contains(t, body, "Tenant <bdi>shop1<")
+		require.Contains(t, body, "&lt;b&gt;welcome-•••")
+		require.NotRegexp(t, `ann.lee`, body)
+	}
+
+	_, body := b.post("receivers/topic/count"+query, nil)
+	require.Regexp(t, `(?s)Kept: 3 requests.*Discard 1 parked request`, body)
+	form := url.Values{"confirmation": regexp.MustCompile(`name="confirmation" value="(.+?)"`).FindStringSubmatch(body)[1:]}
+
+	_, body = b.post("receivers/topic/discard"+query, form)
+	require.Regexp(t, `(?s)Discarded 1 of 1.*Kept: 3 requests`, body)
+	status, _ := b.post("receivers/topic/discard"+query, form)
+	require.Equal(t, http.StatusConflict, status)
+
+	_, body = b.post("receivers/topic/count"+query, nil)
+	require.Regexp(t, `(?s)Discard 3 events.*may be valid`, body)
+}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -8,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 )
 
 const (
@@ -26,6 +28,11 @@ var errNoEvent = &pageError{
 
 // parkedEvent adds template methods to a parked event.
 type parkedEvent struct{ notifyq.ParkedEvent }
+
+// listParked returns events whose idempotency keys are masked like those of jobs.
+func (req *request) listParked(ctx context.Context, params notifyq.ParkedParams) (notifyq.ParkedPage, error) {
+	return core.With(req.client, core.Options{MaskKeys: true}).ListParked(ctx, params)
+}
 
 // serveParkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.
 func (s *site) serveParkedEvents(req *request) error {
@@ -54,7 +61,7 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 	}
 
 	params := notifyq.ParkedParams{Endpoint: endpointName(req), Limit: parkedPerPage, Cursor: query.Get("from")}
-	page, err := req.client.ListParked(req.ctx(), params)
+	page, err := req.listParked(req.ctx(), params)
 	if err != nil {
 		return err
 	}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
 )
 
 // topicTimeout limits an action on all failing events of a topic.
@@ -36,7 +38,7 @@ func showTopic(ctx context.Context, req *request, page topicPage) error {
 	page.From = req.r.URL.Query().Get("from")
 
 	if page.Topic != "" {
-		found, err := req.client.ListParked(ctx, notifyq.ParkedParams{Topic: page.Topic, Limit: parkedPerPage, Cursor: page.From})
+		found, err := req.listParked(ctx, notifyq.ParkedParams{Topic: page.Topic, Limit: parkedPerPage, Cursor: page.From})
 		if err != nil {
 			return err
 		}
@@ -110,4 +112,17 @@ func (p topicPage) Unconfirmed() int {
 		return p.Discard.InFlight
 	}
 	return p.Discard.Counted
+}
+
+// Noun names what the page offers to discard.
+func (p topicPage) Noun() string {
+	if p.Discard.ParkedOnly {
+		return "parked request"
+	}
+	return "event"
+}
+
+// DiscardsWaiting reports whether the counted events are forwarded requests that are not parked.
+func (p topicPage) DiscardsWaiting() bool {
+	return !p.Discard.ParkedOnly && strings.HasPrefix(p.Topic, topics.ForwardPrefix)
 }

@@ -22,6 +22,9 @@ type Options struct {
 	// MaskUser limits the users that the warnings of Erase name. It returns the ID to show, or "" for a hidden user.
 	MaskUser func(tenant, id string) string
 
+	// MaskKeys makes ListParked mask the recipient in a request's idempotency key. Its callers never get the recipient.
+	MaskKeys bool
+
 	// ReplayedAt is the time of the event that the calls repeat after a restore. Erase then keeps newer data, and no call
 	// writes a restore event.
 	ReplayedAt time.Time

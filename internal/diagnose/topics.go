@@ -121,6 +121,10 @@ func (s *snapshot) failingTopicProblems() []Problem {
 		if problem.Error != "" {
 			problem.Text += ` Last error: "` + problem.Error + `".`
 		}
+		if strings.HasPrefix(topic.Name, topics.ForwardPrefix) {
+			problem.Advice.Do = "Check the receiving database or message broker. Do not discard requests that wait for a tenant's " +
+				"backlog or cap, because they are valid and will be retried."
+		}
 		problems = append(problems, problem)
 	}
 

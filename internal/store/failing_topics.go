@@ -4,6 +4,7 @@ package store
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -68,11 +69,11 @@ func (s *Store) FailedTopics(ctx context.Context, pool *pgxpool.Pool, failures i
 	return retried, parked, err
 }
 
-// failedOfTopicSQL merges the retried and the parked events of topic $3. The topic is written as an ordered range, which the
+// failedOfTopicTemplate merges the events of topic $3 in the given {states}. The topic is written as an ordered range, which the
 // primary key cannot serve.
-const failedOfTopicSQL = `
+const failedOfTopicTemplate = `
 select e.id
-  from (values (0), (1)) as state(parked)
+  from (values {states}) as state(parked)
  cross join lateral (
      select e.id from @outbox_events e
       where ` + inFailedIndexSQL + ` and num_nonnulls(e.parked_at) = state.parked
@@ -81,16 +82,26 @@ select e.id
       order by ` + topicNameSQL + `, e.id limit $2) e
  order by e.id limit $2`
 
-var failedIDsSQL = register(failedOfTopicSQL)
+const (
+	retriedState = `(0)`
+	parkedState  = `(1)`
+	bothStates   = retriedState + `, ` + parkedState
+)
+
+var (
+	failedIDsSQL  = register(failedOfTopicTemplate, "{states}", bothStates)
+	retriedIDsSQL = register(failedOfTopicTemplate, "{states}", retriedState)
+	parkedIDsSQL  = register(failedOfTopicTemplate, "{states}", parkedState)
+)
 
 var failingSQL = register(`
 with page as materialized (
-    (` + failedOfTopicSQL + `) union all (` + untakenPageSQL + `) order by id limit $2
+    (`+failedOfTopicTemplate+`) union all (`+untakenPageSQL+`) order by id limit $2
 )
-select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, ` + stuckReasonSQL + `,
+select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, `+stuckReasonSQL+`,
        e.failure_count, e.created_at, e.parked_at
   from page p cross join lateral (select * from @outbox_events e where e.id = p.id offset 0) e
- order by p.id`)
+ order by p.id`, "{states}", bothStates)
 
 // Failing returns up to limit of a topic's failing events after the given ID, in ID order.
 func (s *Store) Failing(
@@ -108,11 +119,15 @@ const eventBatch = 1000
 
 // ForEachFailed passes the IDs of a topic's failed and parked events to do, in batches. It passes no event twice.
 func (s *Store) ForEachFailed(ctx context.Context, pool *pgxpool.Pool, topic string, do func(ids []uuid.UUID) error) error {
+	return s.forEachOfTopic(ctx, pool, failedIDsSQL, topic, do)
+}
+
+func (s *Store) forEachOfTopic(ctx context.Context, pool *pgxpool.Pool, st statement, topic string, do func(ids []uuid.UUID) error) error {
 	var after uuid.UUID
 	for {
 		var ids []uuid.UUID
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(failedIDsSQL), pgUUID(after), eventBatch, topic).Query(collectIDs(&ids))
+			b.Queue(s.sql(st), pgUUID(after), eventBatch, topic).Query(collectIDs(&ids))
 		})
 		if err != nil {
 			return err
@@ -139,9 +154,74 @@ type Discard struct {
 	Events    int
 	Batches   int
 	CountedAt time.Time // set by FindDiscard
+
+	// ParkedOnly spares the events that are not parked. A valid request also fails while it waits for a full backlog.
+	ParkedOnly bool
 }
 
 const discardTTL = `interval '1 hour'`
+
+// A discard that takes only parked events has an empty batch with this number. That mark outlasts the parked requests.
+const parkedOnlyBatch = `-1`
+
+var markParkedOnlySQL = register(`
+insert into @outbox_discards (id, batch, topic, event_ids) values ($1::uuid, ` + parkedOnlyBatch + `, $2::text, '{}'::uuid[])
+    on conflict (id, batch) do nothing`)
+
+// A mark is committed before any parked request is deleted, so one snapshot sees at least one of them.
+var isParkedOnlySQL = register(`
+select (select e.id from @outbox_events e
+         where ` + inFailedIndexSQL + ` and num_nonnulls(e.parked_at) = 1
+           and ` + topicNameSQL + ` between $2::text and $2::text and e.channel is not null
+         order by ` + topicNameSQL + `, e.id limit 1) is not null
+    or exists (select from @outbox_discards d where d.id = $1::uuid and d.batch = ` + parkedOnlyBatch + `)`)
+
+func (s *Store) isParkedOnly(ctx context.Context, pool *pgxpool.Pool, discard Discard) (bool, error) {
+	if !strings.HasPrefix(discard.Topic, topics.ForwardPrefix) {
+		return false, nil
+	}
+
+	var parkedOnly bool
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(isParkedOnlySQL), pgUUID(discard.ID), discard.Topic).QueryRow(scanInto(&parkedOnly))
+	})
+	return parkedOnly, err
+}
+
+// NarrowDiscard sets discard.ParkedOnly if that applies now, and keeps it for every repetition. Call it before each batch.
+func (s *Store) NarrowDiscard(ctx context.Context, pool *pgxpool.Pool, discard *Discard) error {
+	parkedOnly, err := s.isParkedOnly(ctx, pool, *discard)
+	if err != nil {
+		return err
+	}
+	if !parkedOnly {
+		return nil
+	}
+
+	discard.ParkedOnly = true
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(markParkedOnlySQL), pgUUID(discard.ID), discard.Topic)
+	})
+}
+
+// CountWaiting counts the failing events of a topic that are not parked.
+func (s *Store) CountWaiting(ctx context.Context, pool *pgxpool.Pool, topic string, untaken []topics.Topic) (int, error) {
+	waiting := 0
+	count := func(ids []uuid.UUID) error {
+		waiting += len(ids)
+		return nil
+	}
+
+	if err := s.forEachOfTopic(ctx, pool, retriedIDsSQL, topic, count); err != nil {
+		return 0, err
+	}
+	for _, source := range untaken {
+		if err := s.forEachUntaken(ctx, pool, source, count); err != nil {
+			return 0, err
+		}
+	}
+	return waiting, nil
+}
 
 var addDiscardBatchSQL = register(`
 insert into @outbox_discards (id, batch, topic, event_ids) values ($1::uuid, $2::int, $3::text, $4::uuid[])`)
@@ -154,7 +234,7 @@ with oldest as materialized (
 delete from @outbox_discards d using oldest o
  where d.id = any(array[o.id]) and d.batch = o.batch and o.counted_at < statement_timestamp() - 2 * ` + discardTTL)
 
-// PrepareDiscard counts a topic's failing events, and stores their IDs.
+// PrepareDiscard counts a topic's failing events, or only its parked ones, and stores their IDs.
 func (s *Store) PrepareDiscard(ctx context.Context, pool *pgxpool.Pool, topic string, untaken []topics.Topic) (Discard, error) {
 	id, err := uuid.NewV7()
 	if err != nil {
@@ -162,6 +242,11 @@ func (s *Store) PrepareDiscard(ctx context.Context, pool *pgxpool.Pool, topic st
 	}
 
 	discard := Discard{ID: id, Topic: topic}
+	discard.ParkedOnly, err = s.isParkedOnly(ctx, pool, discard)
+	if err != nil {
+		return Discard{}, err
+	}
+
 	add := func(ids []uuid.UUID) error {
 		batch := discard.Batches
 		discard.Batches++
@@ -170,7 +255,17 @@ func (s *Store) PrepareDiscard(ctx context.Context, pool *pgxpool.Pool, topic st
 		return poolWrite(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(s.sql(pruneDiscardsSQL))
 			b.Queue(s.sql(addDiscardBatchSQL), pgUUID(id), batch, topic, uuids(ids))
+			if discard.ParkedOnly {
+				b.Queue(s.sql(markParkedOnlySQL), pgUUID(id), topic)
+			}
 		})
+	}
+
+	if discard.ParkedOnly {
+		if err := s.forEachOfTopic(ctx, pool, parkedIDsSQL, topic, add); err != nil {
+			return Discard{}, err
+		}
+		return discard, nil
 	}
 
 	if err := s.ForEachFailed(ctx, pool, topic, add); err != nil {
@@ -185,7 +280,7 @@ func (s *Store) PrepareDiscard(ctx context.Context, pool *pgxpool.Pool, topic st
 }
 
 var findDiscardSQL = register(`
-select sum(cardinality(d.event_ids)), count(*), max(d.counted_at) from @outbox_discards d where d.id = $1 and d.topic = $2
+select sum(cardinality(d.event_ids)), count(*), max(d.counted_at) from @outbox_discards d where d.id = $1 and d.topic = $2 and d.batch >= 0
 having max(d.counted_at) > statement_timestamp() - ` + discardTTL)
 
 // FindDiscard returns a discard without batches if the ID is unknown, has expired or belongs to another topic.
@@ -246,7 +341,7 @@ var redriveTopicSQL = register(changeTopicTemplate,
 // An application can write a new event with the ID of a discarded one, which created_at tells apart.
 var discardTopicSQL = register(changeTopicTemplate,
 	"{what}", "discard_events",
-	"{applies}", `e.created_at <= $5::timestamptz and (`+isDiscardableTemplate+`)`,
+	"{applies}", `e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (`+isDiscardableTemplate+`)`,
 	"{untaken}", "$6",
 	"{change}", `changed as (
     delete from @outbox_events e using target t where e.id = any(array[t.id]) returning e.id, e.order_key
@@ -263,12 +358,12 @@ func (s *Store) RedriveFailed(
 	return change, err
 }
 
-// DiscardCounted deletes those of a discard's events that are still failing.
+// DiscardCounted deletes those of a discard's events that are still failing, or with ParkedOnly still parked.
 func (s *Store) DiscardCounted(
 	ctx context.Context, q Querier, discard Discard, ids []uuid.UUID, untaken []topics.Topic, by By,
 ) (TopicChange, error) {
 	var change TopicChange
-	args := []any{uuids(ids), discard.Topic, by.Actor, by.Reason, optionalTime(discard.CountedAt), indexedTopics(untaken)}
+	args := []any{uuids(ids), discard.Topic, by.Actor, by.Reason, optionalTime(discard.CountedAt), indexedTopics(untaken), discard.ParkedOnly}
 	err := q.QueryRow(ctx, s.sql(discardTopicSQL), args...).Scan(&change.Done, &change.InFlight)
 	return change, err
 }

@@ -2,12 +2,15 @@ package store
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/requesthead"
 )
 
 // ParkedEvent is an event that failed permanently or whose endpoint is disabled.
@@ -94,6 +97,49 @@ func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
 	event.Endpoint = endpoint.String
 	event.LastError = lastError.String
 	return event, nil
+}
+
+// Request identifies a request in the outbox.
+type ForwardedRequest struct {
+	requesthead.Head
+	Tenant string
+}
+
+const forwardedRequestsTemplate = `
+select e.id, coalesce(e.tenant, ''), e.start from unnest($1::uuid[]) as given(id)
+ cross join lateral (select e.id, e.tenant, {start} as start from @outbox_events e
+                      where e.id = given.id and ` + isForwardedSQL + ` is true offset 0) e`
+
+// A body can have 1 MiB, of which substring fetches and decompresses only the start.
+var (
+	forwardedRequestsSQL = register(forwardedRequestsTemplate, "{start}", "substring(e.body, 1, "+strconv.Itoa(requesthead.MaxBytes)+")")
+	forwardedTenantsSQL  = register(forwardedRequestsTemplate, "{start}", "null::bytea")
+)
+
+// ForwardedRequests returns those of the events that are requests. It leaves out what the role's column privileges hide.
+func (s *Store) ForwardedRequests(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID) (map[uuid.UUID]ForwardedRequest, error) {
+	requests := make(map[uuid.UUID]ForwardedRequest, len(ids))
+	scan := func(row pgx.CollectableRow) error {
+		var id uuid.UUID
+		var tenant string
+		var start []byte
+		if err := row.Scan(&id, &tenant, &start); err != nil {
+			return err
+		}
+
+		requests[id] = ForwardedRequest{Head: requesthead.Read(start), Tenant: tenant}
+		return nil
+	}
+
+	for _, st := range []statement{forwardedRequestsSQL, forwardedTenantsSQL} {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
+			queueForEachRow(b, s.sql(st), []any{uuids(ids)}, scan)
+		})
+		if Code(err) != noPrivilegeCode {
+			return requests, err
+		}
+	}
+	return requests, nil
 }
 
 // The filter and cursor conditions shared by the parked event statements.

@@ -258,10 +258,18 @@ func TestSystemPlansOfAFailingTopic(t *testing.T) {
 		"untaken keys": plan(untakenKeysSQL, []any{untaken, planBatch}, 0, byTopic),
 		"overdue":      plan(overdueEventsSQL, []any{"small", cursorTime(Cursor{}), start, planBatch}, 0, byTopic),
 		"redrive":      plan(redriveTopicSQL, []any{ids, "small", "actor", "reason", 0, 0}, 0, byID),
-		"discard":      plan(discardTopicSQL, []any{ids, "small", "actor", "reason", time.Now(), untaken}, 0, byID),
+		"discard":      plan(discardTopicSQL, []any{ids, "small", "actor", "reason", time.Now(), untaken, false}, 0, byID),
+		"retried":      plan(retriedIDsSQL, []any{start, planBatch, "failing"}, 1, failed),
+		"parked":       plan(parkedIDsSQL, []any{start, planBatch, "was refused"}, 1, failed),
+		"requests":     plan(forwardedRequestsSQL, []any{ids}, 0, byID),
+		"tenants":      plan(forwardedTenantsSQL, []any{ids}, 0, byID),
 		"find":         plan(findDiscardSQL, []any{pgUUID(first), "small"}, 0, discards),
 		"batch":        plan(discardBatchSQL, []any{pgUUID(first), 0}, 0, discards),
 		"prune":        plan(pruneDiscardsSQL, nil, 0, discards),
+		"parked only": {
+			sql: p.store.sql(isParkedOnlySQL), args: []any{pgUUID(first), "small"},
+			reads: []string{failed, discards}, most: 1000, pages: 1200, // it may read every recent count
+		},
 	}
 
 	p.check(t, "stale", plans)

@@ -2713,14 +2713,14 @@ select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select
 -- name: store.discardTopicSQL
 with eligible as materialized (
     select e.id from unnest($1::uuid[]) as given(id)
-     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
      cross join lateral (select e.id from "notifyq".outbox_events e
-                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
@@ -2739,14 +2739,14 @@ select count(*), (select count(*) from eligible) - count(*) from changed;
 -- name: store.discardTopicSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), eligible as materialized (
     select e.id from unnest($1::uuid[]) as given(id)
-     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
      cross join lateral (select e.id from "notifyq".outbox_events e
-                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
@@ -4083,7 +4083,7 @@ select b.position - 1, x.id, x.bytes
  limit $1;
 
 -- name: store.findDiscardSQL
-select sum(cardinality(d.event_ids)), count(*), max(d.counted_at) from "notifyq".outbox_discards d where d.id = $1 and d.topic = $2
+select sum(cardinality(d.event_ids)), count(*), max(d.counted_at) from "notifyq".outbox_discards d where d.id = $1 and d.topic = $2 and d.batch >= 0
 having max(d.counted_at) > statement_timestamp() - interval '1 hour';
 
 -- name: store.findMatchingOfTenantSQL
@@ -4445,6 +4445,11 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     )
 select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
+-- name: store.forwardedRequestsSQL
+select e.id, coalesce(e.tenant, ''), e.start from unnest($1::uuid[]) as given(id)
+ cross join lateral (select e.id, e.tenant, substring(e.body, 1, 4096) as start from "notifyq".outbox_events e
+                      where e.id = given.id and (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is true offset 0) e;
+
 -- name: store.forwardedStatesSQL
 select n.position - 1, (select clock_timestamp()), j.id,
        (select greatest(o.finished_at, o.repeated_at) from "notifyq".notification_outcomes o where o.id = j.id),
@@ -4458,6 +4463,11 @@ select n.position - 1, (select clock_timestamp()), j.id,
   from unnest($1::text[], $2::text[], $3::text[]) with ordinality as n(tenant, idempotency_key, category, position)
   left join lateral (select j.id from "notifyq".notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
   left join lateral (select p.started_at, p.finished_at from "notifyq".tenant_purges p where p.tenant = n.tenant offset 0) p on true;
+
+-- name: store.forwardedTenantsSQL
+select e.id, coalesce(e.tenant, ''), e.start from unnest($1::uuid[]) as given(id)
+ cross join lateral (select e.id, e.tenant, null::bytea as start from "notifyq".outbox_events e
+                      where e.id = given.id and (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is true offset 0) e;
 
 -- name: store.freePlansPrelude.before17
 select set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
@@ -5581,6 +5591,18 @@ select true from "notifyq".tenant_limits where tenant in ('', $1::text) and (bac
 -- name: store.isNoticeSQL
 select true from "notifyq".user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key limit 1;
 
+-- name: store.isParkedOnlySQL
+select (select e.id from "notifyq".outbox_events e
+         where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = 1
+           and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" between $2::text and $2::text and e.channel is not null
+         order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit 1) is not null
+    or (select d.id from "notifyq".outbox_discards d
+         where d.batch = -1 and d.topic = $2::text
+           and (d.id = $1::uuid or d.counted_at > statement_timestamp() - interval '10 minutes')
+         order by d.id desc limit 1) is not null;
+
 -- name: store.jobByKeySQL
 select
        n.id, coalesce(o.status, q.status, 0), n.tenant, coalesce(n.masked_key, n.idempotency_key), n.recipient, n.channel, n.priority,
@@ -6100,6 +6122,10 @@ locks as materialized (
 update "notifyq".workers w set gone_at = statement_timestamp()
   from observed o
  where o.id = w.id and o.seen_at = w.seen_at and w.gone_at is null and not exists (select from observed where alive);
+
+-- name: store.markParkedOnlySQL
+insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::uuid, -1, $2::text, '{}'::uuid[])
+    on conflict (id, batch) do update set counted_at = excluded.counted_at;
 
 -- name: store.markSecretSQL
 insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
@@ -6628,6 +6654,20 @@ select count(*), max(id::text)::uuid from (select e.id from "notifyq".outbox_eve
 select count(*), max(id::text)::uuid from (select e.id from "notifyq".outbox_events e where $1::text is null and e.id > $4 and e.parked_at is not null
        and (($5::boolean and e.parked_reason = 'disabled')
          or (($2::text is null or e.parked_reason = $2) and ($3::timestamptz is null or e.parked_at >= $3))) order by e.id limit $6) t;
+
+-- name: store.parkedIDsSQL
+select e.id
+  from (values (1)) as state(parked)
+ cross join lateral (
+     select e.id from "notifyq".outbox_events e
+      where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = state.parked
+        and ((case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id) > ($3::text, $1::uuid)
+        and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" <= $3::text
+      order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit $2) e
+ order by e.id limit $2;
 
 -- name: store.parkedSQL
 select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, e.parked_reason, e.last_error, e.failure_count, e.created_at,
@@ -9312,6 +9352,20 @@ update "notifyq".channel_states set paused_at = null, resumed_at = statement_tim
 -- name: store.resumeTenantsSQL
 insert into "notifyq".groups as g (tenant, name, resumed_at, sweep_after) select unnest($1::text[]), $2::text, statement_timestamp(), '00000000-0000-0000-0000-000000000000'::uuid
 on conflict (tenant, name) do update set resumed_at = excluded.resumed_at, sweep_after = excluded.sweep_after where g.paused_at is null;
+
+-- name: store.retriedIDsSQL
+select e.id
+  from (values (0)) as state(parked)
+ cross join lateral (
+     select e.id from "notifyq".outbox_events e
+      where (e.parked_at is not null or e.failure_count > 0) and num_nonnulls(e.published_at) = 0 and num_nonnulls(e.parked_at) = state.parked
+        and ((case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id) > ($3::text, $1::uuid)
+        and (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C" <= $3::text
+      order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
+           when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit $2) e
+ order by e.id limit $2;
 
 -- name: store.retrySQL
 with back as (

@@ -20,7 +20,8 @@ func eventsCommand() command {
 		details: "Without arguments, lists the first 50 parked events and blocked keys. A key is blocked while its first ordered event\n" +
 			"has failed, is parked or is taken by no relay. With -o json, blocked keys need -blocked. redrive takes event IDs,\n" +
 			"-topic, or filters or -all for parked events. For the events of a disabled endpoint, use notifyq enable instead.\n" +
-			"discard deletes failing events, which frees their keys. With -topic, it counts them first and deletes only those.",
+			"discard deletes failing events, which frees their keys. With -topic, it counts them first and deletes only those.\n" +
+			"If the topic has parked forwarded requests, it keeps the requests that are still waiting.",
 		example: `notifyq events redrive -endpoint default -per-second 20 -yes -reason "endpoint fixed"`,
 		access:  "access to all tenants with the scope read, or operate to redrive or discard",
 		prepare: func(flags *flag.FlagSet) runFunc {
@@ -154,14 +155,25 @@ func (s *session) listParkedEvents(ctx context.Context, endpoint string, all boo
 
 	header := []column{
 		{name: "ID"},
-		{name: "PARKED"},
-		{name: "TOPIC", dropOrder: 1},
+		{name: "PARKED", dropOrder: 1},
+		{name: "TOPIC", dropOrder: 2},
+		{name: "TENANT", minWidth: 6},
+		{name: "IDEMPOTENCY KEY", minWidth: 15},
 		{name: "ENDPOINT", minWidth: 8},
-		{name: "REASON", dropOrder: 2},
+		{name: "REASON", dropOrder: 3},
 		{name: "ERROR", minWidth: 16},
 	}
 	err = printItems(s, found, "No events are parked.", header, func(e *api.ParkedEvent) []string {
-		return []string{e.ID, s.ago(e.ParkedAt.Time), e.Topic, string(e.Endpoint), e.ParkedReason, string(e.LastError)}
+		return []string{
+			e.ID,
+			s.ago(e.ParkedAt.Time),
+			e.Topic,
+			string(e.Tenant),
+			string(e.IdempotencyKey),
+			string(e.Endpoint),
+			e.ParkedReason,
+			string(e.LastError),
+		}
 	})
 
 	if more {

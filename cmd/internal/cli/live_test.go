@@ -272,6 +272,44 @@ func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
 	require.Regexp(t, `discard_events .* a \(1 affected\)`, l.ok(t, "audit"))
 }
 
+func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t)
+	const topic = "-topic notifyq.forward.north.normal"
+	events := func(args string) output { return l.run(t, strings.Fields("events -reason x "+args)...) }
+	l.exec(t, `insert into @outbox_events (id, topic, key, body, tenant, channel, failure_count)
+		select gen_random_uuid(), 'notifyq.forward.north.normal', '', convert_to(format(
+		       '{"notification":{"idempotencyKey":"order-%s","recipient":"+12025550123"}}', i), 'UTF8'), 'shop' || i, 'SMS', 1
+		  from generate_series(1, 4) i;
+		update @outbox_events set parked_at = now(), parked_reason = 'refused' where tenant = 'shop1'`)
+
+	for _, list := range []string{"", topic} {
+		table := events(list).out
+		lines := events(list + " -o json").out
+		assert.Regexp(t, `shop1 +order-1`, table)
+		assert.Contains(t, lines, `"tenant":"shop1","idempotencyKey":"order-1"`)
+		assert.NotContains(t, table+lines, "+1202")
+	}
+
+	const discard = "discard " + topic
+	count := events(discard + " -dry-run").out
+	require.Regexp(t, `^1 parked request .*Kept: 3 requests`, count)
+	require.Contains(t, events(discard+" -dry-run -o json").out, `"parkedOnly":true,"waiting":3`)
+
+	first := events(discard + " -yes")
+	require.Equal(t, exitDone, first.code)
+	require.Regexp(t, `^1 event discarded.*Kept: 3 requests`, first.out)
+	require.Regexp(t, `discard_events .*\(1 affected\)`, l.ok(t, "audit"))
+
+	repeated := events(discard + " " + regexp.MustCompile(`-confirm\s+\S+`).FindString(count))
+	require.NotEqual(t, exitDone, repeated.code)
+	require.Contains(t, repeated.err, "takes only parked requests")
+
+	require.Contains(t, events(discard).err, "may be valid")
+	require.Equal(t, "3 events discarded.\n", events(discard+" -yes").out)
+}
+
 func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/shell"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -62,11 +64,21 @@ func (s *session) listFailingEvents(ctx context.Context, topic string, all bool)
 		{name: "ID"},
 		{name: "WRITTEN", dropOrder: 1},
 		{name: "KEY", minWidth: 8},
+		{name: "TENANT", minWidth: 6},
+		{name: "IDEMPOTENCY KEY", minWidth: 15},
 		{name: "STATE", dropOrder: 2},
 		{name: "ERROR", minWidth: 16},
 	}
 	err = printItems(s, found, topicNotFailing, header, func(e *api.FailingEvent) []string {
-		return []string{e.ID, s.ago(e.CreatedAt.Time), e.Key, eventState(e.ParkedReason, e.Failures), string(e.LastError)}
+		return []string{
+			e.ID,
+			s.ago(e.CreatedAt.Time),
+			e.Key,
+			string(e.Tenant),
+			string(e.IdempotencyKey),
+			eventState(e.ParkedReason, e.Failures),
+			string(e.LastError),
+		}
 	})
 
 	if more {
@@ -118,19 +130,35 @@ func (s *session) discardTopic(ctx context.Context, o topicOptions) error {
 	}
 
 	o.Confirmation = string(count.Confirmation)
-	events := fmt.Sprintf("%s of topic %q", countNoun(count.Counted, "failing event"), o.Topic)
+	noun := "failing event"
+	note := keptNote(count.Waiting)
+	if count.ParkedOnly {
+		noun = "parked request"
+	} else if strings.HasPrefix(o.Topic, topics.ForwardPrefix) {
+		note = " They may be valid notifications that only wait, for example for a full backlog."
+	}
+
+	events := fmt.Sprintf("%s of topic %q", countNoun(count.Counted, noun), o.Topic)
 	switch {
 	case o.DryRun:
-		return s.printResult(raw, events+" would be discarded. To confirm: "+confirmCommand(o.DiscardEvents))
+		return s.printResult(raw, events+" would be discarded."+note+" To confirm: "+confirmCommand(o.DiscardEvents))
 	case o.yes:
-		s.warn("Discarding " + events + ".")
+		s.warn("Discarding " + events + "." + note)
 	default:
-		if err := s.confirm(ctx, "Discard "+events+"? This cannot be undone."); err != nil {
+		if err := s.confirm(ctx, "Discard "+events+"?"+note+" This cannot be undone."); err != nil {
 			return err
 		}
 	}
 
 	return s.discardCounted(ctx, o.DiscardEvents)
+}
+
+// keptNote returns a sentence to append, or "" if no request is waiting.
+func keptNote(waiting int) string {
+	if waiting == 0 {
+		return ""
+	}
+	return " Kept: " + countNoun(waiting, "request") + " still waiting to be forwarded."
 }
 
 // discardCounted says how to continue, because a new count would include the events that waited behind the discarded ones.
@@ -146,11 +174,16 @@ func (s *session) discardCounted(ctx context.Context, req api.DiscardEvents) err
 		return explainMissingRoute(err)
 	}
 
+	state := "failing"
+	if result.ParkedOnly {
+		state = "parked"
+	}
+
 	text := countNoun(result.Discarded, "event") + " discarded."
 	if others := result.Counted - result.Discarded - result.InFlight; others > 0 {
-		text += " Already gone or no longer failing: " + countNoun(others, "event") + "."
+		text += " Already gone or no longer " + state + ": " + countNoun(others, "event") + "."
 	}
-	if err := s.printResult(raw, text); err != nil {
+	if err := s.printResult(raw, text+keptNote(result.Waiting)); err != nil {
 		return err
 	}
 

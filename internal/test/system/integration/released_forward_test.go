@@ -3,6 +3,7 @@ package integration
 import (
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -99,6 +100,9 @@ func (f *releasedFeatures) receiveRequests() {
 	ctx := f.t.Context()
 	jobsBefore := f.count(`@notifications`)
 	parked := one[uuid.UUID](f.bundle, `select id from `+storedRequests+` and parked_at is not null`)
+
+	listed := f.failingEvents(one[string](f.bundle, `select topic from @outbox_events where id = $1`, parked))
+	require.True(f.t, slices.ContainsFunc(listed, func(e notifyq.ParkedEvent) bool { return e.IdempotencyKey == "forwarded-parked" }))
 
 	receiver, err := forward.NewReceiver(f.client, forward.Config{MaxAge: 2 * tenYears})
 	require.NoError(f.t, err)
