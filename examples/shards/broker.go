@@ -42,7 +42,7 @@ func (b *broker) start() error {
 		return errors.New("the NATS server did not start")
 	}
 
-	b.conn, err = nats.Connect(b.url(), nats.MaxReconnects(-1))
+	b.conn, err = nats.Connect(b.url(), nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort())
 	if err != nil {
 		return err
 	}

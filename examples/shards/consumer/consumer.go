@@ -17,6 +17,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"strings"
@@ -78,6 +79,9 @@ type subscription[M any] interface {
 	// settle copies the failed requests to their next topic. It acknowledges only those that are stored or copied.
 	settle(ctx context.Context, batch []*request[M])
 
+	// stopped returns an error once no fetch can ever succeed.
+	stopped() error
+
 	close()
 }
 
@@ -115,7 +119,7 @@ func truncate(s string, maxBytes int) string {
 	return strings.ToValidUTF8(s[:min(len(s), maxBytes)], "")
 }
 
-// run consumes all topics of a database until ctx ends.
+// run consumes all topics of a database until ctx ends, or one of them stops.
 func run[M any](ctx context.Context, cfg Config, subscribe func(topic string, log *slog.Logger) (subscription[M], error)) error {
 	if cfg.Database == "" || cfg.Receiver == nil {
 		return errors.New("consumer: Database and Receiver are required")
@@ -137,6 +141,9 @@ func run[M any](ctx context.Context, cfg Config, subscribe func(topic string, lo
 
 			c := consumer[M]{cfg: cfg, topic: topic, sub: sub, log: log}
 			for ctx.Err() == nil {
+				if err := sub.stopped(); err != nil && ctx.Err() == nil {
+					return fmt.Errorf("consumer: stopped reading %s: %w", topic, err)
+				}
 				c.handle(ctx, c.nextBatch(ctx))
 			}
 			return nil

@@ -1,17 +1,13 @@
-package consumer_test
+package consumer
 
-import (
-	"fmt"
-
-	"github.com/notifyq/notifyq/examples/shards/consumer"
-)
+import "fmt"
 
 // The consumer's login needs access to these topics. A source writes only to the first two.
 func ExampleTopics() {
-	for _, topic := range consumer.Topics("north") {
+	for _, topic := range Topics("north") {
 		fmt.Println(topic)
 	}
-	fmt.Println(consumer.DeadLetterTopic("north"))
+	fmt.Println(DeadLetterTopic("north"))
 
 	// Output:
 	// notifyq.forward.north.normal

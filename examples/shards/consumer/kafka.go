@@ -17,6 +17,8 @@ import (
 
 // SetUpKafka creates a database's missing topics. Use three replicas in production, because the source deletes a request once the
 // broker has it. Kafka deletes requests after 14 days, whether or not they were read.
+//
+// The cluster's own min.insync.replicas applies if replicas is -1, or if the cluster forbids that setting, as MSK Serverless does.
 func SetUpKafka(ctx context.Context, options []kgo.Opt, database string, partitions int32, replicas int16) error {
 	client, err := kgo.NewClient(options...)
 	if err != nil {
@@ -24,18 +26,32 @@ func SetUpKafka(ctx context.Context, options []kgo.Opt, database string, partiti
 	}
 	defer client.Close()
 
+	configs := []kmsg.CreateTopicsRequestTopicConfig{
+		{Name: "max.message.bytes", Value: new(fmt.Sprint(maxMessageBytes))},
+		{Name: "retention.ms", Value: new(fmt.Sprint(retention.Milliseconds()))},
+	}
+	template := kmsg.CreateTopicsRequestTopic{NumPartitions: partitions, ReplicationFactor: replicas, Configs: configs}
+	if replicas < 0 {
+		return createTopics(ctx, client, database, template)
+	}
+
+	// A majority must have each request, but writes must go on while one broker restarts.
+	minInSync := max(min(replicas/2+1, replicas-1), 1)
+	template.Configs = append(configs, kmsg.CreateTopicsRequestTopicConfig{Name: "min.insync.replicas", Value: new(fmt.Sprint(minInSync))})
+	err = createTopics(ctx, client, database, template)
+	if !errors.Is(err, kerr.InvalidConfig) && !errors.Is(err, kerr.PolicyViolation) {
+		return err
+	}
+
+	template.Configs = configs
+	return createTopics(ctx, client, database, template)
+}
+
+func createTopics(ctx context.Context, client *kgo.Client, database string, template kmsg.CreateTopicsRequestTopic) error {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	for _, topic := range append(Topics(database), DeadLetterTopic(database)) {
-		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{
-			Topic:             topic,
-			NumPartitions:     partitions,
-			ReplicationFactor: replicas,
-			Configs: []kmsg.CreateTopicsRequestTopicConfig{
-				{Name: "max.message.bytes", Value: new(fmt.Sprint(maxMessageBytes))},
-				{Name: "min.insync.replicas", Value: new(fmt.Sprint(replicas/2 + 1))},
-				{Name: "retention.ms", Value: new(fmt.Sprint(retention.Milliseconds()))},
-			},
-		})
+		template.Topic = topic
+		create.Topics = append(create.Topics, template)
 	}
 
 	response, err := create.RequestWith(ctx, client)
@@ -44,9 +60,15 @@ func SetUpKafka(ctx context.Context, options []kgo.Opt, database string, partiti
 	}
 
 	for _, topic := range response.Topics {
-		if err := kerr.ErrorForCode(topic.ErrorCode); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-			return fmt.Errorf("create topic %s: %w", topic.Topic, err)
+		err := kerr.ErrorForCode(topic.ErrorCode)
+		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
+			continue
 		}
+
+		if topic.ErrorMessage != nil {
+			return fmt.Errorf("create topic %s: %s: %w", topic.Topic, *topic.ErrorMessage, err)
+		}
+		return fmt.Errorf("create topic %s: %w", topic.Topic, err)
 	}
 	return nil
 }
@@ -82,6 +104,9 @@ type kafkaSubscription struct {
 }
 
 func (s *kafkaSubscription) close() { s.client.Close() }
+
+// The client reconnects forever, unless the options give it a context that ends.
+func (s *kafkaSubscription) stopped() error { return s.client.Context().Err() }
 
 func (s *kafkaSubscription) fetch(ctx context.Context, limit int) ([]*kafkaRequest, error) {
 	fetches := s.client.PollRecords(ctx, limit)

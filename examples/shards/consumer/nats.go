@@ -23,26 +23,39 @@ func Streams(database string) (requests, deadLetters string) {
 func durableName(topic string) string { return strings.ReplaceAll(topic, ".", "_") }
 
 // SetUpNATS creates or updates a database's streams and consumers. Use three replicas in production, because the source deletes a
-// request once the broker has it.
+// request once the broker has it. Existing streams keep their size limits, and new ones have none.
 func SetUpNATS(ctx context.Context, js jetstream.JetStream, database string, replicas int) error {
+	return SetUpNATSWithLimit(ctx, js, database, replicas, 0)
+}
+
+// SetUpNATSWithLimit is like [SetUpNATS], but limits each of the two streams to maxBytes, unless that is 0. Some accounts require
+// a limit, as on Synadia Cloud. A full stream refuses new messages, and their senders try again.
+func SetUpNATSWithLimit(ctx context.Context, js jetstream.JetStream, database string, replicas int, maxBytes int64) error {
+	if maxBytes < 0 {
+		return errors.New("consumer: maxBytes must not be negative")
+	}
+
 	requests, deadLetters := Streams(database)
-	_, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+	_, err := setUpStream(ctx, js, jetstream.StreamConfig{
 		Name:     deadLetters,
 		Subjects: []string{DeadLetterTopic(database)},
 		Replicas: replicas,
 		MaxAge:   retention,
+		Discard:  jetstream.DiscardNew,
+		MaxBytes: maxBytes,
 	})
 	if err != nil {
 		return fmt.Errorf("create stream %s: %w", deadLetters, err)
 	}
 
-	stream, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+	stream, err := setUpStream(ctx, js, jetstream.StreamConfig{
 		Name:       requests,
 		Subjects:   Topics(database),
 		Replicas:   replicas,
 		Retention:  jetstream.WorkQueuePolicy,
 		Discard:    jetstream.DiscardNew,
 		MaxMsgSize: maxMessageBytes,
+		MaxBytes:   maxBytes,
 	})
 	if err != nil {
 		return fmt.Errorf("create stream %s: %w", requests, err)
@@ -64,8 +77,28 @@ func SetUpNATS(ctx context.Context, js jetstream.JetStream, database string, rep
 	return nil
 }
 
-// RunNATS stores a database's requests until ctx ends, and then returns nil. It outlasts outages if the connection has
-// nats.MaxReconnects(-1). Call [SetUpNATS] first.
+// errCodeMaxBytesRequired has no constant in the client.
+const errCodeMaxBytesRequired jetstream.ErrorCode = 10113
+
+// setUpStream keeps an existing stream's MaxBytes if cfg has none.
+func setUpStream(ctx context.Context, js jetstream.JetStream, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	existing, err := js.Stream(ctx, cfg.Name)
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, err
+	}
+	if err == nil && cfg.MaxBytes == 0 {
+		cfg.MaxBytes = existing.CachedInfo().Config.MaxBytes
+	}
+
+	stream, err := js.CreateOrUpdateStream(ctx, cfg)
+	if refusal, ok := errors.AsType[*jetstream.APIError](err); ok && refusal.ErrorCode == errCodeMaxBytesRequired {
+		return nil, fmt.Errorf("%w; use SetUpNATSWithLimit", err)
+	}
+	return stream, err
+}
+
+// RunNATS stores a database's requests until ctx ends, and then returns nil. It returns an error if the connection closes for good.
+// To outlast every outage, connect with nats.MaxReconnects(-1) and nats.IgnoreAuthErrorAbort(). Call [SetUpNATS] first.
 func RunNATS(ctx context.Context, js jetstream.JetStream, cfg Config) error {
 	stream, _ := Streams(cfg.Database)
 	return run(ctx, cfg, func(topic string, log *slog.Logger) (subscription[jetstream.Msg], error) {
@@ -118,6 +151,13 @@ func (s *natsSubscription) close() {
 	for _, msg := range s.unsettled {
 		_ = msg.Nak()
 	}
+}
+
+func (s *natsSubscription) stopped() error {
+	if s.js.Conn().IsClosed() {
+		return errors.Join(nats.ErrConnectionClosed, s.js.Conn().LastError())
+	}
+	return nil
 }
 
 func (s *natsSubscription) unsubscribe() {

@@ -1,4 +1,4 @@
-package consumer
+package forwarding
 
 import (
 	"context"
@@ -15,12 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/notifyq/notifyq/examples/shards/consumer"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
 )
 
 // broker has the topics of the database north.
 type broker interface {
-	run(ctx context.Context, cfg Config) error
+	run(ctx context.Context, cfg consumer.Config) error
 	publish(topic string, bodies ...string)
 	deadLetters() (reasonOf map[string]string)
 	maxBody() int // on the topic normal
@@ -46,7 +47,7 @@ func startNATS(t *testing.T) broker {
 	b.js, err = jetstream.New(conn)
 	require.NoError(t, err)
 	for range 2 {
-		require.NoError(t, SetUpNATS(t.Context(), b.js, "north", 1))
+		require.NoError(t, consumer.SetUpNATS(t.Context(), b.js, "north", 1))
 	}
 	return b
 }
@@ -74,7 +75,9 @@ func (b *natsBroker) restart() {
 	<-connected
 }
 
-func (b *natsBroker) run(ctx context.Context, cfg Config) error { return RunNATS(ctx, b.js, cfg) }
+func (b *natsBroker) run(ctx context.Context, cfg consumer.Config) error {
+	return consumer.RunNATS(ctx, b.js, cfg)
+}
 
 // relayHeaders are those that a relay never omits.
 func relayHeaders(topic string) nats.Header {
@@ -94,7 +97,7 @@ func (b *natsBroker) publish(topic string, bodies ...string) {
 }
 
 func (b *natsBroker) deadLetters() map[string]string {
-	_, name := Streams("north")
+	_, name := consumer.Streams("north")
 	stream, err := b.js.Stream(b.t.Context(), name)
 	require.NoError(b.t, err)
 
@@ -102,7 +105,7 @@ func (b *natsBroker) deadLetters() map[string]string {
 	for i := range stream.CachedInfo().State.Msgs {
 		msg, err := stream.GetMsg(b.t.Context(), i+1)
 		require.NoError(b.t, err)
-		reasonOf[string(msg.Data)] = msg.Header.Get(HeaderReason)
+		reasonOf[string(msg.Data)] = msg.Header.Get(consumer.HeaderReason)
 	}
 	return reasonOf
 }
@@ -116,19 +119,19 @@ type kafkaBroker struct {
 func startKafka(t *testing.T) broker {
 	// This topic exists already, and its limit leaves no room for a long reason.
 	cluster := kafkatest.Start(t,
-		kfake.SeedTopics(1, DeadLetterTopic("north")), kfake.BrokerConfigs(map[string]string{"message.max.bytes": "100200"}))
+		kfake.SeedTopics(1, consumer.DeadLetterTopic("north")), kfake.BrokerConfigs(map[string]string{"message.max.bytes": "100200"}))
 
 	options := []kgo.Opt{
 		kgo.SeedBrokers(cluster.Addrs()...),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MetadataMinAge(100 * time.Millisecond),
 	}
-	require.NoError(t, SetUpKafka(t.Context(), options, "north", 1, 1))
+	require.NoError(t, consumer.SetUpKafka(t.Context(), options, "north", 1, 1))
 	return &kafkaBroker{t: t, cluster: cluster, options: options}
 }
 
-func (b *kafkaBroker) run(ctx context.Context, cfg Config) error {
-	return RunKafka(ctx, b.options, cfg)
+func (b *kafkaBroker) run(ctx context.Context, cfg consumer.Config) error {
+	return consumer.RunKafka(ctx, b.options, cfg)
 }
 
 func (b *kafkaBroker) maxBody() int { return 100_000 }
@@ -149,8 +152,8 @@ func (b *kafkaBroker) publish(topic string, bodies ...string) {
 
 func (b *kafkaBroker) deadLetters() map[string]string {
 	reasonOf := map[string]string{}
-	for _, record := range b.cluster.Records(DeadLetterTopic("north")) {
-		reasonOf[string(record.Value)] = kafkatest.Header(record, HeaderReason)
+	for _, record := range b.cluster.Records(consumer.DeadLetterTopic("north")) {
+		reasonOf[string(record.Value)] = kafkatest.Header(record, consumer.HeaderReason)
 	}
 	return reasonOf
 }

@@ -1,4 +1,5 @@
-package consumer
+// Package forwarding tests the way of a request through a broker. The example consumer's tests are here, because users copy its folder.
+package forwarding
 
 import (
 	"context"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/examples/shards/consumer"
 	"github.com/notifyq/notifyq/forward"
 )
 
@@ -39,12 +41,22 @@ type fixture struct {
 	stored   map[string]int
 }
 
+func newFixture(t *testing.T, b broker) *fixture {
+	return &fixture{broker: b, t: t, results: map[string]error{}, attempts: map[string]int{}, stored: map[string]int{}}
+}
+
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
+
 func onEachBroker(t *testing.T, test func(*testing.T, *fixture)) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) broker{"NATS": startNATS, "Kafka": startKafka} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, &fixture{broker: start(t), t: t, results: map[string]error{}, attempts: map[string]int{}, stored: map[string]int{}})
+			test(t, newFixture(t, start(t)))
 		})
 	}
 }
@@ -82,7 +94,7 @@ func (f *fixture) await(counts map[string]int, body string, atLeast int) {
 }
 
 func (f *fixture) consume(linger time.Duration) (stop func()) {
-	cfg := Config{Database: "north", Receiver: f, Linger: linger, RetryDelay: retryDelay, Logger: slog.New(slog.DiscardHandler)}
+	cfg := consumer.Config{Database: "north", Receiver: f, Linger: linger, RetryDelay: retryDelay, Logger: slog.New(slog.DiscardHandler)}
 	ctx, cancel := context.WithCancel(f.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- f.run(ctx, cfg) }()
@@ -118,7 +130,7 @@ func TestHighRequestsWaitOnlyForTheRetryDelay(t *testing.T) {
 	onEachBroker(t, func(t *testing.T, f *fixture) {
 		f.answer("code", errFull)
 		f.publish(normal, "campaign")
-		f.publish(normal+retrySuffix, "campaign")
+		f.publish(normal+".retry", "campaign")
 		f.publish(high, "first")
 		f.consume(time.Hour)
 		f.await(f.stored, "first", 1)
