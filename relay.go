@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/routing"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
@@ -47,7 +48,8 @@ type RelayConfig struct {
 	// expression is logged as a warning.
 	//
 	// The requests of package forward match only "@forward", and patterns that start with "notifyq.forward.". They are deleted
-	// once they are published, and MaxAttempts does not apply to them.
+	// once they are published, and MaxAttempts does not apply to them. If the relay also takes other events, see
+	// [ProblemRequestsMisrouted].
 	Topics string
 
 	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is the Client's, or else "notifyq".
@@ -126,6 +128,7 @@ type Relay struct {
 	pool                 *pgxpool.Pool
 	store                *store.Store
 	peer                 *listen.Peer
+	routing              *routing.Monitor // nil unless it takes both requests and other events
 	log                  *slog.Logger
 	engine               atomic.Pointer[relay.Relay]     // nil before Run
 	listener             atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
@@ -173,6 +176,10 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 		usesEndpointSchedule: schedule,
 	}
 	r.peer = listen.NewPeer(store.KindEvents, "outbox "+filter.String(), relayLoop{r})
+	if filter.IsMixed() {
+		r.routing = routing.NewMonitor(r.log)
+	}
+
 	r.warnOfTopicMistakes()
 	return r, nil
 }
@@ -303,6 +310,11 @@ func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) rela
 		waitForHeartbeat := r.register(ctx, ownPool)
 		defer waitForHeartbeat()
 	}
+	if r.routing != nil {
+		var rechecks sync.WaitGroup
+		rechecks.Go(func() { r.routing.Run(ctx) })
+		defer rechecks.Wait()
+	}
 
 	released, unrecorded := e.Run(ctx)
 	if released != 0 || unrecorded != 0 {
@@ -315,11 +327,12 @@ func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) rela
 func (r *Relay) register(ctx context.Context, ownPool *pgxpool.Pool) (wait func()) {
 	settings := append(r.settings(), eventRetentionSettings(r.cfg.EventRetention, r.cfg.ParkedRetention)...)
 	process := heartbeat.Process{
-		Store:  r.store,
-		Pool:   ownPool,
-		Logger: r.log,
-		Call:   r.engine.Load().BackgroundCall,
-		Row:    store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
+		Store:   r.store,
+		Pool:    ownPool,
+		Logger:  r.log,
+		Call:    r.engine.Load().BackgroundCall,
+		Row:     store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
+		Routing: r.routing,
 	}
 
 	var wg sync.WaitGroup
@@ -383,6 +396,14 @@ func (r *Relay) listen(ctx context.Context, ownPool *pgxpool.Pool) (wait func())
 
 	r.listener.Store(l)
 	return wait
+}
+
+// routingMonitor returns nil if r is nil.
+func (r *Relay) routingMonitor() *routing.Monitor {
+	if r == nil {
+		return nil
+	}
+	return r.routing
 }
 
 // wake makes a running relay poll immediately.
@@ -555,8 +576,20 @@ func topicOf(status int16) string {
 
 // publish makes one attempt and classifies the result.
 func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
-	err := publishOnce(ctx, r.cfg.Publisher, eventOf(e))
-	return publishResult(err)
+	event := eventOf(e)
+	if r.routing == nil || !e.Source().IsForwarded() {
+		return publishResult(publishOnce(ctx, r.cfg.Publisher, event))
+	}
+
+	request := r.routing.Begin(event.ID, event.AttemptedAt, event.Topic)
+	defer request.End()
+
+	if err := publishOnce(ctx, r.cfg.Publisher, event); err != nil {
+		return publishResult(err)
+	}
+
+	request.Acknowledged()
+	return publishResult(nil)
 }
 
 func publishOnce(ctx context.Context, p Publisher, e Event) error {

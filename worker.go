@@ -445,6 +445,7 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 		Channels:     channelNames(cfg.Channels),
 		Hooks:        cfg.RegisteredHooks(),
 		Settings:     append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...),
+		Routing:      w.relay.routingMonitor(),
 		Events:       w.cfg.RecordEvents,
 		CheckEvery:   min(10*w.cfg.RecoveryInterval, store.HeartbeatInterval),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },

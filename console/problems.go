@@ -121,7 +121,8 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return parkedEventsURL(p.Endpoint)
 	case notifyq.ProblemKeysBlocked:
 		return blockedKeysURL
-	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated, notifyq.ProblemSuppressionKeyLost:
+	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated, notifyq.ProblemSuppressionKeyLost,
+		notifyq.ProblemRequestsMisrouted:
 		return "" // no page has more than the advice
 	case notifyq.ProblemEventsFailing, notifyq.ProblemEventsLagging:
 		return "receivers"

@@ -97,6 +97,7 @@ const (
 	ProblemPublishersCompete ProblemCode = "publishers_compete"
 	ProblemNoRelay           ProblemCode = "no_relay"
 	ProblemKeysBlocked       ProblemCode = "keys_blocked"
+	ProblemRequestsMisrouted ProblemCode = "requests_misrouted"
 
 	ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
 )
@@ -147,6 +148,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemPublishersCompete: operatorOnly,
 	ProblemNoRelay:           operatorOnly,
 	ProblemKeysBlocked:       operatorOnly,
+	ProblemRequestsMisrouted: operatorOnly,
 
 	ProblemSuppressionKeyLost: operatorOnly,
 }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/routing"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -191,6 +193,7 @@ func (s *snapshot) relayProblems() []Problem {
 		s.noRelayProblems(relays),
 		s.outdatedProblems(relays),
 		s.earlierRelayProblems(relays),
+		s.misroutingProblems(),
 		blockedKeyProblems(s.blockedKeys, "is parked or keeps failing", "Fix the cause and redrive the blocking events, or discard them."),
 		blockedKeyProblems(s.untakenKeys, "no relay takes", "Start a relay for the topics of the blocking events, or discard them."),
 	)
@@ -312,6 +315,35 @@ func (s *snapshot) earlierRelayProblems(relays []relayGroup) []Problem {
 		Text:   "The outbox forwards notifications, which the earlier release on " + processNames(earlier) + " cannot claim.",
 		Advice: Advice{Do: "Upgrade these processes. While a request is due, their relays may publish no event."},
 	}}
+}
+
+func (s *snapshot) misroutingProblems() []Problem {
+	reporters := map[registration.Misrouting][]processValue{}
+	for i := range s.processes {
+		for _, setting := range s.processes[i].Settings {
+			if setting.Misrouting.Topic != "" {
+				reporters[setting.Misrouting] = append(reporters[setting.Misrouting], processValue{Process: &s.processes[i]})
+			}
+		}
+	}
+
+	all := slices.SortedFunc(maps.Keys(reporters), func(a, b registration.Misrouting) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Cause, b.Cause))
+	})
+
+	var problems []Problem
+	for _, m := range all[:min(len(all), maxTopicProblems)] {
+		const format = "On %s, the forwarded requests of %q go to a stream or topic that is not their own, so they may never become jobs."
+		problems = append(problems, Problem{
+			Code:   ProblemRequestsMisrouted,
+			Level:  LevelWarning,
+			Count:  len(reporters[m]),
+			Topic:  m.Topic,
+			Text:   fmt.Sprintf(format, processNames(reporters[m]), m.Topic),
+			Advice: Advice{Do: routing.Cause(m.Cause).Remedy() + " Republish the requests that no consumer has read."},
+		})
+	}
+	return problems
 }
 
 // blockedKeyProblems names no key, because keys may be personal and monitors store the report.

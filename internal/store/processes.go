@@ -45,6 +45,7 @@ var writeProcessSQL = register(`
 insert into @processes as p (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
 on conflict (id) do update
    set seen_at = excluded.seen_at,
+       settings = case when excluded.settings = p.settings then p.settings else excluded.settings end,
        started_at = case when excluded.seen_at - p.seen_at > ` + processTTL + ` then excluded.seen_at else p.started_at end`)
 
 // Killed processes' rows go soon after they stop counting, so that a crash loop cannot grow the table. It needs no index.

@@ -10929,6 +10929,7 @@ select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
 insert into "notifyq".processes as p (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
 on conflict (id) do update
    set seen_at = excluded.seen_at,
+       settings = case when excluded.settings = p.settings then p.settings else excluded.settings end,
        started_at = case when excluded.seen_at - p.seen_at > interval '30 seconds' then excluded.seen_at else p.started_at end;
 
 -- name: store.writeWALSQL
@@ -10942,7 +10943,8 @@ select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::t
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
-       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null, resumed_at = coalesce(excluded.resumed_at, w.resumed_at);
+       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null, resumed_at = coalesce(excluded.resumed_at, w.resumed_at),
+       settings = case when excluded.settings = w.settings then w.settings else excluded.settings end;
 
 -- name: store.writtenSQL
 select case when not pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_current_wal_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end;

@@ -44,6 +44,7 @@ const (
 // offlineRetention is how long an offline worker stays listed.
 const offlineRetention = `interval '1 day'`
 
+// Unchanged settings keep their stored value, so that a heartbeat does not write it to the TOAST table again.
 var writeWorkerSQL = register(`
 insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings,
                            resumed_at)
@@ -52,7 +53,8 @@ select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::t
   from (select array(select statement_timestamp() + t.us * interval '1 microsecond' from unnest($9::bigint[]) t(us)) as until) t
 on conflict (id) do update
    set beats = excluded.beats, draining = excluded.draining, left_alone = excluded.left_alone, left_until = excluded.left_until,
-       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null, resumed_at = coalesce(excluded.resumed_at, w.resumed_at)`)
+       left_for = excluded.left_for, seen_at = excluded.seen_at, gone_at = null, resumed_at = coalesce(excluded.resumed_at, w.resumed_at),
+       settings = case when excluded.settings = w.settings then w.settings else excluded.settings end`)
 
 var removeWorkerSQL = register(`delete from @workers where id = $1`)
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
 )
 
 const (
@@ -118,7 +120,7 @@ func (c *cluster) askAny(ctx context.Context, addresses, topics []string) (answe
 	return answer{}, cause
 }
 
-func (c *cluster) ask(ctx context.Context, address string, topics []string) (*kmsg.MetadataResponse, error) {
+func (c *cluster) ask(ctx context.Context, address string, names []string) (*kmsg.MetadataResponse, error) {
 	client, err := c.clientFor(address)
 	if err != nil {
 		return nil, err
@@ -126,8 +128,11 @@ func (c *cluster) ask(ctx context.Context, address string, topics []string) (*km
 
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{} // nil would mean all topics
-	for _, topic := range topics {
-		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	for _, name := range names {
+		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		if strings.HasPrefix(name, topics.ForwardPrefix) {
+			request.IncludeTopicAuthorizedOperations = true // for lookUpTopic
+		}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)

@@ -11,6 +11,18 @@
 // Kafka orders records only within a partition. If order.created must be read before order.paid, give them the same key and
 // map them to one Kafka topic. See [Config].
 //
+// With Amazon MSK's IAM, allow the kafka-cluster actions Connect and WriteDataIdempotently on the cluster, and DescribeTopic and
+// WriteData on the topics.
+//
+// # Forwarded requests
+//
+// A mapping applies to the requests of package forward if their relay takes nothing else, or if its pattern starts with
+// notifyq.forward. Otherwise, a request keeps its own topic if that exists and the user may write to it. The lookup creates no topic,
+// and the request is not sent while the lookup fails.
+//
+// If its own topic is missing or forbidden, the request is mapped, and the relay reports notifyq.ProblemRequestsMisrouted. The same
+// happens if Config.Topic has a special rule for requests, or a wrapper changes their topic.
+//
 // # Records
 //
 // Each event is one record whose value is the event's body. The event's key chooses the partition as in the Java client

@@ -81,6 +81,18 @@ func (m mapping) topicOf(e notifyq.Event) string {
 	return best
 }
 
+// namesRequests reports whether topic has a pattern that can only be meant for forwarded requests. It is then the most specific one.
+func (m mapping) namesRequests(topic string) bool {
+	for pattern := range m {
+		prefix, isPrefix := strings.CutSuffix(pattern, "*")
+		matches := pattern == topic || isPrefix && strings.HasPrefix(topic, prefix)
+		if matches && strings.HasPrefix(prefix+".", topics.ForwardPrefix) {
+			return true
+		}
+	}
+	return false
+}
+
 // targets returns the Kafka topics that m names.
 func (m mapping) targets() []string { return slices.Compact(slices.Sorted(maps.Values(m))) }
 

@@ -22,6 +22,8 @@ var (
 	errNoAck      = errors.New("kafka: no acknowledgement; check that the partition's leader is reachable and has min.insync.replicas, " +
 		"and set max_message_bytes if the broker limits the size of a request")
 	errBatchRefused = errors.New("kafka: the record's batch was refused; check that max_message_bytes is within the topic's limit")
+	errForbidden    = errors.New("is forbidden; add an ACL that allows this user to Write to it, " +
+		"or with IAM allow kafka-cluster:DescribeTopic and kafka-cluster:WriteData on it")
 )
 
 // refusesBatch reports whether one record may have caused err for its whole batch.
@@ -80,9 +82,11 @@ func topicError(topic string, err error) error {
 	case isMissingTopic(err):
 		return notifyq.Rejected(fmt.Errorf("kafka: topic %q does not exist; create it, or name another with ?topic= in the URL", topic))
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return notifyq.Rejected(fmt.Errorf("kafka: topic %q is forbidden; add an ACL that allows this user to Write to it", topic))
+		return notifyq.Rejected(fmt.Errorf("kafka: topic %q %w", topic, errForbidden))
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
-		const format = "kafka: this user may not produce; add an ACL for Write on topic %q, and before Kafka 2.8 for IdempotentWrite"
+		const format = "kafka: this user may not produce; add an ACL for Write on topic %q, and before Kafka 2.8 for IdempotentWrite; " +
+			"with IAM, on every version, allow kafka-cluster:Connect and kafka-cluster:WriteDataIdempotently on the cluster, " +
+			"and kafka-cluster:DescribeTopic and kafka-cluster:WriteData on the topic"
 		return notifyq.Rejected(fmt.Errorf(format, topic))
 	case errors.Is(err, kerr.LeaderNotAvailable):
 		return notifyq.NotSent(fmt.Errorf("kafka: topic %q %s", topic, noLeader))

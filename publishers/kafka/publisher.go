@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/routing"
 )
 
 // Publisher sends events to Kafka. It is safe for concurrent use and can be shared by several relays.
@@ -23,6 +24,8 @@ type Publisher struct {
 	buffer   *buffer
 	batched  *producer
 	single   *producer // resends the records of refused batches
+
+	ownTopics *routing.Finder // of a mixed relay's requests
 
 	mu    sync.Mutex
 	turns map[string]chan struct{} // for each topic that has refused a batch
@@ -56,6 +59,7 @@ func New(cfg Config) (*Publisher, error) {
 		single:   &producer{cluster: c, dial: w.dial},
 		turns:    map[string]chan struct{}{},
 
+		ownTopics:   routing.NewFinder(c.lookUpTopic),
 		destination: s.destination(),
 	}, nil
 }
@@ -92,7 +96,15 @@ func (p *Publisher) Ping(ctx context.Context) error {
 // Start sends an event without waiting for the acknowledgement. It first waits for the topic's metadata if the topic is new to this
 // publisher, or has been failing. See the package documentation for the outcomes.
 func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
-	m, err := newMessage(e, p.settings.topicOf(e), p.seed)
+	topic := p.settings.topicOf(e)
+	if request := routing.Of(e.ID, e.AttemptedAt); request != nil && topic != request.Topic {
+		return p.startRequest(ctx, e, request, topic)
+	}
+	return p.start(ctx, e, topic)
+}
+
+func (p *Publisher) start(ctx context.Context, e notifyq.Event, topic string) (notifyq.Pending, error) {
+	m, err := newMessage(e, topic, p.seed)
 	if err != nil {
 		return nil, notifyq.Permanent(notifyq.NotSent(err))
 	}

@@ -35,6 +35,18 @@
 // surrounding spaces or control characters, which headers do not preserve. An event that violates these rules is
 // parked immediately.
 //
+// # Forwarded requests
+//
+// If a relay takes only the requests of package forward, they follow the rules above. If it also takes other events, a request goes
+// to its topic without SubjectPrefix, Subject or Stream. That requires a stream that covers the topic, and permission to publish
+// to it. The stream must not have a wider wildcard than notifyq.forward.>.
+//
+// Otherwise, the request follows the rules above, and the relay reports notifyq.ProblemRequestsMisrouted. The same happens if Subject
+// has a special rule for requests, or a wrapper changes their topic. While a lookup fails, the request is not sent.
+//
+// Allow the user to publish to $JS.API.STREAM.NAMES. Without that, a stream that has been down since the publisher started counts as
+// missing. A lookup also publishes an empty message that no stream stores, but that a plain subscriber sees.
+//
 // # Connection
 //
 // The publisher opens its own connection. Regardless of Config.Options:

@@ -36,6 +36,9 @@ type link struct {
 	js   jetstream.JetStream
 	log  *slog.Logger
 
+	ackTimeout time.Duration
+	questions  questions
+
 	// up is cached because the client holds its lock while it resolves and dials, so asking it would block.
 	up        atomic.Bool
 	downCause atomic.Pointer[error] // why it is not up, if that is known
@@ -48,9 +51,10 @@ type link struct {
 // dial opens a connection. If no server responds, it returns and keeps connecting in the background.
 func dial(cfg Config, inFlight int) (*link, error) {
 	l := &link{
-		log:  cfg.Logger,
-		dead: make(chan struct{}),
-		lost: make(chan struct{}),
+		log:        cfg.Logger,
+		ackTimeout: cfg.AckTimeout,
+		dead:       make(chan struct{}),
+		lost:       make(chan struct{}),
 	}
 
 	// Later options win, so the caller can override the defaults but not the rules.
@@ -203,6 +207,10 @@ func (l *link) wrapHandlers(options *natsgo.Options) {
 		callHandler(closed, c)
 	}
 	options.AsyncErrorCB = func(c *natsgo.Conn, sub *natsgo.Subscription, err error) {
+		if l.questions.deny(err) {
+			return
+		}
+
 		l.onServerError(err)
 		if serverError != nil {
 			serverError(c, sub, err)

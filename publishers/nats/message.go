@@ -38,8 +38,8 @@ var (
 )
 
 // buildMessage builds the message for an event.
-func (p *Publisher) buildMessage(event notifyq.Event) (*natsgo.Msg, error) {
-	subject := p.cfg.SubjectPrefix + p.cfg.Subject(event)
+func (p *Publisher) buildMessage(event notifyq.Event, to route) (*natsgo.Msg, error) {
+	subject := to.subject
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
@@ -73,8 +73,8 @@ func (p *Publisher) buildMessage(event notifyq.Event) (*natsgo.Msg, error) {
 	if event.Key != "" {
 		header[HeaderKey] = []string{event.Key}
 	}
-	if p.cfg.Stream != "" {
-		header[jetstream.ExpectedStreamHeader] = []string{p.cfg.Stream}
+	if to.stream != "" {
+		header[jetstream.ExpectedStreamHeader] = []string{to.stream}
 	}
 	return &natsgo.Msg{Subject: subject, Header: header, Data: event.Body}, nil
 }

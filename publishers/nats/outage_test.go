@@ -101,7 +101,7 @@ func TestNothingIsBufferedWhileDisconnected(t *testing.T) {
 // requireUnavailableBelow calls the client directly, bypassing our connection check, which can be stale.
 func requireUnavailableBelow(t *testing.T, p *Publisher) {
 	t.Helper()
-	msg, err := p.buildMessage(event())
+	msg, err := p.buildMessage(event(), route{subject: testTopic})
 	require.NoError(t, err)
 	l := p.link.Load()
 	_, err = l.js.PublishMsgAsync(msg)

@@ -120,7 +120,7 @@ func (p *pendingAck) wait(ctx context.Context) error {
 }
 
 func (p *pendingAck) checkAck(ack *jetstream.PubAck) error {
-	if stream := p.publisher.cfg.Stream; stream != "" && ack.Stream != stream {
+	if stream := p.msg.Header.Get(jetstream.ExpectedStreamHeader); stream != "" && ack.Stream != stream {
 		return errWrongStream
 	}
 	return nil

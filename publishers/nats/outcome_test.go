@@ -111,7 +111,7 @@ func TestOnlyAnEventThatIsTooLargeWithoutOptionalHeadersIsPermanent(t *testing.T
 
 	for _, b := range []*broker{limitedServer, limitedStream} {
 		p := connect(t, b.url())
-		bare, err := p.buildMessage(notifyq.Event{Topic: testTopic, Key: "k"})
+		bare, err := p.buildMessage(notifyq.Event{Topic: testTopic, Key: "k"}, route{subject: testTopic})
 		require.NoError(t, err)
 		headers := bare.Size() - len(bare.Subject) // the server counts them
 

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/routing"
 )
 
 // Publisher sends events to JetStream. It is safe for concurrent use and can be shared by several relays.
@@ -25,6 +26,10 @@ type Publisher struct {
 	stop     func()
 	stopped  chan struct{}
 	done     chan struct{}
+
+	// These route a mixed relay's requests. The second suffices if the configured route is the request's own.
+	ownSubjects *routing.Finder
+	wildcards   *routing.Finder
 
 	destination
 }
@@ -65,6 +70,8 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 		destination: cfg.destination(),
 	}
 	p.stop = sync.OnceFunc(func() { close(p.stopped) })
+	p.ownSubjects = routing.NewFinder(p.lookUpSubject)
+	p.wildcards = routing.NewFinder(p.lookUpWildcard)
 	p.link.Store(l)
 
 	go p.keepConnected(l)
@@ -72,9 +79,14 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 }
 
 // Start sends an event without waiting for the acknowledgement. It can block for up to 5 s (nats.FlusherTimeout) if
-// the server stops reading. See the package documentation for the outcomes.
+// the server stops reading. A forwarded request can wait for a lookup. See the package documentation for the outcomes.
 func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
-	msg, err := p.buildMessage(e)
+	to, err := p.routeOf(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+
+	msg, err := p.buildMessage(e, to)
 	if err != nil {
 		return nil, notifyq.Permanent(notifyq.NotSent(fmt.Errorf("nats: %w", err)))
 	}

@@ -55,6 +55,8 @@
 // # Caveats
 //
 //   - RabbitMQ does not deduplicate. Consumers must do so by message_id.
+//   - A request of package forward counts as published once any queue has it, and AMQP cannot list bindings. If the exchange is a
+//     fanout, or has a # binding or an alternate exchange, give requests their own relay and exchange.
 //   - If one of several queues refuses a message, each retry reaches the other queues again.
 //   - Each event in flight uses a channel. If the broker limits the channels of a user or node, set channel_max. Otherwise, the
 //     broker disconnects the publisher, which reconnects with fewer channels and repeats the unconfirmed events.

@@ -180,6 +180,12 @@ func (f Filter) Rest() Filter {
 // TakesRequests reports whether the filter takes any forwarded request.
 func (f Filter) TakesRequests() bool { return f.Overlaps(Filter{rules: []rule{{pattern: Forward}}}) }
 
+// IsMixed reports whether the filter takes both forwarded requests and events with other topics.
+func (f Filter) IsMixed() bool {
+	others := Filter{rules: []rule{{pattern: "*"}, {pattern: ForwardPrefix + "*", excludes: true}}}
+	return f.TakesRequests() && f.Overlaps(others)
+}
+
 // Overlaps reports whether an event can exist that both filters take.
 func (f Filter) Overlaps(other Filter) bool {
 	// Each pattern serves as the name of a topic. No other pattern can name "order.*" exactly, so that name stands for all

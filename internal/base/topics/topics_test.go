@@ -148,3 +148,24 @@ func TestFilterMustNameForwardedRequests(t *testing.T) {
 		require.NotEqual(t, filter.Takes(ordinary), filter.Rest().Takes(ordinary), text)
 	}
 }
+
+func TestMixedFiltersTakeRequestsAndOtherTopics(t *testing.T) {
+	t.Parallel()
+	for text, mixed := range map[string]bool{
+		"":                                  false,
+		"*":                                 false,
+		"*,@forward,-@forward":              false,
+		"@forward":                          false,
+		"*,-*,@forward":                     false,
+		"notifyq.forward.north.*":           false,
+		"@forward,-notifyq.forward.south.*": false,
+		"*,@forward":                        true,
+		"@application,@forward":             true,
+		"@forward,@notifyq":                 true,
+		"order.paid,notifyq.forward.*":      true,
+	} {
+		filter, err := Parse(text)
+		require.NoError(t, err)
+		require.Equal(t, mixed, filter.IsMixed(), text)
+	}
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/routing"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -36,7 +37,8 @@ type Config struct {
 	Channels []string
 	Hooks    store.Hooks
 	Settings []registration.Setting
-	Events   bool // the worker records events
+	Routing  *routing.Monitor // adds to Settings; may be nil
+	Events   bool             // the worker records events
 
 	// CheckEvery is how often the worker checks that nobody has deleted its row. The default is store.HeartbeatInterval.
 	CheckEvery time.Duration
@@ -188,6 +190,7 @@ func (e *Entry) awaitChange(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-e.changed:
+	case <-e.cfg.Routing.Changed():
 	case <-time.After(d):
 	}
 }
@@ -208,14 +211,21 @@ func (e *Entry) currentRow() store.WorkerRow {
 		Version:      e.cfg.Version,
 		Channels:     e.cfg.Channels,
 		OpenCircuits: e.cfg.OpenCircuits(),
-		Settings:     e.cfg.Settings,
+		Settings:     withRouting(e.cfg.Settings, e.cfg.Routing),
 		Hooks:        e.cfg.Hooks,
 	}
 }
 
+func withRouting(settings []registration.Setting, monitor *routing.Monitor) []registration.Setting {
+	return append(slices.Clip(settings), monitor.Settings()...)
+}
+
 // sameState compares the mutable fields.
 func sameState(a, b *store.WorkerRow) bool {
-	return a.Beats == b.Beats && a.Draining == b.Draining && slices.Equal(a.OpenCircuits, b.OpenCircuits)
+	return a.Beats == b.Beats &&
+		a.Draining == b.Draining &&
+		slices.Equal(a.OpenCircuits, b.OpenCircuits) &&
+		slices.EqualFunc(a.Settings, b.Settings, func(a, b registration.Setting) bool { return a.Misrouting == b.Misrouting })
 }
 
 func (e *Entry) write(ctx context.Context, row *store.WorkerRow) error {
@@ -250,15 +260,20 @@ type Process struct {
 	// Call, if set, runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
 	Row  store.Process // Run sets the ID
+
+	// Routing, if set, adds to the row's settings.
+	Routing *routing.Monitor
 }
 
 // Run writes the row until ctx ends, and then removes it.
 func (p Process) Run(ctx context.Context) {
 	p.Row.ID = uuid.New()
+	settings := p.Row.Settings
 
 	written := false
 	failures := 0
 	for ctx.Err() == nil {
+		p.Row.Settings = withRouting(settings, p.Routing)
 		if err := p.write(ctx); err != nil {
 			failures++
 			if failures == 1 && ctx.Err() == nil {
@@ -270,7 +285,11 @@ func (p Process) Run(ctx context.Context) {
 
 		written = true
 		failures = 0
-		timing.Sleep(ctx, store.ProcessInterval)
+		select {
+		case <-ctx.Done():
+		case <-p.Routing.Changed():
+		case <-time.After(store.ProcessInterval):
+		}
 	}
 
 	if written {

@@ -1,0 +1,241 @@
+package forwarding
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats-server/v2/server"
+	natsgo "github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/examples/shards/consumer"
+	"github.com/notifyq/notifyq/forward"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/kafkatest"
+	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/publishers/kafka"
+	"github.com/notifyq/notifyq/publishers/nats"
+)
+
+func TestMain(m *testing.M) { dbtest.Main(m) }
+
+// shop is a broker whose publisher sends every topic to the application's stream or topic.
+type shop struct {
+	publisher  notifyq.Publisher
+	setUpNorth func()
+	inShop     func() int
+	inNorth    func() int
+}
+
+func natsShop(t *testing.T) shop {
+	s := startServer(t, &server.Options{})
+	js := connectNATS(t, s)
+	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"shop.>"}})
+	require.NoError(t, err)
+
+	publisher, err := nats.New(nats.Config{
+		URL:           "nats://127.0.0.1",
+		Options:       []natsgo.Option{natsgo.InProcessServer(s)},
+		Stream:        "SHOP",
+		SubjectPrefix: "shop.",
+		Logger:        slog.New(slog.DiscardHandler),
+	})
+	require.NoError(t, err)
+	t.Cleanup(publisher.Close)
+
+	requests, _ := consumer.Streams("north")
+	return shop{
+		publisher:  publisher,
+		setUpNorth: func() { require.NoError(t, consumer.SetUpNATS(t.Context(), js, "north", 1)) },
+		inShop:     func() int { return int(streamOf(t, js, "SHOP").State.Msgs) },
+		inNorth:    func() int { return int(streamOf(t, js, requests).State.Msgs) },
+	}
+}
+
+func kafkaShop(t *testing.T) shop {
+	cluster := kafkatest.Start(t, kfake.SeedTopics(1, "events"), kfake.AllowAutoTopicCreation())
+	publisher, err := kafka.New(kafka.Config{URL: cluster.URL() + "?topic=events", Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	t.Cleanup(publisher.Close)
+
+	options := []kgo.Opt{kgo.SeedBrokers(cluster.Addrs()...)}
+	return shop{
+		publisher:  publisher,
+		setUpNorth: func() { require.NoError(t, consumer.SetUpKafka(t.Context(), options, "north", 1, 1)) },
+		inShop:     func() int { return len(cluster.Records("events")) },
+		inNorth:    func() int { return len(cluster.Records(normal)) },
+	}
+}
+
+// wrapped hides everything of a publisher but its method, as an application's metrics would.
+func wrapped(p notifyq.Publisher) notifyq.Publisher {
+	return notifyq.PublisherFunc(func(ctx context.Context, e notifyq.Event) error {
+		pending, err := p.Start(ctx, e)
+		if err != nil {
+			return err
+		}
+		return pending.Wait(ctx)
+	})
+}
+
+// source is a service's outbox. Its client shares only the database with the relay.
+type source struct {
+	t      *testing.T
+	db     *dbtest.DB
+	client *notifyq.Client
+
+	mu  sync.Mutex
+	log strings.Builder
+}
+
+func newSource(t *testing.T) *source {
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
+	require.NoError(t, err)
+	return &source{t: t, db: db, client: client}
+}
+
+func (s *source) Write(line []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.log.Write(line)
+}
+
+func (s *source) logged(event string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return strings.Count(s.log.String(), "msg="+event)
+}
+
+func (s *source) run(run func(context.Context) error) {
+	var running sync.WaitGroup
+	running.Go(func() { _ = run(s.t.Context()) })
+	s.t.Cleanup(running.Wait)
+}
+
+func (s *source) startRelay(p notifyq.Publisher, topics string) {
+	relay, err := notifyq.NewRelay(s.db.Pool, dbtest.WithMargins(notifyq.RelayConfig{
+		Publisher: p,
+		Topics:    topics,
+		Schema:    s.db.Schema,
+		Logger:    slog.New(slog.NewTextHandler(s, nil)),
+	}))
+	require.NoError(s.t, err)
+	s.run(relay.Run)
+}
+
+func (s *source) startWorker(p notifyq.Publisher, topics string) {
+	provider := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, nil })
+	worker, err := notifyq.NewWorker(s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
+		Publisher: p,
+		Relay:     notifyq.RelayConfig{Topics: topics},
+		Schema:    s.db.Schema,
+		Logger:    slog.New(slog.NewTextHandler(s, nil)),
+	}))
+	require.NoError(s.t, err)
+	s.run(worker.Run)
+}
+
+// publish writes an event, and waits until the broker has it.
+func (s *source) publish(e notifyq.Event) {
+	ctx := s.t.Context()
+	require.NoError(s.t, pgx.BeginFunc(ctx, s.db.Pool, func(tx pgx.Tx) error {
+		_, err := s.client.PublishTx(ctx, tx, e)
+		return err
+	}))
+
+	sql := `select not exists (select from ` + s.db.Schema + `.outbox_events where published_at is null)`
+	require.Eventually(s.t, func() (drained bool) {
+		return s.db.Pool.QueryRow(ctx, sql).Scan(&drained) == nil && drained
+	}, patience, poll)
+}
+
+func (s *source) forward() {
+	request, err := forward.Event("north", notifyq.Notification{
+		IdempotencyKey: uuid.NewString(),
+		Recipient:      "ann@example.test",
+		Channel:        notifyq.ChannelEmail,
+		Payload:        []byte(`{"text":"Hello"}`),
+	})
+	require.NoError(s.t, err)
+	s.publish(request)
+}
+
+// awaitWarning waits until Health has the warning, or no longer has it.
+func (s *source) awaitWarning(want bool) {
+	s.t.Helper()
+	isWarning := func(p notifyq.Problem) bool { return p.Code == "requests_misrouted" && p.Topic == normal }
+	require.Eventually(s.t, func() bool {
+		health, err := s.client.Health(s.t.Context(), notifyq.HealthParams{})
+		return err == nil && len(health.Unchecked) == 0 && slices.ContainsFunc(health.Problems, isWarning) == want
+	}, patience, 100*time.Millisecond)
+}
+
+func TestMixedRelayWarnsUntilRequestsHaveTheirOwnTopic(t *testing.T) {
+	t.Parallel()
+	cases := map[string]struct {
+		open  func(*testing.T) shop
+		start func(*source, notifyq.Publisher, string)
+	}{
+		"a worker on NATS": {natsShop, (*source).startWorker},
+		"a relay on Kafka": {kafkaShop, (*source).startRelay},
+	}
+
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			broker := c.open(t)
+			s := newSource(t)
+			c.start(s, wrapped(broker.publisher), "*,@forward")
+
+			s.forward()
+			s.forward()
+			require.Equal(t, 2, broker.inShop())
+			require.Equal(t, 1, s.logged("relay.requests_misrouted"))
+			s.awaitWarning(true)
+
+			broker.setUpNorth()
+			s.awaitWarning(false)
+
+			s.forward()
+			s.publish(notifyq.Event{Topic: normal, Body: []byte("an application's event with the same topic")})
+			require.Equal(t, 1, broker.inNorth())
+			require.Equal(t, 3, broker.inShop())
+		})
+	}
+}
+
+func TestOnlyTheMixedRelayOfASharedPublisherChangesTheRoute(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for name, open := range map[string]func(*testing.T) shop{"NATS": natsShop, "Kafka": kafkaShop} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			broker := open(t)
+			broker.setUpNorth()
+
+			mixed := newSource(t)
+			mixed.startRelay(broker.publisher, "@application,@forward")
+			mixed.forward()
+			require.Equal(t, 1, broker.inNorth())
+
+			staging := newSource(t)
+			staging.startRelay(broker.publisher, "notifyq.forward.*")
+			staging.forward()
+			require.Equal(t, 1, broker.inShop())
+			require.Zero(t, mixed.logged("relay.requests_misrouted")+staging.logged("relay.requests_misrouted"))
+		})
+	}
+}
