@@ -22,6 +22,7 @@ linters:
         #   cmd, examples, internal/test
         #   internal/dev
         #   internal/server and the other public packages
+        #   internal/cloud
         #   the root package
         #   internal/producer and internal/diagnose
         #   internal/core
@@ -96,6 +97,13 @@ linters:
           files: ["**/internal/diagnose/**", "!$test"]
           deny: *module
           allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core]
+        cloud:
+          list-mode: lax
+          files: ["**/internal/cloud/**", "!$test"]
+          deny:
+            - pkg: github.com/notifyq/notifyq/
+              desc: a layer may import only the layers below it
+          allow: [*base, *wire, github.com/notifyq/notifyq/internal/cloud]
         root:
           list-mode: strict
           files: ["${config-path}/*.go", "!$test"]

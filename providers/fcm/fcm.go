@@ -36,10 +36,10 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/cloud/credentials"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/size"
-	"github.com/notifyq/notifyq/providers/internal/credentials"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"

@@ -21,7 +21,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
-	"github.com/notifyq/notifyq/providers/internal/credentials"
+	"github.com/notifyq/notifyq/internal/cloud/credentials"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 

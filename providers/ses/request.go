@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/notifyq/notifyq/internal/cloud/awsauth"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
-	"github.com/notifyq/notifyq/providers/internal/awsapi"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
 	"github.com/notifyq/notifyq/providers/internal/emailapi"
@@ -91,7 +91,7 @@ type attachment struct {
 
 type requestBuilder struct {
 	configurationSet string
-	signer           awsapi.Signer
+	signer           awsauth.Signer
 }
 
 func (r requestBuilder) buildRequest(ctx context.Context, baseURL string, msg *email.Message) (*http.Request, error) {

@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/cloud/awsauth"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/awsapi"
@@ -85,7 +86,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	defaultURL := awsapi.Endpoint("email", cfg.Region)
+	defaultURL := awsauth.Endpoint("email", cfg.Region)
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: defaultURL}
 	requests := requestBuilder{configurationSet: cfg.ConfigurationSet, signer: signer}
 

@@ -40,6 +40,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/cloud/awsauth"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -91,7 +92,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // sender is a Config that New has checked.
 type sender struct {
 	Config
-	signer awsapi.Signer
+	signer awsauth.Signer
 }
 
 var (
@@ -120,7 +121,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
 	}
 
-	cfg.URL, err = api.Endpoint(cfg.URL, awsapi.Endpoint("sns", cfg.Region))
+	cfg.URL, err = api.Endpoint(cfg.URL, awsauth.Endpoint("sns", cfg.Region))
 	if err != nil {
 		return nil, err
 	}

@@ -1,27 +1,26 @@
-// Package awsapi holds the credentials, endpoints, signing and common responses of the AWS providers.
+// Package awsapi holds the signer and the common responses of the AWS providers.
 package awsapi
 
 import (
-	"context"
-	"strings"
-
-	"github.com/aws/aws-sdk-go-v2/service/sts"
-
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/cloud/awsauth"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-// Endpoint returns the regional URL of the service whose host names begin with prefix. The domain depends on the
-// region's partition. It comes from the resolver of STS, which the credential chain links anyway.
-func Endpoint(prefix, region string) string {
-	resolver := sts.NewDefaultEndpointResolverV2()
-	found, err := resolver.ResolveEndpoint(context.Background(), sts.EndpointParameters{Region: &region})
-	if err != nil {
-		return "https://" + prefix + "." + region + ".amazonaws.com"
+// NewSigner validates region, and makes api discard credentials that AWS rejects. Call api.UseTransport first.
+func NewSigner(api *vendorapi.API, service, region string, given awsauth.Credentials) (awsauth.Signer, error) {
+	if !awsauth.IsRegion(region) {
+		return awsauth.Signer{}, api.Invalid("Region", "must be an AWS region, such as eu-central-1")
 	}
 
-	domain := strings.TrimPrefix(found.URI.Host, "sts.")
-	return "https://" + prefix + "." + domain
+	signer := awsauth.NewSigner(service, region, given, api.RoundTripper())
+	api.Refused = func(r vendorapi.Refusal) error {
+		if awsauth.IsBadCredentials(r.Code) {
+			signer.Invalidate()
+		}
+		return &r
+	}
+	return signer, nil
 }
 
 const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/APIReference/CommonErrors.html)"
@@ -29,9 +28,8 @@ const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/API
 // Response rows shared by all AWS services.
 var (
 	BadCredentials = vendorapi.Response{
-		Status: "400, 403",
-		Codes: "IncompleteSignature, InvalidSignatureException, SignatureDoesNotMatch, InvalidClientTokenId, " +
-			"UnrecognizedClientException, ExpiredToken, ExpiredTokenException, InvalidToken, RequestExpired, RequestTimeTooSkewed",
+		Status:  "400, 403",
+		Codes:   awsauth.BadCredentialCodes,
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "invalid credentials or clock skew",

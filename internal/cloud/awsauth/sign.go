@@ -1,4 +1,5 @@
-package awsapi
+// Package awsauth finds AWS credentials and regional endpoints, and signs requests.
+package awsauth
 
 import (
 	"context"
@@ -8,13 +9,11 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"regexp"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-
-	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // Signer signs requests to one service in one region.
@@ -22,36 +21,40 @@ type Signer struct {
 	service     string
 	region      string
 	credentials aws.CredentialsProviderFunc
+	invalidate  func()
 }
 
-var regionForm = regexp.MustCompile(`^[a-z]{2,}(-[a-z0-9]+)+$`)
-
-// NewSigner validates region. If given is nil, the signer uses the SDK's default credential chain, starting with the
-// first request.
-func NewSigner(api *vendorapi.API, service, region string, given Credentials) (Signer, error) {
-	if !regionForm.MatchString(region) {
-		return Signer{}, api.Invalid("Region", "must be an AWS region, such as eu-central-1")
-	}
-
+// NewSigner needs a valid region. If given is nil, the signer uses the SDK's default credential chain, starting with the
+// first request. The chain's own requests use transport.
+func NewSigner(service, region string, given Credentials, transport http.RoundTripper) Signer {
 	signer := Signer{service: service, region: region}
 	if given == nil {
-		signer.credentials = defaultChain(api, region)
-		return signer, nil
+		signer.credentials, signer.invalidate = defaultChain(transport, region)
+		return signer
 	}
 
 	signer.credentials = func(ctx context.Context) (aws.Credentials, error) {
 		return validateCredentials(given(ctx))
 	}
-	return signer, nil
+	signer.invalidate = func() {}
+	return signer
 }
+
+// Invalidate discards cached credentials, after AWS has refused them.
+func (s Signer) Invalidate() { s.invalidate() }
 
 // Sign signs a complete request. Its errors mean that nothing was sent, and never contain credentials.
 func (s Signer) Sign(ctx context.Context, req *http.Request) error {
+	return s.SignWithSkew(ctx, req, 0)
+}
+
+// SignWithSkew is like Sign, for a server whose clock is ahead of ours by skew.
+func (s Signer) SignWithSkew(ctx context.Context, req *http.Request, skew time.Duration) error {
 	key, err := s.credentials(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.sign(ctx, req, key, time.Now()); err != nil {
+	if err := s.sign(ctx, req, key, time.Now().Add(skew)); err != nil {
 		return errors.New("cannot sign the request")
 	}
 	return nil
@@ -70,8 +73,10 @@ func (s Signer) sign(ctx context.Context, req *http.Request, key aws.Credentials
 
 	// The signature covers only the required headers, because a proxy may change the others.
 	covered := &http.Request{Method: req.Method, URL: req.URL, Host: req.Host, Header: http.Header{}}
-	if contentType := req.Header.Get("Content-Type"); contentType != "" {
-		covered.Header.Set("Content-Type", contentType)
+	for name, values := range req.Header {
+		if name == "Content-Type" || strings.HasPrefix(name, "X-Amz-") {
+			covered.Header[name] = values
+		}
 	}
 
 	bodyHash := hex.EncodeToString(hash.Sum(nil))

@@ -1,4 +1,4 @@
-package awsapi
+package awsauth
 
 import (
 	"context"
@@ -20,8 +20,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
-	"github.com/notifyq/notifyq/providers/internal/credentials"
-	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+	"github.com/notifyq/notifyq/internal/cloud/credentials"
 )
 
 // Credentials returns the key for a request. session is empty for a long-term key.
@@ -54,11 +53,20 @@ func validateCredentials(id, key, session string, err error) (aws.Credentials, e
 	return aws.Credentials{AccessKeyID: id, SecretAccessKey: key, SessionToken: session}, nil
 }
 
-// defaultChain returns the SDK's default credential chain, and makes api discard credentials that AWS rejects.
-func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc {
+// BadCredentialCodes lists the error codes for invalid or expired credentials, and for clock skew.
+const BadCredentialCodes = "IncompleteSignature, InvalidSignatureException, SignatureDoesNotMatch, InvalidClientTokenId, " +
+	"UnrecognizedClientException, ExpiredToken, ExpiredTokenException, InvalidToken, RequestExpired, RequestTimeTooSkewed"
+
+// IsBadCredentials reports whether code is one of BadCredentialCodes.
+func IsBadCredentials(code string) bool {
+	return slices.Contains(strings.Split(BadCredentialCodes, ", "), code)
+}
+
+// defaultChain returns the SDK's default credential chain, and the function that empties its cache.
+func defaultChain(transport http.RoundTripper, region string) (chain aws.CredentialsProviderFunc, invalidate func()) {
 	cache := &credentials.Cache[aws.Credentials]{
 		Fetch: func(ctx context.Context) (aws.Credentials, time.Time, error) {
-			key, err := retrieveCredentials(ctx, api.RoundTripper(), region)
+			key, err := retrieveCredentials(ctx, transport, region)
 			if err != nil {
 				return aws.Credentials{}, time.Time{}, err
 			}
@@ -66,14 +74,7 @@ func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc
 		},
 	}
 
-	api.Refused = func(r vendorapi.Refusal) error {
-		if slices.Contains(strings.Split(BadCredentials.Codes, ", "), r.Code) {
-			cache.Invalidate()
-		}
-		return &r
-	}
-
-	return func(ctx context.Context) (aws.Credentials, error) {
+	chain = func(ctx context.Context) (aws.Credentials, error) {
 		// The SDK prefers these variables too, but would fail on an unrelated invalid profile and miss later changes.
 		id := os.Getenv("AWS_ACCESS_KEY_ID")
 		key := os.Getenv("AWS_SECRET_ACCESS_KEY")
@@ -82,6 +83,7 @@ func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc
 		}
 		return cache.Get(ctx)
 	}
+	return chain, cache.Invalidate
 }
 
 // retrieveCredentials loads the configuration each time, so that a refresh sees rewritten credential files.
