@@ -143,7 +143,7 @@ func members(t *testing.T, r request) any {
 	require.NoError(t, err)
 	all := map[string]any{}
 	switch kind {
-	case "application/json":
+	case "application/json", "application/x-amz-json-1.0":
 		if r.Body[0] == '[' {
 			r.Body = []byte(`{"batch":` + string(r.Body) + `}`)
 		}

@@ -44,6 +44,7 @@ import (
 	"github.com/notifyq/notifyq/providers/twilio"
 	"github.com/notifyq/notifyq/providers/vonage"
 	"github.com/notifyq/notifyq/providers/webpush"
+	"github.com/notifyq/notifyq/publishers/aws"
 	"github.com/notifyq/notifyq/publishers/kafka"
 	"github.com/notifyq/notifyq/publishers/nats"
 	"github.com/notifyq/notifyq/publishers/rabbitmq"
@@ -66,6 +67,7 @@ const (
 var configurations = []reflect.Type{
 	reflect.TypeFor[api.Config](),
 	reflect.TypeFor[apns.Config](),
+	reflect.TypeFor[aws.Config](),
 	reflect.TypeFor[chatwebhook.Config](),
 	reflect.TypeFor[console.Options](),
 	reflect.TypeFor[fcm.Config](),

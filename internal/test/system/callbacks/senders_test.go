@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/awstest"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/chatwebhook"
@@ -42,6 +43,7 @@ import (
 	"github.com/notifyq/notifyq/providers/twilio"
 	"github.com/notifyq/notifyq/providers/vonage"
 	"github.com/notifyq/notifyq/providers/webpush"
+	"github.com/notifyq/notifyq/publishers/aws"
 	"github.com/notifyq/notifyq/publishers/kafka"
 	"github.com/notifyq/notifyq/publishers/nats"
 	"github.com/notifyq/notifyq/publishers/webhook"
@@ -339,6 +341,15 @@ func (f *fixture) publishToKafka(cfg kafka.Config) error {
 	return f.publish(p)
 }
 
+func (f *fixture) publishToSQS(cfg aws.Config) error {
+	cfg.URL = awstest.Start(f.T).URL("sqs", "events")
+	p, err := aws.New(cfg)
+	require.NoError(f, err)
+	defer p.Close()
+
+	return f.publish(p)
+}
+
 // connectToNATS returns a publisher that keeps reconnecting, because its server speaks another protocol.
 func (f *fixture) connectToNATS(cfg nats.Config) *nats.Publisher {
 	if cfg.URL == "" {
@@ -379,6 +390,18 @@ func publisherCases() cases {
 			p, err := sender.Publisher("https://"+address.String(), secrets)
 			require.NoError(f, err)
 			f.requireUnsent(f.publish(p))
+		},
+
+		"aws.Config.Credentials": func(f *fixture) {
+			var cfg aws.Config
+			crashOnce(f, &cfg.Credentials)
+			_ = f.publishToSQS(cfg)
+		},
+		"aws.Config.Transport": func(f *fixture) {
+			f.requireFailure(f.publishToSQS(aws.Config{Credentials: awstest.Credentials, Transport: crashing{f}}))
+		},
+		"aws.Config.Transport/credentials": func(f *fixture) {
+			f.requireUnsent(f.publishToSQS(aws.Config{Transport: crashing{f}}))
 		},
 
 		"kafka.Config.TLS": func(f *fixture) {

@@ -1,0 +1,164 @@
+package aws
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/test/awstest"
+)
+
+const (
+	account = "eu-central-1/123456789012/"
+	queue   = "sqs://" + account + "events"
+)
+
+func invalidURLs() map[string]string {
+	return map[string]string{
+		" ":                                  "is required",
+		queue + strings.Repeat("x", 8192):    "at most 8,192 bytes",
+		"https://sqs.example.test/1/canary":  "must begin with sqs:// or sns://",
+		"arn:aws:sns:eu-central-1:1:canary":  "must begin with sqs:// or sns://",
+		"sqs://AKID:canary/x@" + account:     "no user or password",
+		"sqs://canary":                       "must name a region, an account and a queue",
+		"sns://" + account:                   "must name a region, an account and a topic",
+		queue + "/canary":                    "must name a region",
+		"sqs://sqs.canary.test/1/events":     "region in place of a host",
+		"sqs://localhost:4566/1/canary":      "the parameter endpoint",
+		"sqs://eu-central-1/1234-5678/q":     "12 digits",
+		queue + ".canary":                    "a queue's name of up to 80",
+		queue + ".FIFO":                      "a queue's name",
+		queue + "#canary":                    "a queue's name",
+		queue + "&body=base64":               "a queue's name",
+		"sqs://" + account + ".fifo":         "a queue's name",
+		queue + strings.Repeat("x", 75):      "up to 80",
+		"sns://" + account + "canary:events": "a topic's name of up to 256",
+
+		queue + "?canary=1":                            "the parameters are topic, body, max_message_bytes, endpoint",
+		queue + "?body=base64?topic=a:canary":          "separate the parameters with &",
+		queue + "?body=base64;topic=a:canary":          "separate the parameters with &",
+		queue + "?body=%xcanary":                       "malformed",
+		queue + "?body=canary":                         "text or base64",
+		queue + "?body=":                               "text or base64",
+		queue + "?body=text&body=base64":               "must not be repeated",
+		queue + "?max_message_bytes=1023":              "from 1024 to 1048576",
+		queue + "?max_message_bytes=1048577":           "from 1024 to 1048576",
+		queue + "?max_message_bytes=256KB":             "from 1024 to 1048576",
+		queue + "?endpoint=canary:4566":                "https:// or http://",
+		queue + "?endpoint=http://u:canary@127.0.0.1":  "without a login",
+		queue + "?topic=canary":                        "the URL's path names the queue",
+		queue + "?topic=a.*:canary.x":                  "a queue's name",
+		queue + "?topic=a.*:arn:aws:sqs:eu-west-1:1:q": "a queue's name",
+		queue + "?topic=a.*:x,b.*:canary":              "one topic or prefix",
+		queue + "?topic=@forward:canary":               "one topic or prefix",
+		queue + "?topic=*.paid:canary":                 "one topic or prefix",
+		queue + "?topic=*:canary":                      "twice",
+		queue + "?topic=a:x&topic=a:canary":            "twice",
+	}
+}
+
+func TestInvalidURLGetsARuleWithoutItsText(t *testing.T) {
+	t.Parallel()
+	for address, want := range invalidURLs() {
+		_, err := New(Config{URL: address})
+		require.ErrorAs(t, err, new(*notifyq.InvalidError), address)
+		assert.ErrorContains(t, err, want, address)
+		assert.NotContains(t, err.Error(), "canary", address)
+	}
+}
+
+func TestMostSpecificRouteWins(t *testing.T) {
+	t.Parallel()
+	s, err := parseURL(" SQS://" + account + "events/?topic=order.line.*:lines&topic=order.*:orders.fifo,&topic=order.viewed+:+views&topic=urn:x:*:urns\n")
+	require.NoError(t, err)
+
+	for topic, want := range map[string]string{
+		"order.paid": "orders.fifo", "order.line.added": "lines", "order.viewed": "views", "order.viewed.twice": "orders.fifo",
+		"urn:x:1": "urns", "order": "events", "": "events",
+	} {
+		assert.Equal(t, want, s.targetOf(topic), topic)
+	}
+
+	_, log := connect(t, queue+`?topic=order\..*:orders`)
+	assert.Contains(t, log.String(), "did you mean `order.*`?")
+}
+
+// recorder is a transport that connects to nothing.
+type recorder struct{ url, authorization, body string }
+
+func (r *recorder) RoundTrip(req *http.Request) (*http.Response, error) {
+	body, _ := io.ReadAll(req.Body)
+	r.url = req.URL.String()
+	r.authorization = req.Header.Get("Authorization")
+	r.body, _ = url.QueryUnescape(string(body))
+	return nil, io.EOF
+}
+
+func TestAddressesFollowThePartition(t *testing.T) {
+	t.Parallel()
+	for region, want := range map[string]struct{ partition, domain string }{
+		"us-east-1":      {"aws", "amazonaws.com"},
+		"cn-north-1":     {"aws-cn", "amazonaws.com.cn"},
+		"us-gov-west-1":  {"aws-us-gov", "amazonaws.com"},
+		"eusc-de-east-1": {"aws-eusc", "amazonaws.eu"},
+		"us-isob-east-1": {"aws-iso-b", "sc2s.sgov.gov"},
+	} {
+		for service, address := range map[string]string{
+			"sqs": "https://sqs." + region + "." + want.domain + "/123456789012/events",
+			"sns": "arn:" + want.partition + ":sns:" + region + ":123456789012:events",
+		} {
+			var sent recorder
+			p, _ := open(t, Config{URL: service + "://" + region + "/123456789012/events", Credentials: awstest.Credentials, Transport: &sent})
+			require.Error(t, publish(t, p, newEvent()))
+
+			assert.Equal(t, "https://"+service+"."+region+"."+want.domain+"/", sent.url)
+			assert.Contains(t, sent.authorization, "/"+region+"/"+service+"/aws4_request")
+			assert.Contains(t, sent.body, address)
+		}
+	}
+}
+
+func TestHealthCanTellDestinationsApart(t *testing.T) {
+	t.Parallel()
+	registered := func(address string) []registration.Setting {
+		p, _ := connect(t, address)
+		return registration.Of(p)
+	}
+
+	assert.Equal(t, registered(queue), registered(queue+"?endpoint=http://127.0.0.1:1"))
+	for _, other := range []string{queue + "2", queue + "?topic=a:b", queue + "?body=base64", "sns://" + account + "events"} {
+		assert.NotEqual(t, registered(queue), registered(other), other)
+	}
+}
+
+func FuzzParseURL(f *testing.F) {
+	f.Add(queue + ".fifo?topic=audit.*:audit&body=base64&max_message_bytes=2048&endpoint=https://[::1]:4566/sqs/")
+	for address := range invalidURLs() {
+		f.Add(address)
+	}
+
+	f.Fuzz(func(t *testing.T, address string) {
+		s, err := parseURL(address)
+		if err != nil {
+			require.ErrorAs(t, err, new(*notifyq.InvalidError))
+			return
+		}
+
+		_, err = http.NewRequestWithContext(t.Context(), http.MethodPost, s.endpoint+"/", nil)
+		require.NoError(t, err)
+		require.True(t, s.maxBytes >= 1024 && s.maxBytes <= 1<<20)
+		require.NotEmpty(t, s.targetOf(address))
+
+		for pattern, name := range s.routes {
+			require.Regexp(t, `^[\w-]+(\.fifo)?$`, name)
+			require.Equal(t, name, s.targetOf(pattern))
+		}
+	})
+}
