@@ -69,6 +69,8 @@ func open(url string, log *slog.Logger) (publisher, error) {
 		return openKafka(url, log)
 	case settings.BrokerRabbitMQ:
 		return rabbitmq.New(rabbitmq.Config{URL: url, Logger: log})
+	case settings.BrokerAWS:
+		return openAWS(url, log)
 	default:
 		return nil, errors.New("has an unknown scheme")
 	}

@@ -26,7 +26,7 @@ func TestOnlyTheWorkerLinksBrokerClients(t *testing.T) {
 
 	worker := linked("../../notifyq-worker")
 	others := linked("../../..", "../../notifyq", "../../notifyq-api")
-	for _, client := range []string{"github.com/nats-io/", "github.com/twmb/", "github.com/rabbitmq/"} {
+	for _, client := range []string{"github.com/nats-io/", "github.com/twmb/", "github.com/rabbitmq/", "notifyq/publishers/aws"} {
 		assert.Contains(t, worker, client)
 		assert.NotContains(t, others, client)
 	}
@@ -36,28 +36,30 @@ func TestInvalidURLGetsARuleWithoutItsText(t *testing.T) {
 	t.Parallel()
 	missing := filepath.Join(t.TempDir(), "canary")
 	for address, want := range map[string]string{
-		"nats://":                                         "must include a host",
-		"nats://u:canary/x@127.0.0.1:1":                   "percent-encoded",
-		"nats://u:1/canary@127.0.0.1:1":                   "percent-encode a password",
-		"nats://u:1?canary@127.0.0.1:1":                   "percent-encoded",
-		"nats://u:1#canary@127.0.0.1:1":                   "percent-encoded",
-		"nats://u:1,canary@127.0.0.1:1":                   "percent-encoded",
-		"nats://,":                                        "must include a host",
-		"nats://u:canary@127.0.0.1:1,::1":                 "in brackets",
-		"nats://127.0.0.1:65536":                          "ports from 1 to 65535",
-		"nats://127.0.0.1:1?subject_prefix=a.?stream=A":   "with &",
-		"nats://127.0.0.1:1/canary":                       "use ?stream=",
-		"nats://127.0.0.1:1?canary=1":                     "the parameters are stream, subject_prefix",
-		"nats://127.0.0.1:1?stream=":                      "exactly one value for stream",
-		"nats://127.0.0.1:1?stream=canary.x":              "parameter stream must",
-		"nats://127.0.0.1:1?subject_prefix=canary.*":      "parameter subject_prefix must",
-		"nats://127.0.0.1:1?credsfile=" + missing:         "parameter credsfile must name a readable file",
-		"tls://127.0.0.1:1?cacertfile=" + missing:         "parameter cacertfile must name a readable file",
-		"tls://127.0.0.1:1?keyfile=" + missing:            "both certfile and keyfile",
-		"tls://127.0.0.1:1?keyfile=k&certfile=" + missing: "parameter certfile must name a PEM certificate",
-		"kafka://u:canary@127.0.0.1:1":                    "sasl_mechanism must be",
-		"kafka://127.0.0.1:1/canary":                      "no path",
-		"amqp://u:canary@127.0.0.1:1":                     "?exchange=events",
+		"nats://":                                              "must include a host",
+		"nats://u:canary/x@127.0.0.1:1":                        "percent-encoded",
+		"nats://u:1/canary@127.0.0.1:1":                        "percent-encode a password",
+		"nats://u:1?canary@127.0.0.1:1":                        "percent-encoded",
+		"nats://u:1#canary@127.0.0.1:1":                        "percent-encoded",
+		"nats://u:1,canary@127.0.0.1:1":                        "percent-encoded",
+		"nats://,":                                             "must include a host",
+		"nats://u:canary@127.0.0.1:1,::1":                      "in brackets",
+		"nats://127.0.0.1:65536":                               "ports from 1 to 65535",
+		"nats://127.0.0.1:1?subject_prefix=a.?stream=A":        "with &",
+		"nats://127.0.0.1:1/canary":                            "use ?stream=",
+		"nats://127.0.0.1:1?canary=1":                          "the parameters are stream, subject_prefix",
+		"nats://127.0.0.1:1?stream=":                           "exactly one value for stream",
+		"nats://127.0.0.1:1?stream=canary.x":                   "parameter stream must",
+		"nats://127.0.0.1:1?subject_prefix=canary.*":           "parameter subject_prefix must",
+		"nats://127.0.0.1:1?credsfile=" + missing:              "parameter credsfile must name a readable file",
+		"tls://127.0.0.1:1?cacertfile=" + missing:              "parameter cacertfile must name a readable file",
+		"tls://127.0.0.1:1?keyfile=" + missing:                 "both certfile and keyfile",
+		"tls://127.0.0.1:1?keyfile=k&certfile=" + missing:      "parameter certfile must name a PEM certificate",
+		"kafka://u:canary@127.0.0.1:1":                         "sasl_mechanism must be",
+		"kafka://127.0.0.1:1/canary":                           "no path",
+		"sqs://canary:canary@eu-central-1/123456789012/events": "no user or password",
+		"sns://eu-central-1/canary/events":                     "account ID of 12 digits",
+		"amqp://u:canary@127.0.0.1:1":                          "?exchange=events",
 	} {
 		_, err := Open(address, slog.New(slog.DiscardHandler))
 		require.ErrorContains(t, err, want, address)

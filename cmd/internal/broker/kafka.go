@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	neturl "net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -25,7 +24,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
-	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/publishers/kafka"
 )
 
@@ -168,28 +166,6 @@ func (l *mskLogin) loadIdentity(ctx context.Context, hostRegion string) (awsIden
 		return awsIdentity{}, errNoAWSKey
 	}
 	return awsIdentity{key: key, region: cfg.Region}, nil
-}
-
-// awsKeyFromSettings supports the suffix _FILE, which the SDK does not know.
-func awsKeyFromSettings() (aws.Credentials, error) {
-	id, idErr := awsSetting("AWS_ACCESS_KEY_ID")
-	key, keyErr := awsSetting("AWS_SECRET_ACCESS_KEY")
-	token, tokenErr := awsSetting("AWS_SESSION_TOKEN")
-	return aws.Credentials{AccessKeyID: id, SecretAccessKey: key, SessionToken: token}, cmp.Or(idErr, keyErr, tokenErr)
-}
-
-func awsSetting(name string) (string, error) {
-	value := secret.Clean(os.Getenv(name))
-	path := os.Getenv(name + "_FILE")
-	if value != "" || path == "" {
-		return value, nil
-	}
-
-	value, err := secret.ReadFile(path)
-	if err != nil {
-		return "", fmt.Errorf("%s_FILE must name a readable file: %w", name, err)
-	}
-	return value, nil
 }
 
 // signMSKLogin returns the parameters of a presigned URL as JSON, with their names in lower case.

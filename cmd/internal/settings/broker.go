@@ -16,6 +16,7 @@ const (
 	BrokerNATS     = "nats"
 	BrokerKafka    = "kafka"
 	BrokerRabbitMQ = "rabbitmq"
+	BrokerAWS      = "aws"
 )
 
 const (
@@ -33,7 +34,8 @@ func brokerRows(s *Settings) []setting {
 	return group(
 		groupBroker,
 		row("OUTBOX_BROKER_URL", "", brokerURL(&s.BrokerURL),
-			"NATS, Kafka or RabbitMQ server that receives the application's events; without a provider, the worker only publishes events and purges tenants").asSecret(),
+			"NATS, Kafka, RabbitMQ, SQS or SNS destination of the application's events; "+
+				"without a provider, the worker only publishes events and purges tenants").asSecret(),
 		row("OUTBOX_BROKER_TOPICS", "", brokerTopics(&s.BrokerTopics),
 			"topics that go to the broker and not to WEBHOOK_URL; defaults to @application with OUTBOX_BROKER_URL; "+
 				"set it on workers without that URL too; add @forward for forwarded notifications"),
@@ -54,6 +56,8 @@ func BrokerOf(url string) string {
 		return BrokerKafka
 	case "amqp", "amqps":
 		return BrokerRabbitMQ
+	case "sqs", "sns":
+		return BrokerAWS
 	default:
 		return ""
 	}
@@ -61,9 +65,13 @@ func BrokerOf(url string) string {
 
 // brokerURL leaves the rest of the URL to the publisher, which only notifyq-worker links.
 func brokerURL(into *string) value {
-	return checkedString(into, "nats://host:4222, kafka://host:9092 or amqp://user:password@host?exchange=name", func(given string) error {
+	const forms = "nats://host:4222, kafka://host:9092, amqp://user:password@host?exchange=name, " +
+		"sqs://region/account/queue or sns://region/account/topic"
+
+	return checkedString(into, forms, func(given string) error {
 		if BrokerOf(given) == "" {
-			return errors.New("must begin with nats:// or tls:// for NATS, kafka:// or kafkas:// for Kafka, or amqp:// or amqps:// for RabbitMQ")
+			return errors.New("must begin with nats:// or tls:// for NATS, kafka:// or kafkas:// for Kafka, amqp:// or amqps:// for RabbitMQ, " +
+				"or sqs:// or sns:// for AWS, as in sqs://eu-central-1/123456789012/events")
 		}
 		if len(given) > maxBrokerURLBytes {
 			return fmt.Errorf("must be at most %d bytes", maxBrokerURLBytes)
@@ -146,6 +154,11 @@ func (c *checker) checkBroker() {
 		return
 	}
 
+	if BrokerOf(s.BrokerURL) == BrokerAWS && s.brokerFilter().TakesRequests() {
+		c.addProblem("OUTBOX_BROKER_TOPICS", "must not include @forward or a topic that starts with "+topics.ForwardPrefix+
+			" if OUTBOX_BROKER_URL is SQS or SNS, which cannot forward notifications; give them to a worker with another broker")
+	}
+
 	for _, mistake := range s.brokerFilter().Mistakes() {
 		c.warn("OUTBOX_BROKER_TOPICS: " + mistake)
 	}
@@ -193,7 +206,7 @@ func (c *checker) warnOfUnusedDelivery() {
 	var unused []string
 	for _, row := range table(c.settings) {
 		if strings.HasPrefix(row.name, "AWS_") {
-			continue // Kafka may log in with these
+			continue // the broker may use these
 		}
 
 		isSet := c.given[row.name] != "" && c.given[row.name] != row.defaultText

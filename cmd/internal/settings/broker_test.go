@@ -90,6 +90,22 @@ func TestBrokerNeedsNoProvider(t *testing.T) {
 	assert.Contains(t, strings.Join(s.Warnings, ""), "-dev ignores OUTBOX_BROKER_URL")
 }
 
+func TestAWSBrokerRefusesForwarding(t *testing.T) {
+	t.Parallel()
+	const refusal = "error: OUTBOX_BROKER_TOPICS: must not include @forward"
+	for _, scheme := range []string{"sqs", "sns"} {
+		toAWS := " OUTBOX_BROKER_URL=" + scheme + "://eu-central-1/123456789012/events"
+		for _, list := range []string{"@forward", "*,@forward", "notifyq.forward.*", "order.*,notifyq.forward.eu", "@forward,-notifyq.forward.eu"} {
+			assert.Contains(t, said(RoleWorker, "OUTBOX_BROKER_TOPICS="+list+toAWS), refusal, list)
+			assert.Contains(t, said(RoleWorker, "OUTBOX_BROKER_TOPICS="+list+toAWS+toWebhook), refusal, list)
+			assert.NotContains(t, said(RoleWorker, "OUTBOX_BROKER_TOPICS="+list+toBroker), refusal, list)
+		}
+		for _, list := range []string{"", "*", "*,-@forward", "@notifyq", "notifyq.*"} {
+			assert.Empty(t, said(RoleWorker, "OUTBOX_BROKER_TOPICS="+list+toAWS), list)
+		}
+	}
+}
+
 func TestMistakesWithABrokerNameTheRemedy(t *testing.T) {
 	t.Parallel()
 	const list = "OUTBOX_BROKER_TOPICS="

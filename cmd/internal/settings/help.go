@@ -25,7 +25,7 @@ var commonSettings = map[Role][]struct{ name, meaning string }{
 		{"SMTP_URL", "SMTP server and credentials, with PROVIDER=smtp"},
 		{"SMTP_FROM", "sender address, with PROVIDER=smtp"},
 		{"CHANNELS", "channels that the worker delivers"},
-		{"OUTBOX_BROKER_URL", "Kafka, RabbitMQ or NATS server for events; it makes PROVIDER optional"},
+		{"OUTBOX_BROKER_URL", "Kafka, RabbitMQ, NATS, SQS or SNS for events; it makes PROVIDER optional"},
 		{"PORT", "port for health checks and metrics"},
 		{"PUBLIC_URL", "the same as for notifyq-api"},
 		{"TEMPLATES_DIR", "the same as for notifyq-api"},

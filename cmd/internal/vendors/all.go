@@ -551,7 +551,7 @@ func awsSettings() []Setting {
 	return []Setting{
 		{
 			Name:     "AWS_ACCESS_KEY_ID",
-			Meaning:  "AWS access key ID, for ses and sns; if unset, the default credential chain is used",
+			Meaning:  "AWS access key ID, for ses, sns and brokers on AWS; if unset, the default credential chain is used",
 			Example:  "AKIDEXAMPLE",
 			Optional: true,
 			Secret:   true,

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/awstest"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
 	"github.com/notifyq/notifyq/internal/test/rabbittest"
@@ -313,4 +314,40 @@ func TestSystemWorkerPublishesToRabbitMQ(t *testing.T) {
 		require.Equal(t, "text/plain", message.ContentType)
 	}
 	require.Equal(t, []string{"1", "2", "3"}, bodies)
+}
+
+func TestSystemWorkerPublishesToSQSAndSNS(t *testing.T) {
+	begin(t)
+	cloud := awstest.Start(t, "events.fifo")
+	s := withoutAPI(t, dbtest.New(t))
+	file := filepath.Join(t.TempDir(), "key")
+	s.environ = append(s.environ, "AWS_ACCESS_KEY_ID="+awstest.KeyID, "AWS_SECRET_ACCESS_KEY_FILE="+file)
+
+	require.NoError(t, os.WriteFile(file, []byte("canary-revoked\n"), 0o600))
+	worker := s.worker("OUTBOX_BROKER_URL=" + cloud.URL("sqs", "events.fifo"))
+	s.publish("order.paid", 3)
+	require.Contains(t, worker.awaitLine("broker.check_failed"), "credentials are invalid")
+	require.Contains(t, worker.awaitLine("aws.unavailable"), "credentials are invalid")
+
+	require.NoError(t, os.WriteFile(file, []byte(awstest.Secret+"\n"), 0o600))
+	s.awaitPublished(3)
+	worker.stopping()
+	require.Zero(t, worker.code())
+	require.NotContains(t, worker.log(), "canary")
+
+	toSNS := "OUTBOX_BROKER_URL=" + cloud.URL("sns", "events.fifo")
+	s.worker(toSNS).awaitLine("broker.checked")
+	s.publish("order.paid", 1)
+	s.awaitPublished(4)
+
+	var received []string
+	for _, message := range cloud.Messages() {
+		received = append(received, message.Service+" "+message.Body)
+		require.Equal(t, "text/plain", message.Attributes["Content-Type"])
+	}
+	require.Equal(t, []string{"sqs 1", "sqs 2", "sqs 3", "sns 1"}, received)
+
+	worker = launch(t, "notifyq-worker", append(s.environ, toSNS, "OUTBOX_BROKER_TOPICS=*,@forward"))
+	require.Equal(t, 2, worker.code())
+	require.Contains(t, worker.stderr.String(), "OUTBOX_BROKER_TOPICS: must not include @forward")
 }

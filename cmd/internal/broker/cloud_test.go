@@ -1,0 +1,5 @@
+package broker
+
+import "github.com/notifyq/notifyq/internal/test/cloudtest"
+
+func init() { cloudtest.Isolate() }
