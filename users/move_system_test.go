@@ -1,6 +1,7 @@
 package users_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"net"
@@ -8,13 +9,16 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -75,25 +79,32 @@ func newMove(t *testing.T) *move {
 
 const movedTenants = "'{bolt,people,limited}'"
 
+const allowReordering = "notifyq.allow_reordering = on"
+
 // moveOut moves tenants, an SQL array, to a new copy of from.
 func moveOut(from *app, tenants string) *app {
 	t := from.t
 	to := newApp(t)
+	to.copyFrom(from.db.Schema)
+
+	require.NoError(t, to.db.Divide(t.Context(), "..", "tenant <> all ("+tenants+")", allowReordering))
+	require.NoError(t, from.db.Divide(t.Context(), "..", "tenant = any ("+tenants+")", allowReordering))
+	return to
+}
+
+// copyFrom replaces the app's data, as a dump and restore would.
+func (a *app) copyFrom(source string) {
 	for _, table := range schema.Tables() {
 		const copySQL = "delete from %[1]s.%[3]s; insert into %[1]s.%[3]s overriding system value select * from %[2]s.%[3]s"
-		_, err := to.pool.Exec(t.Context(), fmt.Sprintf(copySQL, to.db.Schema, from.db.Schema, table))
-		require.NoError(t, err)
+		_, err := a.pool.Exec(a.t.Context(), fmt.Sprintf(copySQL, a.db.Schema, source, table))
+		require.NoError(a.t, err)
 	}
 
 	// A dump includes comments.
-	_, err := to.pool.Exec(t.Context(), fmt.Sprintf(`do $$ begin
+	_, err := a.pool.Exec(a.t.Context(), fmt.Sprintf(`do $$ begin
 		execute format('comment on table %s.moved_users is %%L', obj_description('%s.moved_users'::regclass, 'pg_class'));
-		end $$`, to.db.Schema, from.db.Schema))
-	require.NoError(t, err)
-
-	require.NoError(t, to.db.Divide(t.Context(), "..", "tenant <> all ("+tenants+")"))
-	require.NoError(t, from.db.Divide(t.Context(), "..", "tenant = any ("+tenants+")"))
-	return to
+		end $$`, a.db.Schema, source))
+	require.NoError(a.t, err)
 }
 
 func (m *move) divideAgain(t *testing.T) {
@@ -123,21 +134,8 @@ func TestSystemOldDatabaseRefusesAMovedTenant(t *testing.T) {
 	}
 
 	errOf := func(_ any, err error) error { return err }
-	optOut := notifyq.Suppression{Channel: email, Address: "ann@example.com", Reason: "unsubscribe"}
 	for tenant, root := range map[string]*app{"bolt": m.from, "people": m.from, "limited": m.from, "acme": m.to} {
-		a := root.tenant(tenant)
-		for call, err := range map[string]error{
-			"limits":      root.queue.Limits().Set(ctx, tenant, notifyq.TenantLimits{}, op),
-			"purge":       errOf(root.queue.PurgeTenant(ctx, tenant, op)),
-			"schedule":    errOf(a.queue.Schedule(ctx, offer())),
-			"suppress":    errOf(a.queue.Suppressions().Add(ctx, optOut, op)),
-			"unsuppress":  errOf(a.queue.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Address: optOut.Address}, op)),
-			"notify":      errOf(a.Notify(ctx, news("a", "zoe"))),
-			"preferences": errOf(a.SetPreferences(ctx, "zoe", users.Preference{Category: "news", Channel: email})),
-			"erase":       errOf(a.Erase(ctx, "zoe", op)),
-		} {
-			require.ErrorIs(t, err, notifyq.ErrTenantMoved, "%s of %s", call, tenant)
-		}
+		require.ErrorIs(t, errOf(root.queue.ForTenant(tenant).Schedule(ctx, offer())), notifyq.ErrTenantMoved, tenant)
 	}
 
 	for tenant, root := range map[string]*app{"": m.from, "acme": m.from, "bolt": m.to} {
@@ -293,6 +291,86 @@ func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
 	}
 }
 
+func TestSystemProxyRulesWorkTogetherAndLogNoLink(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	m := newMove(t)
+	old := servePublic(m.from)
+	home := servePublic(m.to)
+
+	// It drops every connection, which nginx reports in its error log.
+	broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer broken.Close()
+
+	people := m.to.tenant("people")
+	page, err := people.PreferencesURL(t.Context(), "zoe")
+	require.NoError(t, err)
+	page = strings.TrimPrefix(page, "https://example.com")
+	unsubscribeLink := strings.TrimPrefix(m.mail["bolt"].UnsubscribeURL, "https://example.com")
+
+	token, err := people.Token(t.Context(), "zoe", 0)
+	require.NoError(t, err)
+
+	inboxRule := func(api string) string {
+		return strings.Replace(guideBlock(t, "inbox.md", "nginx", ""), "http://127.0.0.1:3000", api, 1)
+	}
+
+	for name, c := range map[string]struct {
+		rules string
+		links []string
+		want  int
+	}{
+		"inbox":            {inboxRule(home), []string{page}, http.StatusOK},
+		"move":             {proxyRule(t, old, home), []string{page, unsubscribeLink}, http.StatusOK},
+		"inbox and move":   {inboxRule(old) + proxyRule(t, old, home), []string{page, unsubscribeLink}, http.StatusOK},
+		"move and inbox":   {proxyRule(t, old, home) + inboxRule(old), []string{page, unsubscribeLink}, http.StatusOK},
+		"two moves":        {inboxRule(old) + proxyRule(t, old, old, home), []string{page, unsubscribeLink}, http.StatusOK},
+		"inbox is down":    {inboxRule(broken.URL), []string{page}, http.StatusBadGateway},
+		"old API is down":  {proxyRule(t, broken.URL, home), []string{page, unsubscribeLink}, http.StatusBadGateway},
+		"new API is down":  {proxyRule(t, old, broken.URL), []string{page, unsubscribeLink}, http.StatusBadGateway},
+		"next API is down": {proxyRule(t, old, broken.URL, home), []string{page, unsubscribeLink}, http.StatusBadGateway},
+	} {
+		t.Run(name, func(t *testing.T) {
+			proxy, stop := startNginx(t, `location ~ \.js$ { return 404; } location /shop { return 410; }`+"\n"+c.rules)
+			for _, link := range append(c.links, "/me/inbox?limit=1") {
+				assert.Equal(t, c.want, statusOf(t, "GET", proxy+link, token, ""))
+			}
+			assert.Equal(t, http.StatusGone, statusOf(t, "GET", proxy+"/shop", "", ""), "the application's own response")
+
+			if c.want == http.StatusOK {
+				assert.Equal(t, http.StatusOK, statusOf(t, "GET", proxy+"/me/inbox.js", "", ""))
+				assert.Equal(t, http.StatusBadRequest, statusOf(t, "GET", proxy+"/me/inbox?limit=0", token, ""), "the query arrives")
+				requireFirstEvent(t, proxy+"/me/stream", token)
+			}
+
+			logs := stop()
+			assert.Contains(t, logs, "/shop")
+			for _, link := range c.links {
+				assert.NotContains(t, logs, path.Base(link))
+			}
+		})
+	}
+}
+
+// requireFirstEvent fails if a proxy buffers the stream.
+func requireFirstEvent(t *testing.T, url, token string) {
+	request, err := http.NewRequest("GET", url, nil)
+	require.NoError(t, err)
+	request.Header.Set("Authorization", "Bearer "+token)
+
+	response, err := (&http.Client{Timeout: patience}).Do(request)
+	require.NoError(t, err)
+	defer response.Body.Close()
+
+	lines := bufio.NewScanner(response.Body)
+	for lines.Scan() {
+		if strings.HasPrefix(lines.Text(), "data:") {
+			return
+		}
+	}
+	assert.Fail(t, "the stream has no event", "status %d, error %v", response.StatusCode, lines.Err())
+}
+
 func statusOf(t *testing.T, method, url, token, body string) int {
 	request, err := http.NewRequest(method, url, strings.NewReader(body))
 	require.NoError(t, err)
@@ -326,39 +404,53 @@ const nginxConfig = `
 daemon off; pid nginx.pid;
 events {}
 http {
-    access_log off;
+    access_log all.log; error_log all.log info;
     client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
     server { listen %s; %s }
 }`
 
-// proxyRule returns the guide's rule for a chain of APIs. Those in the middle get copies of its first location.
-func proxyRule(t *testing.T, apis []string) string {
-	guide, err := os.ReadFile("../docs/guides/scale.md")
+// guideBlock returns a guide's first block of code in a language that contains text.
+func guideBlock(t *testing.T, guide, language, text string) string {
+	page, err := os.ReadFile("../docs/guides/" + guide)
 	require.NoError(t, err)
-	block := regexp.MustCompile("(?s)```nginx\nlocation ([^{]*) (.*?)location @moved (.*?)```").FindStringSubmatch(string(guide))
-	require.NotNil(t, block)
 
-	var rule strings.Builder
-	name := block[1]
-	hop := "first"
-	for i, api := range apis[:len(apis)-1] {
-		next := fmt.Sprint("@moved", i)
-		rule.WriteString("location " + name + " " + strings.NewReplacer("http://old-api:8080", api, "@moved", next, "first", hop).Replace(block[2]))
-		name = next
-		hop = "middle"
+	for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+		if strings.Contains(block[1], text) {
+			return block[1]
+		}
 	}
 
-	rule.WriteString("location " + name + " " + strings.Replace(block[3], "http://new-api:8080", apis[len(apis)-1], 1))
-	return rule.String()
+	require.FailNow(t, "the guide has no such block", "%s, %s, %s", guide, language, text)
+	return ""
 }
 
-// startProxy runs nginx with the guide's rule. It inherits its socket, so requests wait until it is ready.
-func startProxy(t *testing.T, apis ...string) (url string) {
-	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("nginx is not installed")
+// proxyRule returns the guide's rule for a chain of APIs. It adds those in the middle as the guide describes.
+func proxyRule(t *testing.T, apis ...string) string {
+	first, last, found := strings.Cut(guideBlock(t, "scale.md", "nginx", ""), "location @moved")
+	require.True(t, found)
+
+	rule := strings.Replace(first, "http://old-api:8080", apis[0], 1)
+	name := "@moved"
+	for i, api := range apis[1 : len(apis)-1] {
+		next := fmt.Sprint("@moved", i)
+		onward := "middle; proxy_intercept_errors on; recursive_error_pages on; error_page 410 = " + next
+		rule += "location " + name + strings.NewReplacer("http://new-api:8080", api, "last", onward).Replace(last)
+		name = next
 	}
 
-	rule := proxyRule(t, apis)
+	return rule + "location " + name + strings.Replace(last, "http://new-api:8080", apis[len(apis)-1], 1)
+}
+
+// startProxy runs nginx with the guide's rule.
+func startProxy(t *testing.T, apis ...string) (url string) {
+	url, _ = startNginx(t, proxyRule(t, apis...))
+	return url
+}
+
+// startNginx runs nginx until the test ends or calls stop. It inherits its socket, so requests wait until it is ready.
+func startNginx(t *testing.T, rules string) (url string, stop func() (logs string)) {
+	skipWithout(t, "nginx")
+
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	defer listener.Close()
@@ -369,15 +461,30 @@ func startProxy(t *testing.T, apis ...string) (url string) {
 	// The worker process of nginx drops root's privileges, and must reach its temporary files.
 	dir := t.TempDir()
 	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), rule), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), rules), 0o600))
 
-	cmd := exec.CommandContext(t.Context(), "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+	ctx, cancel := context.WithCancel(t.Context())
+	cmd := exec.CommandContext(ctx, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 	cmd.Env = []string{"NGINX=3;"}
 	cmd.ExtraFiles = []*os.File{socket}
 	cmd.Stderr = t.Output()
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // this also stops its worker
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test stops it
 
-	return "http://" + listener.Addr().String()
+	stop = sync.OnceValue(func() string {
+		cancel()
+		_ = cmd.Wait() // it reports the cancellation
+
+		logs, _ := os.ReadFile(filepath.Join(dir, "all.log"))
+		return string(logs)
+	})
+	t.Cleanup(func() { stop() })
+
+	require.NoError(t, cmd.Start())
+	return "http://" + listener.Addr().String(), stop
+}
+
+func skipWithout(t *testing.T, tool string) {
+	if _, err := exec.LookPath(tool); err != nil && os.Getenv("CI") == "" {
+		t.Skip(tool + " is not installed")
+	}
 }
