@@ -97,14 +97,20 @@ func (tk TenantKeys) Rotate(
 	return tk.change(ctx, change, op, graceErr)
 }
 
-// Revoke invalidates a key and those that it replaced. It returns [ErrNotFound] if the tenant has no such key.
+// Revoke invalidates a key and those that it replaced. It returns [ErrNotFound] if the tenant has no such key. For a tenant that has
+// moved, it revokes any such key in this database, and returns [ErrTenantMoved].
 func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operation) error {
 	change := store.KeyChange{
 		Action: store.RevokeKey,
 		Key:    store.APIKey{Tenant: tenant, Name: name},
 	}
-	_, _, err := tk.change(ctx, change, op, nil)
-	return err
+	if _, _, err := tk.change(ctx, change, op, nil); err != nil {
+		return err
+	}
+
+	// This follows the revocation, because earlier releases created keys for a tenant that had moved.
+	c := tk.client
+	return databaseError("revoke key", c.store.CheckNotMovedIfReadable(ctx, c.pool, tenant))
 }
 
 func (tk TenantKeys) change(
@@ -122,8 +128,15 @@ func (tk TenantKeys) change(
 	key, err = perform(ctx, c, ownTx, action[TenantKey]{
 		name:          change.Action + " key",
 		op:            op,
+		owner:         change.Key.Tenant,
 		validationErr: cmp.Or(c.checkCanManage(change.Key.Tenant), check),
 		run: func(q store.Querier) (TenantKey, error) {
+			if change.Action != store.RevokeKey {
+				if err := c.store.CheckNotMovedIfReadable(ctx, q, change.Key.Tenant); err != nil {
+					return TenantKey{}, err
+				}
+			}
+
 			row, result, err := c.store.ChangeTenantKey(ctx, q, change)
 			if err != nil {
 				return TenantKey{}, err

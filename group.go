@@ -203,6 +203,12 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			if err != nil {
 				return groupChange{}, err
 			}
+
+			if !match.HasJobs {
+				if err := c.store.CheckNotMovedIfReadable(ctx, q, g.target.Tenant); err != nil {
+					return groupChange{}, err
+				}
+			}
 			return g.apply(ctx, q, &match, change, op)
 		},
 		onCommit: func(done groupChange) {

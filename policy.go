@@ -470,6 +470,10 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 		return 0, "", err
 	}
 
+	if err := c.store.CheckNotMovedIfReadable(ctx, c.pool, c.tenantName()); err != nil {
+		return 0, "", databaseError("count expired jobs", err)
+	}
+
 	filter.ScheduledUntil, err = c.store.Cutoff(ctx, c.pool, time.Time{})
 	if err != nil {
 		return 0, "", databaseError("count expired jobs", err)
@@ -612,8 +616,9 @@ func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Oper
 	}
 
 	_, err = perform(ctx, ps.client, tx, action[none]{
-		name: "change policy",
-		op:   op,
+		name:  "change policy",
+		op:    op,
+		owner: key.Tenant,
 		run: func(q store.Querier) (none, error) {
 			existed, err := ps.client.store.DeletePolicy(ctx, q, key, store.By(op))
 			if err != nil {
@@ -808,6 +813,7 @@ func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation)
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name:          "delete senders",
 		op:            op,
+		owner:         tenant,
 		validationErr: c.checkCanManage(tenant),
 		run: func(q store.Querier) (none, error) {
 			found, err := c.store.DeleteSenders(ctx, q, tenant, store.By(op))

@@ -16,8 +16,9 @@ import (
 // count. LastError is kept until the next attempt. A job that does not qualify is returned with [ErrNotRedrivable].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	return perform(ctx, c, ownTx, action[Job]{
-		name: "redrive",
-		op:   op,
+		name:  "redrive",
+		op:    op,
+		owner: c.tenantName(),
 		run: func(q store.Querier) (Job, error) {
 			done, err := c.store.Redrive(ctx, q, id, c.tenant, store.By(op))
 			if err != nil {
@@ -177,7 +178,7 @@ func (c *Client) redriveSome(
 	return retried, last, err
 }
 
-// redriveFilter validates p and converts it to the store's filter.
+// redriveFilter validates p and converts it to the store's filter. It refuses a tenant that has moved.
 func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk, error) {
 	p.Status = cmp.Or(p.Status, StatusDeadLettered)
 	bulk := store.Bulk{Tenant: c.tenant, Since: p.Since}
@@ -207,6 +208,10 @@ func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk
 	bulk.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
 		return bulk, err
+	}
+
+	if err := c.store.CheckNotMovedIfReadable(ctx, c.pool, tenantOrAll(bulk.Tenant)); err != nil {
+		return bulk, databaseError("redrive", err)
 	}
 
 	if p.Recipient != "" {
@@ -511,8 +516,9 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 
 	changed := false
 	return perform(ctx, c, ownTx, action[Redrive]{
-		name: "change a redrive",
-		op:   op,
+		name:  "change a redrive",
+		op:    op,
+		owner: c.tenantName(),
 		run: func(q store.Querier) (Redrive, error) {
 			var err error
 			changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op))

@@ -306,7 +306,7 @@ const (
 func (r *replay) countResult(counts *ReplayCounts, id uuid.UUID, changed bool, err error) error {
 	_, failed := errors.AsType[replayFailure](err)
 	switch {
-	case errors.Is(err, ErrNotFound):
+	case errors.Is(err, ErrNotFound), errors.Is(err, ErrTenantMoved):
 		counts.Unmatched++
 		if counts.Unmatched <= maxReplayedIDs {
 			r.Unmatched = append(r.Unmatched, id)

@@ -128,6 +128,12 @@ func asPageError(err error) *pageError {
 			title:  "A relay is sending the event",
 			Do:     "Try again when the attempt has ended.",
 		}
+	case errors.Is(err, notifyq.ErrTenantMoved):
+		return &pageError{
+			status: http.StatusConflict,
+			title:  "The tenant has moved",
+			Do:     "Repeat the action in the console of the tenant's new database.",
+		}
 	case isConflict(err):
 		return &pageError{
 			status: http.StatusConflict,

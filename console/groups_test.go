@@ -31,6 +31,19 @@ func acmeViewer(mayOperate bool) console.Options {
 	}}
 }
 
+func TestChangesOfAMovedTenantAreRefused(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	require.NoError(t, b.db.Divide(t.Context(), "..", "tenant = 'bolt'"))
+
+	for _, action := range []string{"pause", "resume", "cancel"} {
+		status, page := b.post("groups/"+action+"?name=news&tenant=bolt", nil)
+		require.Equal(t, http.StatusConflict, status, action)
+		require.Contains(t, page, "The tenant has moved", action)
+	}
+}
+
 func TestGroupPagePausesResumesAndCancels(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})

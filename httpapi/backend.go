@@ -70,7 +70,7 @@ func (a *apiHandler) backendRoutes() []route.Route {
 	}, {
 		Op: op("delete-tenant-senders", http.MethodDelete, "/senders", "Delete a tenant's list of senders",
 			"Unless EMAIL_SENDERS has a list for the tenant, its emails then come from the configured sender."),
-		Problems:  []int{http.StatusNotFound},
+		Problems:  []int{http.StatusNotFound, http.StatusConflict},
 		Successes: route.OK[api.DeletedSenders]("The list was deleted"),
 		Query:     []route.Parameter{reasonParameter()},
 		Serve:     deleteSenders,

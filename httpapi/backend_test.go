@@ -3,10 +3,13 @@ package httpapi_test
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -201,4 +204,41 @@ func TestMovedTenantIsRefused(t *testing.T) {
 
 	batch := s.backend(t, http.StatusOK, "POST", "/notifications/batch?tenant=acme", `{"notifications":[`+body()+`]}`)
 	require.Contains(t, batch.body, "tenant_moved")
+}
+
+func TestEveryChangeOfAMovedTenantHasADocumentedProblem(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := serve(t, keys(t, allSystem+":*"+allScopes+"+tenants,"+acmeAll+":acme"+allScopes))
+	require.NoError(t, s.db.Divide(t.Context(), "..", "tenant = 'acme'"))
+
+	// A batch has the problem in its items.
+	others := []string{"search-notifications", "search-suppressions", "reveal-notification", "schedule-notifications"}
+	parameters := strings.NewReplacer("{tenant}", "acme", "{id}", uuid.NewString(), "{channel}", "EMAIL", "{name}", "x", "{category}", "x", "{group}", "x")
+
+	refused := 0
+	for path, operations := range s.document(t).Paths {
+		for method, op := range operations {
+			_, isFile := op.RequestBody.Content["text/csv"]
+			if method == "get" || isFile || slices.Contains(others, op.OperationID) {
+				continue
+			}
+
+			key := acmeAll
+			if strings.Contains(path, "{tenant}") {
+				key = allSystem
+			}
+
+			example := string(op.RequestBody.Content["application/json"].Example)
+			response := s.do(t, strings.ToUpper(method), parameters.Replace(path), example, bearer(key)...)
+			if response.status == http.StatusForbidden { // it covers all tenants
+				continue
+			}
+
+			refused++
+			assert.Contains(t, response.body, `"tenant_moved"`, op.OperationID)
+			assert.Contains(t, op.Responses, "409", op.OperationID)
+		}
+	}
+	require.Greater(t, refused, 35)
 }

@@ -87,7 +87,7 @@ func groupRoutes() []route.Route {
 			Serve:     getGroup,
 		},
 		groupActionRoute("pause", "Pause a group", "Stops the group's jobs within two seconds, including jobs that are scheduled later.",
-			setGroupPaused(true), http.StatusConflict),
+			setGroupPaused(true)),
 		groupActionRoute("resume", "Resume a group",
 			"Ends a pause. A pause in all tenants and a tenant's own pause are independent, and each must be ended.", setGroupPaused(false)),
 		groupActionRoute("cancel", "Cancel a group", "Cancels the group's unfinished jobs and ends a pause. Sending stops within two seconds.",
@@ -182,7 +182,7 @@ func cancelGroup(ctx context.Context, g notifyq.Group, op notifyq.Operation) (ap
 
 type groupAction[Body any] = func(context.Context, notifyq.Group, notifyq.Operation) (Body, error)
 
-func groupActionRoute[Body any](action, summary, description string, act groupAction[Body], problems ...int) route.Route {
+func groupActionRoute[Body any](action, summary, description string, act groupAction[Body]) route.Route {
 	return route.Route{
 		Op: huma.Operation{
 			OperationID: action + "-group",
@@ -196,7 +196,7 @@ func groupActionRoute[Body any](action, summary, description string, act groupAc
 		Query:     groupQuery(),
 		Body:      reasonOnly(),
 		Successes: route.OK[Body]("The result"),
-		Problems:  problems,
+		Problems:  []int{http.StatusConflict},
 		Serve: func(ctx context.Context, call *route.Call) (route.Reply, error) {
 			reason, err := decodeReason(call)
 			if err != nil {

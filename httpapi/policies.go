@@ -87,6 +87,7 @@ func policyRoutes() []route.Route {
 		},
 		Body:      route.Resource[api.Policy, api.StoredPolicy](`{"expireAfterSeconds": 600}`),
 		Successes: route.OK[api.PolicyDryRun]("The count"),
+		Problems:  []int{http.StatusConflict}, // tenant_moved
 		Serve:     dryRunPolicy,
 		DryRun:    true,
 	}, {
@@ -104,7 +105,7 @@ func policyRoutes() []route.Route {
 			reasonParameter(),
 		},
 		Successes: route.OK[api.DeletedPolicy]("The policy was deleted"),
-		Problems:  []int{http.StatusNotFound},
+		Problems:  []int{http.StatusNotFound, http.StatusConflict},
 		Serve:     deletePolicy,
 	}}
 }

@@ -84,6 +84,7 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[removeSuppressionsBody](suppressionExample),
 		Successes: removed,
+		Problems:  []int{http.StatusConflict}, // tenant_moved
 		Serve:     a.removeSuppressions,
 	}, {
 		Op: huma.Operation{
@@ -97,7 +98,7 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Scope:     auth.ScopeOperate,
 		Query:     []route.Parameter{reasonParameter()},
 		Successes: removed,
-		Problems:  []int{http.StatusNotFound},
+		Problems:  []int{http.StatusNotFound, http.StatusConflict},
 		Serve:     deleteSuppression,
 	}, {
 		Op: huma.Operation{

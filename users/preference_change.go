@@ -3,7 +3,6 @@ package users
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -40,9 +39,6 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	var list []Preference
 	err := c.atomically(ctx, "set preferences", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
-		if errors.Is(err, notifyq.ErrNotFound) {
-			return cmp.Or(c.store.CheckNotMoved(ctx, q, c.tenant), err)
-		}
 		if err != nil {
 			return err
 		}

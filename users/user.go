@@ -650,7 +650,7 @@ func (c *Client) lockUser(ctx context.Context, q store.Querier, id string) (uuid
 		return uuid.Nil, err
 	}
 	if ref == uuid.Nil {
-		return uuid.Nil, notifyq.ErrNotFound
+		return uuid.Nil, cmp.Or(c.store.CheckNotMovedIfReadable(ctx, q, c.tenant), notifyq.ErrNotFound)
 	}
 
 	return ref, nil

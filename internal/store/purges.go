@@ -102,11 +102,42 @@ func (s *Store) MovedTenants(ctx context.Context, q Querier, tenants []string) (
 
 // CheckNotMoved is CheckWritable for what a purge allows, such as an opt-out.
 func (s *Store) CheckNotMoved(ctx context.Context, q Querier, tenants ...string) error {
-	err := s.CheckWritable(ctx, q, tenants...)
-	if errors.Is(err, ErrTenantPurging) {
+	if !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
 		return nil
 	}
-	return err
+
+	moved, err := s.MovedTenants(ctx, q, tenants)
+	if err != nil {
+		return err
+	}
+	if len(moved) > 0 {
+		return ErrTenantMoved
+	}
+	return nil
+}
+
+var mayReadMovesSQL = register(`
+select has_column_privilege('@tenant_limits', 'tenant', 'select') and has_column_privilege('@tenant_limits', 'moved_at', 'select')`)
+
+// CheckNotMovedIfReadable is CheckNotMoved for a change that needs no privilege on tenant_limits. It returns nil if the role has
+// none. It asks first, because a refused statement would abort the caller's transaction.
+//
+// That takes two round trips. A moved tenant has no jobs or users, so a frequent change calls it only if it has found nothing.
+func (s *Store) CheckNotMovedIfReadable(ctx context.Context, q Querier, tenant string) error {
+	if tenant == "" || tenant == AllTenants {
+		return nil
+	}
+
+	var readable bool
+	err := query(ctx, q, s.sql(mayReadMovesSQL), nil, func(rows pgx.Rows) error { return scanOptional(rows, &readable) })
+	if err != nil {
+		return err
+	}
+	if !readable {
+		return nil
+	}
+
+	return s.CheckNotMoved(ctx, q, tenant)
 }
 
 var startPurgeSQL = register(`

@@ -6144,6 +6144,9 @@ select has_table_privilege('"notifyq".suppression_secret', 'select') and has_tab
 -- name: store.mayGrantKeysSQL
 select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regprocedure;
 
+-- name: store.mayReadMovesSQL
+select has_column_privilege('"notifyq".tenant_limits', 'tenant', 'select') and has_column_privilege('"notifyq".tenant_limits', 'moved_at', 'select');
+
 -- name: store.maySelectSQL
 select has_table_privilege($1::text, 'select');
 

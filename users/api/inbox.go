@@ -74,19 +74,24 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 }
 
 func (s server) inboxRoutes() []route.Route {
-	routes := append(s.sharedRoutes(userPath, "user"), route.Route{
+	routes := s.sharedRoutes(userPath, "user")
+	for i := range routes {
+		routes[i].Scope = auth.ScopeUsers
+		routes[i].Problems = notFoundOrConflictProblems
+		if routes[i].Op.Method == http.MethodGet {
+			routes[i].Problems = notFoundProblems
+		}
+	}
+
+	return append(routes, route.Route{
 		Op: newOperation("create-user-token", http.MethodPost, userPath+"/tokens", "Create a token for a user",
 			"The user's browser or app sends it to /me/ as a bearer token. Erasing the user revokes it."),
+		Scope:     auth.ScopeUsers,
 		Serve:     s.createToken,
 		Body:      route.OptionalJSON[createUserToken](`{"lifetimeSeconds": 3600}`),
 		Successes: route.OK[userToken]("The token"),
+		Problems:  notFoundProblems,
 	})
-
-	for i := range routes {
-		routes[i].Scope = auth.ScopeUsers
-		routes[i].Problems = notFoundProblems
-	}
-	return routes
 }
 
 // endUserRoutes lists the routes of users.Client.Handler. New sets their handler.

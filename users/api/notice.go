@@ -50,7 +50,7 @@ func (s server) noticeRoutes() []route.Route {
 		Slow:      true,
 		Body:      route.JSON[wire.UserRetraction](`{"idempotencyKey": "comment-17", "reason": "Left the project"}`),
 		Successes: route.OK[retracted]("What was retracted"),
-		Problems:  notFoundOrPurgingProblems,
+		Problems:  notFoundOrConflictProblems,
 	}}
 }
 

@@ -20,8 +20,8 @@ const (
 )
 
 var (
-	notFoundProblems          = []int{http.StatusNotFound}
-	notFoundOrPurgingProblems = []int{http.StatusNotFound, http.StatusConflict}
+	notFoundProblems           = []int{http.StatusNotFound}
+	notFoundOrConflictProblems = []int{http.StatusNotFound, http.StatusConflict}
 )
 
 func (s server) userRoutes() []route.Route {
@@ -33,7 +33,7 @@ func (s server) userRoutes() []route.Route {
 		Serve:     s.putUser,
 		Body:      route.JSON[user]("{" + userMembers + "}"),
 		Successes: route.OK[storedUser]("The user"),
-		Problems:  notFoundOrPurgingProblems,
+		Problems:  notFoundOrConflictProblems,
 	}, {
 		Op:        newOperation("get-user", http.MethodGet, userPath, "Get a user", ""),
 		Scope:     auth.ScopeUsers,
@@ -58,7 +58,7 @@ func (s server) userRoutes() []route.Route {
 		Serve:     s.changeDevice((*users.Client).AddDevice),
 		Body:      route.JSON[device](tokenMember),
 		Successes: route.OK[devices]("The user's devices"),
-		Problems:  notFoundOrPurgingProblems,
+		Problems:  notFoundOrConflictProblems,
 	}, {
 		Op:        newOperation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
 		Scope:     auth.ScopeUsers,
@@ -72,7 +72,7 @@ func (s server) userRoutes() []route.Route {
 		Serve:     s.changeDevice((*users.Client).RemoveDevice),
 		Body:      route.JSON[device](tokenMember),
 		Successes: route.OK[devices]("The remaining devices"),
-		Problems:  notFoundOrPurgingProblems,
+		Problems:  notFoundOrConflictProblems,
 	}, {
 		Op: newOperation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
 			"Cancels the user's jobs, removes their personal data, and revokes their tokens and links. Repeat the request until inFlight is 0."),
@@ -80,6 +80,7 @@ func (s server) userRoutes() []route.Route {
 		Serve:     s.eraseUser,
 		Body:      route.OptionalJSON[eraseUser](`{"reason": "Ticket 1234"}`),
 		Successes: route.OK[erasedUser]("The number of jobs"),
+		Problems:  []int{http.StatusConflict},
 	}}
 }
 
