@@ -69,12 +69,20 @@ select e.id, e.order_key is not null and e.published_at is null as holds_order,
   from outbox_events e left join notifications n on n.id = e.job_id;
 analyze events;
 
+-- Nothing could refuse the jobs and links that have no tenant. The guide gives the old schema this suffix.
+do $$
+begin
+    if right(current_schema(), 6) = '_moved' and (table this_copy) then
+        raise exception 'the empty tenant must stay in the old database';
+    end if;
+end $$;
+
+-- A deletion cannot be undone, so look for the signs of a mistyped condition.
 do $$
 declare
     wrong text[];
 begin
-    -- Each copy would keep such a tenant.
-    if exists (select from tenants where is_gone is null) then
+    if exists (select from tenants where is_gone is null) then -- each copy would keep them
         raise exception 'the condition is neither true nor false for some tenants'
             using hint = 'In an array, write a tenant that is named null as "null".';
     end if;
@@ -82,21 +90,13 @@ begin
     wrong := array(select tenant from tenants where not is_gone and has_moved and tenant in (table named) order by 1);
     if wrong <> '{}' then
         raise exception 'this copy has already lost %, which the condition would keep', wrong
-            using hint = 'Do not divide the old database. If an earlier condition was wrong, restore this copy from the dump again. '
-                         'If they left in an earlier move, do not name them.';
+            using hint = 'Do not divide the old database. If an earlier condition was wrong, and no process has started since '
+                         'the dump, restore this copy again. If they left in an earlier move, do not name them.';
     end if;
 
     wrong := array(select tenant from tenants where not is_stored order by 1);
     if wrong <> '{}' then
         raise warning 'this copy has no data of %; check the spelling', wrong;
-    end if;
-end $$;
-
--- Nothing could refuse the jobs and links that have no tenant. The guide gives the old schema this suffix.
-do $$
-begin
-    if right(current_schema(), 6) = '_moved' and (table this_copy) then
-        raise exception 'the empty tenant must stay in the old database';
     end if;
 end $$;
 
@@ -116,8 +116,8 @@ begin
     end if;
     if obj_description(marked, 'pg_class') = mark then
         raise exception 'this copy has already been divided'
-            using hint = 'If its condition was right, continue with the next command. Otherwise, restore it from the dump again. '
-                         'In a new physical copy, first remove the comment on moved_users.';
+            using hint = 'If its condition was right, continue with the next command. If it was wrong, and no process has started since '
+                         'the dump, restore it again. In a new physical copy, first remove the comment on moved_users.';
     end if;
 
     execute format('comment on table moved_users is %L', mark);

@@ -86,6 +86,7 @@ func TestForwardedRequestsAndTheEmptyTenantStayInTheOldSchema(t *testing.T) {
 	b.exec("alter schema " + old.Schema + " rename to " + b.Schema)
 	require.ErrorContains(t, err, "the empty tenant must stay")
 
+	b.exec(`delete from @tenant_limits where tenant = 'bolt'`) // as in a fresh copy
 	require.NoError(t, b.Divide(t.Context(), "../../../..", "tenant <> 'bolt'"))
 	require.Zero(t, b.count("@outbox_events"), "a copy has no requests")
 }
