@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/suggest"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -212,71 +212,11 @@ func didYouMean(name string, known []string) string {
 	return "; did you mean " + best + "?"
 }
 
-// Unambiguous variants of a value are normalized before the library sees them, so that they have the same idempotency
-// fingerprint as the canonical form.
+func normalize[T ~string](text string, known []T) T { return spelling.Word(text, known) }
+func wholeNumber(text string) (int64, bool)         { return spelling.WholeNumber(text) }
+func parseTime(text string) (time.Time, bool)       { return spelling.Time(text) }
 
-// normalize returns the known value that matches text exactly, or the only one that matches when case and surrounding
-// whitespace are ignored. Otherwise it returns text unchanged.
-func normalize[T ~string](text string, known []T) T {
-	bare := strings.TrimSpace(text)
-	if slices.Contains(known, T(bare)) {
-		return T(bare)
-	}
-
-	same := func(word T) bool {
-		// The length check keeps a Kelvin sign from matching K.
-		return len(word) == len(bare) && strings.EqualFold(string(word), bare)
-	}
-
-	first := slices.IndexFunc(known, same)
-	if first < 0 || slices.ContainsFunc(known[first+1:], same) {
-		return T(text)
-	}
-	return known[first]
-}
-
-var numberForm = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?$`)
-
-// wholeNumber parses 60, 60.0 and 6e1. Values beyond int64 are clamped and fail validation later.
-func wholeNumber(text string) (int64, bool) {
-	if number, err := strconv.ParseInt(text, 10, 64); err == nil && text[0] != '+' {
-		return number, true
-	}
-
-	number, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		return 0, false
-	}
-
-	switch {
-	case !numberForm.MatchString(text):
-		return 0, false
-	case number >= math.MaxInt64+1:
-		return math.MaxInt64, true
-	case number < math.MinInt64:
-		return math.MinInt64, true
-	default:
-		return int64(number), number == float64(int64(number))
-	}
-}
-
-const timeRule = "must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z"
-
-// timeForm matches RFC 3339 and unambiguous ISO 8601 variants: a space for the T, lowercase, a decimal comma, no
-// seconds, an offset without colon or minutes, and UTC. Unlike time.Parse, it rejects one-digit hours and offsets like
-// 99:80. It is narrower than timing.Parse, because the SQL functions must accept the same requests.
-var timeForm = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d)(:\d\d(?:[.,]\d{1,9})?)? ?` +
-	`(?:Z|z|UTC|([+-](?:[01]\d|2[0-3])):?([0-5]\d)?)$`)
-
-// parseTime rejects the zero time, which means "not set".
-func parseTime(text string) (time.Time, bool) {
-	text = strings.TrimSpace(text)
-	t, ok := timing.Parse(strings.TrimSuffix(text, ":")) // timeForm accepts the offset +05:
-	if !ok || !timeForm.MatchString(text) {
-		return time.Time{}, false
-	}
-	return t, !t.IsZero()
-}
+const timeRule = spelling.TimeRule
 
 // timeOf converts a time that the decoder has checked. An absent one is zero.
 func timeOf[Text ~string](text Text) time.Time {
