@@ -144,6 +144,8 @@ func (g Group) ResumeSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
 // Cancel cancels the group's unfinished jobs with [ReasonGroupCancelled], and ends a pause. No provider call starts more
 // than two seconds after the commit. A call in progress is not interrupted, but its job gets no further attempt. Jobs
 // that are scheduled after Cancel returns are sent as usual. It also removes the group's scheduled and paused inbox items.
+//
+// Requests from package forward that were written over 5 s before the call become cancelled jobs when they arrive.
 func (g Group) Cancel(ctx context.Context, op Operation) (GroupCancellation, error) {
 	return g.cancel(ctx, ownTx, op)
 }

@@ -296,6 +296,8 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		}
 
 		job.TraceContext = cmp.Or(forwarded[i].Trace, trace)
+		job.WrittenAt = forwarded[i].WrittenAt
+		job.GroupCancelled = forwarded[i].GroupCancelled
 		if job.Category != "" || job.DigestWindow > 0 { // a fallback's deadline starts again, as after a worker's outage
 			job.Transit = forwarded[i].Transit
 		}

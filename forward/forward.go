@@ -8,13 +8,15 @@
 // See [docs/guides/scale.md].
 //
 // A request's body is the JSON object {"writtenAt", "tenant", "notification"}, with a notification as in the HTTP API. A receiver
-// refuses members that it does not know, so upgrade receivers before their sources.
+// accepts the same spellings, such as the priority "high" or the offset +0100. It refuses members that it does not know, so upgrade
+// receivers before their sources.
 //
 // [docs/guides/scale.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/scale.md
 package forward
 
 import (
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -28,6 +30,8 @@ import (
 //
 // It returns a [*notifyq.InvalidError] if n is invalid, or the request exceeds 1 MiB. It also refuses Sensitive, Replace, Delay,
 // references to stored content and a fallback's own expiry. The receiving client applies its defaults and validators later.
+//
+// A digest lists its items in the order of their calls of Event, unless they have different values of SendAt.
 func Event(database string, n notifyq.Notification) (notifyq.Event, error) {
 	if err := checkDatabase(database); err != nil {
 		return notifyq.Event{}, err
@@ -52,11 +56,35 @@ func Event(database string, n notifyq.Notification) (notifyq.Event, error) {
 		return notifyq.Event{}, err
 	}
 
-	event.Body = encode(request{Notification: n, writtenAt: time.Now()})
+	event.Body = encode(request{Notification: n, writtenAt: writeClock.next(time.Now())})
 	if len(event.Body) > notifyq.MaxEventBodyBytes {
 		return notifyq.Event{}, invalid("Payload", "must leave the request within 1 MiB; link to large files, or "+scheduleDirectly)
 	}
 	return event, nil
+}
+
+// writeClock orders the requests of this process.
+var writeClock increasingClock
+
+// increasingClock separates times that are within one tick of the system's clock, which can last several milliseconds.
+type increasingClock struct {
+	mu   sync.Mutex
+	last time.Time
+}
+
+// next returns now, or the next microsecond after its last result. That is the database's precision. It follows a clock that was
+// set back by a second or more, because receivers delay requests from the future.
+func (c *increasingClock) next(now time.Time) time.Time {
+	now = now.Truncate(time.Microsecond) // this also drops the monotonic reading
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if lead := c.last.Sub(now); lead >= 0 && lead < time.Second {
+		now = c.last.Add(time.Microsecond)
+	}
+	c.last = now
+	return now
 }
 
 // Topics returns the topics of a database's requests, such as notifyq.forward.north.normal and notifyq.forward.north.high. Give

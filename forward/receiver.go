@@ -3,8 +3,8 @@ package forward
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -26,6 +26,9 @@ type Config struct {
 	MaxAge time.Duration
 
 	// Channels lists the channels that requests may name. By default, any is stored, and its jobs wait for a worker.
+	//
+	// A name's case is ignored if it then matches exactly one of them. By default, that applies to EMAIL, SMS, PUSH, and the
+	// channels of the client and the registered workers.
 	Channels []notifyq.Channel
 }
 
@@ -35,6 +38,8 @@ type Receiver struct {
 	core      core.Client
 	cfg       Config
 	retention retention
+
+	lastChannels atomic.Pointer[channelList]
 }
 
 // NewReceiver returns a receiver that schedules through client, with its defaults and validators. A client from ForTenant
@@ -67,6 +72,8 @@ const (
 //     must wait, as for a full backlog. [notifyq.IsUnavailable] is true if the database is unreachable.
 //
 // A request is stale if it has expired, is older than MaxAge, or was written before its tenant's last purge ended.
+//
+// A request that was written over 5 s before its group was cancelled becomes a cancelled job, even if its tenant's backlog is full.
 func (r *Receiver) Store(ctx context.Context, requests []notifyq.Event) []error {
 	results := make([]error, len(requests))
 
@@ -154,16 +161,21 @@ func (r *Receiver) storeBatch(ctx context.Context, batch []received) {
 }
 
 func (r *Receiver) schedule(ctx context.Context, batch []received) error {
-	details, err := r.checkArrival(ctx, batch)
+	details, states, err := r.checkArrival(ctx, batch)
 	if err != nil {
 		return r.core.DatabaseError("check requests", err)
 	}
 
+	known, err := r.knownChannels(ctx, batch)
+	if err != nil {
+		return err
+	}
+
 	notifications := make([]notifyq.Notification, len(batch))
 	for i := range batch {
-		notifications[i] = batch[i].Notification
+		notifications[i] = matchChannels(batch[i].Notification, known, &states[i])
 		if details[i].Refusal == nil {
-			details[i].Refusal = r.checkChannels(&notifications[i])
+			details[i].Refusal = checkChannels(&notifications[i], r.cfg.Channels)
 		}
 	}
 
@@ -174,18 +186,6 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 
 	for i := range batch {
 		*batch[i].result = classify(scheduled[i].Err)
-	}
-	return nil
-}
-
-func (r *Receiver) checkChannels(n *notifyq.Notification) error {
-	switch {
-	case len(r.cfg.Channels) == 0:
-		return nil
-	case !slices.Contains(r.cfg.Channels, n.Channel):
-		return invalid("Channel", fmt.Sprint("must be one of ", r.cfg.Channels))
-	case n.Fallback != nil && !slices.Contains(r.cfg.Channels, n.Fallback.Channel):
-		return invalid("Fallback.Channel", fmt.Sprint("must be one of ", r.cfg.Channels))
 	}
 	return nil
 }

@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"math"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -33,14 +36,14 @@ func notificationMembers(n *notifyq.Notification) object {
 	return object{
 		scalar("idempotencyKey", &n.IdempotencyKey, stringRule),
 		scalar("recipient", &n.Recipient, stringRule),
-		scalar("channel", &n.Channel, stringRule),
+		channel(&n.Channel),
 		payload(&n.Payload),
 		priority(&n.Priority),
 		timestamp("sendAt", &n.SendAt),
-		seconds("delaySeconds", &n.Delay),
+		number("delaySeconds", &n.Delay, time.Second),
 		timestamp("expiresAt", &n.ExpiresAt),
-		scalar("maxAttempts", &n.MaxAttempts, numberRule),
-		scalar("onAmbiguous", &n.OnAmbiguous, stringRule),
+		number("maxAttempts", &n.MaxAttempts, 1),
+		onAmbiguous(&n.OnAmbiguous),
 		scalar("user", &n.User, stringRule),
 		scalar("group", &n.Group, stringRule),
 		scalar("replace", &n.Replace, booleanRule),
@@ -54,9 +57,9 @@ func notificationMembers(n *notifyq.Notification) object {
 
 func fallbackMembers(f *notifyq.Fallback) object {
 	return object{
-		seconds("afterSeconds", &f.After),
+		number("afterSeconds", &f.After, time.Second),
 		scalar("recipient", &f.Recipient, stringRule),
-		scalar("channel", &f.Channel, stringRule),
+		channel(&f.Channel),
 		payload(&f.Payload),
 		timestamp("expiresAt", &f.ExpiresAt),
 	}
@@ -65,7 +68,7 @@ func fallbackMembers(f *notifyq.Fallback) object {
 func digestMembers(d *notifyq.Digest) object {
 	return object{
 		scalar("key", &d.Key, stringRule),
-		seconds("windowSeconds", &d.Window),
+		number("windowSeconds", &d.Window, time.Second),
 	}
 }
 
@@ -74,6 +77,8 @@ func encode(r request) []byte { return r.members().encode() }
 
 // decode returns a request whose payloads are slices of body.
 func decode(body []byte) (request, error) {
+	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows programs add a byte order mark
+
 	const levelsAbovePayload = 3
 	limits := strictjson.Limits{MaxBytes: notifyq.MaxEventBodyBytes, MaxDepth: notifyq.MaxPayloadDepth + levelsAbovePayload}
 	if cause, broken := errors.AsType[*strictjson.Error](strictjson.Check(body, limits)); broken {
@@ -97,7 +102,6 @@ const (
 	stringRule  = "must be a string"
 	numberRule  = "must be a whole number below 2,147,483,648"
 	booleanRule = "must be true or false"
-	timeRule    = "must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z"
 )
 
 type object []member
@@ -152,15 +156,8 @@ func unknownMember(field, name string) error {
 	return invalid(field, `must not contain the unknown member "`+name+`"`+remedy)
 }
 
-func scalar[T comparable](name string, v *T, rule string) member {
-	return converted(name, *v, rule, func(decoded T) bool {
-		*v = decoded
-		return true
-	})
-}
-
-// converted is a member whose JSON form is value. set stores a decoded form, and reports whether that is valid.
-func converted[T comparable](name string, value T, rule string, set func(T) bool) member {
+// converted is a member whose JSON form is value. set stores an encoded value, and reports whether that is valid.
+func converted[T comparable](name string, value T, rule string, set func(encoded []byte) bool) member {
 	return member{
 		name: name,
 		encode: func() []byte {
@@ -173,11 +170,7 @@ func converted[T comparable](name string, value T, rule string, set func(T) bool
 			return encoded
 		},
 		decode: func(field string, encoded []byte) error {
-			var decoded T
-			if err := json.Unmarshal(encoded, &decoded); err != nil {
-				return invalid(field, rule) // err may quote the value
-			}
-			if !set(decoded) {
+			if !set(encoded) {
 				return invalid(field, rule)
 			}
 			return nil
@@ -185,16 +178,54 @@ func converted[T comparable](name string, value T, rule string, set func(T) bool
 	}
 }
 
-func timestamp(name string, t *time.Time) member {
-	return converted(name, t.UTC(), timeRule, func(decoded time.Time) bool {
-		*t = decoded
-		return !decoded.IsZero()
+func scalar[T comparable](name string, v *T, rule string) member {
+	return converted(name, *v, rule, func(encoded []byte) bool { return json.Unmarshal(encoded, v) == nil })
+}
+
+// spelled is like converted, for a string that has several spellings.
+func spelled[T comparable](name string, value T, rule string, set func(text string) bool) member {
+	return converted(name, value, rule, func(encoded []byte) bool {
+		return encoded[0] == '"' && set(strictjson.UnquoteString(encoded))
 	})
 }
 
-func seconds(name string, d *time.Duration) member {
-	return converted(name, int32(*d/time.Second), numberRule, func(decoded int32) bool {
-		*d = time.Duration(decoded) * time.Second
+func timestamp(name string, t *time.Time) member {
+	return spelled(name, t.UTC(), spelling.TimeRule, func(text string) bool {
+		// This is faster, and accepts a few forms that the HTTP API does not, such as an hour with one digit.
+		if t.UnmarshalText([]byte(text)) == nil {
+			return !t.IsZero()
+		}
+
+		parsed, ok := spelling.Time(text)
+		*t = parsed
+		return ok
+	})
+}
+
+// number is a whole number of units.
+func number[T int | time.Duration](name string, v *T, unit T) member {
+	return converted(name, int64(*v/unit), numberRule, func(encoded []byte) bool {
+		n, whole := spelling.WholeNumber(string(encoded))
+		if !whole || n < math.MinInt32 || n > math.MaxInt32 {
+			return false
+		}
+
+		*v = T(n) * unit
+		return true
+	})
+}
+
+// channel leaves the name's case to matchChannels.
+func channel(c *notifyq.Channel) member {
+	return spelled("channel", *c, stringRule, func(text string) bool {
+		*c = notifyq.Channel(strings.TrimSpace(text))
+		return true
+	})
+}
+
+func onAmbiguous(p *notifyq.AmbiguousPolicy) member {
+	return spelled("onAmbiguous", *p, stringRule, func(text string) bool {
+		*p = spelling.Word(text, []notifyq.AmbiguousPolicy{notifyq.AmbiguousRetry, notifyq.AmbiguousPark})
 		return true
 	})
 }
@@ -205,9 +236,9 @@ func priority(p *notifyq.Priority) member {
 		name = p.String()
 	}
 
-	return converted("priority", name, "must be LOW, NORMAL or HIGH", func(decoded string) bool {
+	return spelled("priority", name, "must be LOW, NORMAL or HIGH", func(text string) bool {
 		for known := notifyq.PriorityLow; known <= notifyq.PriorityHigh; known++ {
-			if known.String() == decoded {
+			if spelling.Word(text, []string{known.String()}) == known.String() {
 				*p = known
 				return true
 			}

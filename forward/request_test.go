@@ -117,9 +117,6 @@ func TestEventRefusesWhatCannotBeForwarded(t *testing.T) {
 
 func TestMalformedRequestNamesItsFault(t *testing.T) {
 	t.Parallel()
-	with := func(members string) string {
-		return `{"writtenAt":"2030-01-31T09:30:00Z","notification":{` + members + `}}`
-	}
 	for _, c := range []struct{ body, field, rule string }{
 		{"", "body", "empty"},
 		{" []", "body", "object"},
@@ -130,6 +127,13 @@ func TestMalformedRequestNamesItsFault(t *testing.T) {
 		{with(`"sendAt":"canary"`), "body.notification.sendAt", "RFC 3339"},
 		{with(`"sendAt":""`), "body.notification.sendAt", "RFC 3339"},
 		{with(`"priority":"canary"`), "body.notification.priority", "HIGH"},
+		{with(`"priority":3`), "body.notification.priority", "HIGH"},
+		{with(`"sendAt":"2030-01-31T09:30:00"`), "body.notification.sendAt", "offset"},
+		{with(`"sendAt":1896082200`), "body.notification.sendAt", "RFC 3339"},
+		{with(`"sendAt":"0001-01-01T00:00:00Z"`), "body.notification.sendAt", "RFC 3339"},
+		{with(`"maxAttempts":2.5`), "body.notification.maxAttempts", "whole number"},
+		{with(`"maxAttempts":"3"`), "body.notification.maxAttempts", "whole number"},
+		{with(`"channel":1`), "body.notification.channel", "string"},
 		{with(`"delaySeconds":86400`), "Delay", "use SendAt"},
 		{with(`"delaySeconds":36028797018963968`), "body.notification.delaySeconds", "below"},
 		{with(`"sensitive":true`), "Sensitive", "directly"},
@@ -140,14 +144,77 @@ func TestMalformedRequestNamesItsFault(t *testing.T) {
 	}
 }
 
+// spellings are pairs of members that mean the same.
+var spellings = [][2]string{
+	{`"priority":"HIGH"`, `"priority":" high "`},
+	{`"onAmbiguous":"park"`, `"onAmbiguous":"PARK "`},
+	{`"channel":"SMS"`, `"channel":" SMS\n"`},
+	{`"maxAttempts":3`, `"maxAttempts":3.0`},
+	{`"digest":{"windowSeconds":600}`, `"digest":{"windowSeconds":6e2}`},
+	{`"fallback":{"afterSeconds":60,"channel":"SMS"}`, `"fallback":{"afterSeconds":60.0,"channel":"SMS "}`},
+	{`"sendAt":"2030-01-31T08:30:00Z"`, `"sendAt":"2030-01-31T09:30:00+0100"`},
+	{`"sendAt":"2030-01-31T08:30:00Z"`, `"sendAt":"2030-01-31T09:30:00\u002B01:00"`},
+	{`"expiresAt":"2030-01-31T08:30:00.5Z"`, `"expiresAt":" 2030-01-31 09:30:00,5 +01"`},
+	{`"expiresAt":"2030-01-31T08:30:00Z"`, `"expiresAt":"2030-01-31t08:30 UTC"`},
+
+	// The HTTP API refuses these, but release 0.8.0 accepted them.
+	{`"sendAt":"2030-01-31T08:30:00.123456789Z"`, `"sendAt":"2030-01-31T08:30:00.123456789012Z"`},
+	{`"sendAt":"2030-01-31T08:30:00Z"`, `"sendAt":"2030-01-31T8:30:00Z"`},
+	{`"sendAt":"2030-01-31T08:30:00Z"`, `"sendAt":"2030-01-31T08:30:00Z","delaySeconds":0`},
+	{``, `"maxAttempts":0,"onAmbiguous":"","priority":null`},
+}
+
+func with(members string) string {
+	return `{"writtenAt":"2030-01-31T09:30:00Z","notification":{` + members + `}}`
+}
+
+func TestMembersAreSpelledAsInHTTP(t *testing.T) {
+	t.Parallel()
+	bodies := [][2]string{
+		{with(""), "\ufeff" + with("") + "\r\n"},
+		{with(""), `{"writtenAt":"2030-01-31 10:30:00+0100"}`},
+	}
+	for _, pair := range spellings {
+		bodies = append(bodies, [2]string{with(pair[0]), with(pair[1])})
+	}
+
+	for _, pair := range bodies {
+		want, err := decode([]byte(pair[0]))
+		require.NoError(t, err)
+		got, err := decode([]byte(pair[1]))
+		require.NoError(t, err, pair[1])
+		require.Equal(t, string(encode(want)), string(encode(got)))
+	}
+}
+
+func TestRequestsOfOneClockTickKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	var clock increasingClock
+	tick := time.Date(2030, 1, 31, 9, 30, 0, 0, time.UTC)
+
+	require.Equal(t, tick, clock.next(tick))
+	require.Equal(t, tick.Add(time.Microsecond), clock.next(tick.Add(time.Nanosecond)))
+	require.Equal(t, tick.Add(2*time.Microsecond), clock.next(tick.Add(-time.Millisecond)))
+	require.Equal(t, tick.Add(time.Second), clock.next(tick.Add(time.Second)))
+	require.Equal(t, tick.Add(-time.Hour), clock.next(tick.Add(-time.Hour)), "a corrected clock applies at once")
+}
+
 func FuzzDecode(f *testing.F) {
 	f.Add(encode(request{Notification: complete(), writtenAt: time.Unix(1, 0)}))
+	for _, pair := range spellings {
+		f.Add([]byte(with(`"idempotencyKey":"k","recipient":"r","channel":"push ","payload":1,` + pair[1])))
+		f.Add([]byte("\ufeff" + with(pair[1])))
+	}
+
 	f.Fuzz(func(t *testing.T, body []byte) {
 		first, err := decode(body)
 		if err != nil {
 			require.ErrorIs(t, err, notifyq.ErrInvalid)
 			return
 		}
+
+		require.Equal(t, strings.TrimSpace(string(first.Channel)), string(first.Channel))
+		require.False(t, first.writtenAt.IsZero())
 
 		event, err := Event("north", first.Notification)
 		if err != nil {

@@ -23,40 +23,47 @@ const maxClockLead = 5 * time.Second
 
 var errClockAhead = errors.New("forward: the request was written in the future; synchronize the clocks of the service and the database")
 
-// checkArrival returns for each request how long it has been due, and why it must not create a job.
-func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.Forwarded, error) {
+// checkArrival returns for each request what its job needs to know, and the state from which that follows.
+func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.Forwarded, []store.ForwardedState, error) {
 	maxAge, err := r.maxAge(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	keys := make([]store.ForwardedKey, len(batch))
 	for i := range batch {
-		keys[i] = store.ForwardedKey{Tenant: batch[i].Tenant, Key: batch[i].IdempotencyKey, Category: batch[i].Category}
+		keys[i] = store.ForwardedKey{
+			Tenant:   batch[i].Tenant,
+			Key:      batch[i].IdempotencyKey,
+			Category: batch[i].Category,
+			Group:    batch[i].Group,
+		}
 	}
 
 	states, err := r.core.Store().ForwardedStates(ctx, r.core.Pool(), keys)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	missed, err := r.keepRepeated(ctx, batch, states)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	details := make([]core.Forwarded, len(batch))
 	for i := range batch {
 		details[i] = core.Forwarded{
-			Trace:   batch[i].trace,
-			Transit: batch[i].dueFor(states[i].Now),
-			Refusal: batch[i].checkFresh(&states[i], maxAge),
+			Trace:          batch[i].trace,
+			WrittenAt:      batch[i].writtenAt,
+			GroupCancelled: store.CancellationCovers(states[i].CancelledAt, batch[i].writtenAt),
+			Transit:        batch[i].dueFor(states[i].Now),
+			Refusal:        batch[i].checkFresh(&states[i], maxAge),
 		}
 		if missed[states[i].JobID] {
 			details[i].Refusal = errJobChanged
 		}
 	}
-	return details, nil
+	return details, states, nil
 }
 
 func (r *request) dueFor(now time.Time) time.Duration {
@@ -124,13 +131,18 @@ type retention struct {
 	readAt   atomic.Pointer[time.Time]
 }
 
-const retentionCacheTime = 10 * time.Second
+const workersCacheTime = 10 * time.Second
 
+// maxAge returns the age from which requests are refused. It also tells the workers how long groups must keep their cancellations.
 func (r *Receiver) maxAge(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
-	if last := r.retention.readAt.Load(); last == nil || now.Sub(*last) > retentionCacheTime {
+	if last := r.retention.readAt.Load(); last == nil || now.Sub(*last) > workersCacheTime {
 		shortest, known, err := r.core.Store().ShortestRetention(ctx, r.core.Pool())
 		if err != nil {
+			return 0, err
+		}
+
+		if err := r.core.Store().KeepCancellations(ctx, r.core.Pool(), r.cfg.MaxAge); err != nil {
 			return 0, err
 		}
 

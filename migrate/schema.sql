@@ -163,7 +163,7 @@ CREATE TABLE finished_jobs (
     CONSTRAINT finished_jobs_pkey PRIMARY KEY (job_id, finished_at)
 ) WITH (autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0);
 
--- Groups that are paused, or had a replacement, digest, resumption or cancellation in the last day.
+-- Groups that are paused, or had a replacement, digest, resumption or late forwarded request in the last day.
 CREATE TABLE groups (
     tenant         text COLLATE "C" NOT NULL, -- encoded: a line feed means all tenants
     name           text COLLATE "C" NOT NULL,
@@ -174,6 +174,7 @@ CREATE TABLE groups (
     resumed_at     timestamptz,
     held_from      timestamptz,
     held_until     timestamptz,
+    cancelled_at   timestamptz,
 
     CONSTRAINT groups_pkey PRIMARY KEY (tenant, name)
 );
@@ -390,6 +391,7 @@ CREATE TABLE notifications (
     shared_fallbacks    uuid[],
     unread_items        smallint,
     transit_us          bigint,
+    written_at          timestamptz,
 
     CONSTRAINT notifications_pkey PRIMARY KEY (id),
     CONSTRAINT notifications_idempotency UNIQUE (idempotency_key, tenant),

@@ -47,9 +47,11 @@ type Notice struct {
 
 // Forwarded is what package forward knows about one notification of a batch.
 type Forwarded struct {
-	Trace   string
-	Transit time.Duration // how long it has been due
-	Refusal error         // applies unless the notification repeats the request of an existing job
+	Trace          string
+	WrittenAt      time.Time
+	GroupCancelled bool          // see store.NewJob
+	Transit        time.Duration // how long it has been due
+	Refusal        error         // applies unless the notification repeats the request of an existing job
 }
 
 // RequestMark and the tenant form the Reason of an event from package forward.

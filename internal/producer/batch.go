@@ -194,7 +194,7 @@ func (b *Batch) querier(tx store.Querier) store.Querier {
 
 // insert stores the jobs with unused keys and hands due jobs to an in-process worker that has capacity.
 func (b *Batch) insert(ctx context.Context, tx store.Querier, lockWait time.Duration) ([]store.Inserted, error) {
-	if store.NeedsSteps(b.jobs) {
+	if store.NeedsSteps(b.jobs) || store.AnyArrivesInGroup(b.jobs) {
 		return b.insertInSteps(ctx, tx, lockWait)
 	}
 	if tx != nil { // no handoff, because the caller may still roll back
@@ -231,8 +231,8 @@ func (b *Batch) insertCommitted(ctx context.Context, to store.Handoff, lockWait 
 	return inserted, err
 }
 
-// insertInSteps stores jobs with their contents, sensitive payloads and fallbacks. There is no handoff, which would bypass
-// the worker's memory budget.
+// insertInSteps stores jobs with their contents, sensitive payloads and fallbacks, and cancels the forwarded jobs of cancelled
+// groups. There is no handoff, which would bypass the worker's memory budget.
 func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier, lockWait time.Duration) ([]store.Inserted, error) {
 	if tx != nil {
 		return b.insertWithinCaps(ctx, tx)
@@ -266,6 +266,10 @@ func (b *Batch) insertWithinCaps(ctx context.Context, tx store.Querier) ([]store
 	inserted, err := b.producer.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
 	if err != nil {
 		return nil, b.producer.explainMissing("Payload", err)
+	}
+
+	if err := b.producer.cfg.Store.CancelArrivals(ctx, tx, fit.jobs, fit.indexes, inserted); err != nil {
+		return nil, err
 	}
 
 	missing := len(b.results) - len(inserted)

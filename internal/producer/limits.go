@@ -110,13 +110,14 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 
 // takeRoom counts a job and its fallback against their tenant's backlog, or returns why there is no room.
 func (p *Producer) takeRoom(job *store.NewJob, limits *store.SchedulingLimits) error {
-	if limits.RoomFor(job) <= 0 {
-		if limits.Moved {
-			return store.ErrTenantMoved
-		}
-		if limits.Purging {
-			return store.ErrTenantPurging
-		}
+	switch {
+	case limits.Moved:
+		return store.ErrTenantMoved
+	case limits.Purging:
+		return store.ErrTenantPurging
+	case job.GroupCancelled:
+		return nil
+	case limits.RoomFor(job) <= 0:
 		return p.cfg.ErrBacklogFull
 	}
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -54,6 +55,7 @@ type DigestItem struct {
 	Park         bool
 	Templated    bool
 	ScheduledAt  time.Time
+	WrittenAt    time.Time // when it was created, or written at its source
 	ExpiresAt    time.Time
 	WindowEnd    time.Time
 	LockedAt     time.Time
@@ -292,7 +294,8 @@ with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at, ` + expirySQL + `,
+       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at,
+       coalesce(n.written_at, n.created_at), ` + expirySQL + `,
        greatest(n.scheduled_at, n.created_at)` + digestWindowSQL + `, statement_timestamp()
   from mine join @notifications n on n.id = any(array[mine.id])`)
 
@@ -312,6 +315,7 @@ func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID
 			&item.Park,
 			&item.Templated,
 			timeScanner{&item.ScheduledAt},
+			timeScanner{&item.WrittenAt},
 			timeScanner{&item.ExpiresAt},
 			timeScanner{&item.WindowEnd},
 			timeScanner{&item.LockedAt},
@@ -374,8 +378,8 @@ update @notification_queue q set next_attempt_at = d.due
 // NewDigest is a digest to store.
 type NewDigest struct {
 	Job   NewJob
-	Items []uuid.UUID // in ID order
-	Due   time.Time   // its place in the queue, in the past; zero: now
+	Items []uuid.UUID
+	Due   time.Time // its place in the queue, in the past; zero: now
 
 	// Reserve and Use are its slots under the rate limits and the category limits. Either may be nil.
 	Reserve *Reservation
@@ -387,7 +391,11 @@ type NewDigest struct {
 // InsertDigests stores digests with their slots, and ends their items, which tx must have locked. It skips a digest that has
 // already expired or whose group was cancelled, and leaves its ID zero.
 func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDigest) error {
-	digests, err := s.withLiveGroups(ctx, tx, digests, func(d *NewDigest) uuid.UUID { return d.Items[0] })
+	firstStored := func(d *NewDigest) uuid.UUID {
+		return slices.MinFunc(d.Items, func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	}
+
+	digests, err := s.withLiveGroups(ctx, tx, digests, firstStored)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,10 @@ package store
 // This file serves package forward. At its source, a request is one of notifyq's own events with a topic for requests.
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -47,31 +50,39 @@ type ForwardedKey struct {
 	Tenant   string
 	Key      string
 	Category string
+	Group    string
 }
 
-// ForwardedState is what decides whether a request is stale.
+// ForwardedState is what decides whether a request is stale or cancelled.
 type ForwardedState struct {
 	Now         time.Time
 	JobID       uuid.UUID // of the job that has the key, if any
+	Channels    []string  // of that job and its fallback
 	KeptSince   time.Time // from when that job's retention counts; zero until it has finished
 	Purging     bool
 	PurgedAt    time.Time     // when the tenant's last purge ended
 	ExpireAfter time.Duration // of the category's policy
+	CancelledAt time.Time     // when the group was last cancelled, in its tenant or in all
 }
 
 var forwardedKeyColumns = columns[ForwardedKey]{
 	{"tenant", "text", perItem(func(k *ForwardedKey) pgtype.Text { return text(k.Tenant) })},
 	{"idempotency_key", "text", perItem(func(k *ForwardedKey) pgtype.Text { return text(k.Key) })},
 	{"category", "text", perItem(func(k *ForwardedKey) pgtype.Text { return optionalText(k.Category) })},
+	{"group_name", "text", perItem(func(k *ForwardedKey) pgtype.Text { return optionalText(k.Group) })},
 }
 
 // All is read in one snapshot, and the clock after it. If a job has been deleted, the purge or the time therefore shows why.
 var forwardedStatesSQL = register(`
 select n.position - 1, (select clock_timestamp()), j.id,
        (select greatest(o.finished_at, o.repeated_at) from @notification_outcomes o where o.id = j.id),
-       p.started_at is not null and p.finished_at is null, p.finished_at, coalesce(`+expireAfterSQL+`, 0)
+       p.started_at is not null and p.finished_at is null, p.finished_at, coalesce(`+expireAfterSQL+`, 0),
+       case when j.id is not null then array[j.channel] || array(select f.channel from @notifications f where f.id = j.fallback_id) end,
+       case when n.group_name is not null then (
+           select max(g.cancelled_at) from @groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name) end
   from unnest({arrays}) with ordinality as n({columns}, position)
-  left join lateral (select j.id from @notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
+  left join lateral (select j.id, j.channel, j.fallback_id from @notifications j
+                      where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
   left join lateral (select p.started_at, p.finished_at from @tenant_purges p where p.tenant = n.tenant offset 0) p on true`,
 	forwardedKeyColumns.placeholders(1)...)
 
@@ -82,7 +93,17 @@ func (s *Store) ForwardedStates(ctx context.Context, pool *pgxpool.Pool, keys []
 		var state ForwardedState
 		var position, seconds int64
 		var job pgtype.UUID
-		err := row.Scan(&position, &state.Now, &job, timeScanner{&state.KeptSince}, &state.Purging, timeScanner{&state.PurgedAt}, &seconds)
+		err := row.Scan(
+			&position,
+			&state.Now,
+			&job,
+			timeScanner{&state.KeptSince},
+			&state.Purging,
+			timeScanner{&state.PurgedAt},
+			&seconds,
+			&state.Channels,
+			timeScanner{&state.CancelledAt},
+		)
 		if err != nil {
 			return err
 		}
@@ -101,6 +122,144 @@ func (s *Store) ForwardedStates(ctx context.Context, pool *pgxpool.Pool, keys []
 		queueForEachRow(b, s.sql(forwardedStatesSQL), forwardedKeyColumns.args(keys), scan)
 	})
 	return states, err
+}
+
+// CancellationCovers reports whether a group's cancellation applies to a request. The margin allows for a source whose clock is
+// behind, because a request that follows the cancellation must be sent.
+func CancellationCovers(cancelledAt, writtenAt time.Time) bool {
+	const margin = 5 * time.Second
+	return !cancelledAt.IsZero() && writtenAt.Before(cancelledAt.Add(-margin))
+}
+
+// AnyArrivesInGroup reports whether the jobs need CancelArrivals.
+func AnyArrivesInGroup(jobs []NewJob) bool {
+	for i := range jobs {
+		if jobs[i].arrivesInGroup() {
+			return true
+		}
+	}
+	return false
+}
+
+func (j *NewJob) arrivesInGroup() bool { return j.Group != "" && !j.WrittenAt.IsZero() }
+
+// A cancellation lists the group's jobs under this lock, so either it sees the new jobs, or this statement sees its time. The write
+// also fails a cancellation whose snapshot is older. See noteCancellationSQL.
+//
+// Prompt requests take no lock and add no row. A cancellation can cover them only if it starts 3 s later, when they have been
+// committed. If the commit takes longer, they are like local jobs whose transaction was open.
+var lockArrivalsSQL = register(`
+insert into @groups as g (tenant, name)
+select k.tenant, k.name from (select unnest($1::text[]) as tenant, unnest($2::text[]) as name, unnest($3::timestamptz[]) as written_at) k
+ where k.written_at < statement_timestamp() - interval '2 seconds'
+on conflict (tenant, name) do update set changed_at = excluded.changed_at
+returning g.tenant, g.name, g.cancelled_at`)
+
+// CancelArrivals cancels the forwarded jobs that tx has inserted, with their fallbacks, if a cancellation of their group covers
+// them. Call it last, because other receivers wait for its locks.
+func (s *Store) CancelArrivals(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) error {
+	oldest := make(map[GroupKey]time.Time)
+	for i := range jobs {
+		job := &jobs[i]
+		if !job.arrivesInGroup() || job.GroupCancelled || inserted[resultIndexes[i]].ID == uuid.Nil {
+			continue
+		}
+
+		for _, group := range job.cancellableGroups() {
+			if at, found := oldest[group]; !found || job.WrittenAt.Before(at) {
+				oldest[group] = job.WrittenAt
+			}
+		}
+	}
+
+	cancelledAt, err := s.lockArrivals(ctx, tx, oldest)
+	if err != nil {
+		return err
+	}
+
+	var ids []uuid.UUID
+	for i := range jobs {
+		job := &jobs[i]
+		stored := &inserted[resultIndexes[i]]
+		covers := func(group GroupKey) bool { return CancellationCovers(cancelledAt[group], job.WrittenAt) }
+		if stored.ID == uuid.Nil || !job.arrivesInGroup() {
+			continue
+		}
+
+		if job.GroupCancelled || slices.ContainsFunc(job.cancellableGroups(), covers) {
+			ids = append(ids, stored.ID, stored.FallbackID)
+		}
+	}
+
+	ids = slices.DeleteFunc(ids, func(id uuid.UUID) bool { return id == uuid.Nil })
+	if len(ids) == 0 {
+		return nil
+	}
+
+	_, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(ids), "group_cancelled")
+	return err
+}
+
+func (j *NewJob) cancellableGroups() []GroupKey {
+	return []GroupKey{{Tenant: AllTenants, Name: j.Group}, {Tenant: j.Tenant, Name: j.Group}}
+}
+
+// lockArrivals returns when the groups were cancelled. oldest has the WrittenAt of each one's oldest request.
+func (s *Store) lockArrivals(ctx context.Context, tx Querier, oldest map[GroupKey]time.Time) (map[GroupKey]time.Time, error) {
+	cancelledAt := make(map[GroupKey]time.Time)
+	if len(oldest) == 0 {
+		return cancelledAt, nil
+	}
+
+	// A cancellation in all tenants locks its own row first, and then those of the tenants in order.
+	rank := func(group GroupKey) string {
+		if group.Tenant == AllTenants {
+			return ""
+		}
+		return "+" + group.Tenant
+	}
+	groups := slices.SortedFunc(maps.Keys(oldest), func(a, b GroupKey) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
+	})
+
+	times := column(groups, func(group *GroupKey) pgtype.Timestamptz { return optionalTime(oldest[*group]) })
+	err := queryDirectly(ctx, tx, s.sql(lockArrivalsSQL), append(groupArgs(groups), times), func(rows pgx.Rows) error {
+		var group GroupKey
+		var at time.Time
+		_, err := pgx.ForEachRow(rows, []any{&group.Tenant, &group.Name, timeScanner{&at}}, func() error {
+			cancelledAt[group] = at
+			return nil
+		})
+		return err
+	})
+	return cancelledAt, err
+}
+
+// A group keeps its cancellation for the longest MaxAge of any receiver. The minimum covers requests that wait for the first one.
+const (
+	minCancellationDays = 7
+	maxAgeOption        = "forward_max_age_days "
+)
+
+var oldestCancellationSQL = `(
+               select statement_timestamp() - interval '24 hours' * greatest(` + strconv.Itoa(minCancellationDays) + `,
+                      max(substring(w.name from '^` + maxAgeOption + `([0-9]{1,6})$')::integer))
+                 from @worker_options w where starts_with(w.name, '` + maxAgeOption + `'))`
+
+var keepCancellationsSQL = register(`insert into @worker_options (name) values ($1::text) on conflict do nothing`)
+
+// KeepCancellations makes PruneGroups keep the cancellations that can cover a request of up to maxAge.
+func (s *Store) KeepCancellations(ctx context.Context, pool *pgxpool.Pool, maxAge time.Duration) error {
+	const day = 24 * time.Hour
+
+	days := int((maxAge-1)/day) + 1 // rounded up
+	if days <= minCancellationDays {
+		return nil
+	}
+
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(keepCancellationsSQL), maxAgeOption+strconv.Itoa(days))
+	})
 }
 
 // Repetition is a forwarded request that was written after the job with its key had finished.

@@ -12,7 +12,7 @@ import (
 )
 
 // AllTenants is the GroupKey.Tenant of a group in all tenants, and chr(10) in SQL. No tenant has a control character. Its row
-// in groups holds only a pause.
+// in groups holds only a pause and the time of a cancellation.
 const AllTenants = "\n"
 
 // collectWithForcedPlan returns the rows of a statement with a forced plan. With a pool, the statement must be read-only.

@@ -63,6 +63,17 @@ update @groups
 var lockGroupSQL = register(`
 insert into @groups (tenant, name) values ($1, $2) on conflict (tenant, name) do update set changed_at = excluded.changed_at`)
 
+// This takes the lock of lockGroupSQL. See forwarded.go for cancelled_at.
+var noteCancellationSQL = register(`
+insert into @groups as g (tenant, name, cancelled_at) values ($1, $2, least(statement_timestamp(), $3::timestamptz))
+on conflict (tenant, name) do update set changed_at = excluded.changed_at, cancelled_at = greatest(g.cancelled_at, excluded.cancelled_at)`)
+
+// NoteCancellation locks a group, and records that it is cancelled as of now, or as of until if that is set and earlier.
+func (s *Store) NoteCancellation(ctx context.Context, tx Querier, group GroupKey, until time.Time) error {
+	_, err := tx.Exec(ctx, s.sql(noteCancellationSQL), group.Tenant, group.Name, optionalTime(until))
+	return err
+}
+
 // endPauseSQL ends the pause of the group g, if it has one. Citus allows the function only in the FROM clause.
 const (
 	endPauseSQL = `paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
@@ -70,7 +81,7 @@ const (
 	fromNowSQL = ` from (select statement_timestamp() as now offset 0) t`
 )
 
-// Runs after lockGroupSQL, so that it sees the job of a replacement that it waited for.
+// Runs after noteCancellationSQL, so that it sees the job of a replacement or an arrival that it waited for.
 var cancelGroupSQL = register(`
 update @groups g
    set `+endPauseSQL+`, sweep_after = '{start}',
@@ -99,23 +110,26 @@ func (w *Swept) scan(row pgx.Row) error {
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
 func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by By) (Swept, error) {
+	if action == CancelGroup {
+		if err := s.NoteCancellation(ctx, q, group, time.Time{}); err != nil {
+			return Swept{}, err
+		}
+	}
 	if group.Tenant == AllTenants {
 		return s.changeInAllTenants(ctx, q, group.Name, action, by)
 	}
 
-	var steps []statement
+	var change statement
 	switch action {
 	case PauseGroup:
-		steps = []statement{pauseGroupSQL}
+		change = pauseGroupSQL
 	case ResumeGroup:
-		steps = []statement{resumeGroupSQL}
+		change = resumeGroupSQL
 	case CancelGroup:
-		steps = []statement{lockGroupSQL, cancelGroupSQL}
+		change = cancelGroupSQL
 	}
-	for _, step := range steps {
-		if _, err := q.Exec(ctx, s.sql(step), group.Tenant, group.Name); err != nil {
-			return Swept{}, err
-		}
+	if _, err := q.Exec(ctx, s.sql(change), group.Tenant, group.Name); err != nil {
+		return Swept{}, err
 	}
 
 	if action == ResumeGroup {
@@ -210,9 +224,11 @@ func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupK
 
 // An idle row stays for a day, so that a replacement with an older snapshot still conflicts with it. It also stays
 // while inbox items may need its last pause.
+//
+// A row whose cancellation may still cover a request is renewed for another day. Skipping it would make every run read it again.
 var pruneGroupsSQL = register(`
 with idle as materialized (
-    select g.tenant, g.name from @groups g
+    select g.tenant, g.name, (g.cancelled_at > ` + oldestCancellationSQL + `) is true as needed from @groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
        and (g.held_until is null or (
                select true from @user_notices n
@@ -222,16 +238,19 @@ with idle as materialized (
      limit $1
        for update skip locked
 ), gone as (
-    delete from @groups g using idle where g.tenant = any(array[idle.tenant]) and g.name = any(array[idle.name])
+    delete from @groups g using idle where not idle.needed and g.tenant = any(array[idle.tenant]) and g.name = any(array[idle.name])
+), renewed as (
+    update @groups g set changed_at = statement_timestamp()
+      from idle where idle.needed and g.tenant = any(array[idle.tenant]) and g.name = any(array[idle.name])
 )
 select count(*) from idle`)
 
-// PruneGroups deletes up to limit rows of groups that are neither paused nor being swept.
-func (s *Store) PruneGroups(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
+// PruneGroups deletes or renews up to limit rows of groups that are neither paused nor being swept.
+func (s *Store) PruneGroups(ctx context.Context, pool *pgxpool.Pool, limit int) (rows int, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(pruneGroupsSQL), limit).QueryRow(scanInto(&deleted))
+		b.Queue(s.sql(pruneGroupsSQL), limit).QueryRow(scanInto(&rows))
 	})
-	return deleted, err
+	return rows, err
 }
 
 func groupArgs(groups []GroupKey) []any {

@@ -112,7 +112,7 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 
 	kind := insertKind{tenant: job.Tenant != "", hasOptions: job.HasOptions()}
 	subqueue := s.largeGroups.subqueue(job)
-	args = jobCols.scalarArgs(job, newIDTail(index), optionalTime(job.SendAt), micros(job.Delay), job.LimitsChecked, subqueue)
+	args = jobCols.scalarArgs(job, newIDTail(index), optionalTime(job.storedSendAt()), micros(job.Delay), job.LimitsChecked, subqueue)
 	return s.sql(insertOneSQL[kind]), args
 }
 

@@ -67,6 +67,13 @@ type NewJob struct {
 	// OverCap means that the job must not be inserted; see MarkOverCap.
 	OverCap bool
 
+	// WrittenAt is when the source wrote a forwarded request. It is stored only for an item, and is not fingerprinted.
+	WrittenAt time.Time
+
+	// GroupCancelled means that a cancellation is known to cover the forwarded request. The job will end in the transaction that
+	// stores it, so it needs no room; see CancelArrivals.
+	GroupCancelled bool
+
 	// ID is set only for digests, and then for the whole batch.
 	ID uuid.UUID
 }
@@ -306,7 +313,16 @@ var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 })
 
 // jobWithOptionsColumns is for batches in which a job has options.
-var jobWithOptionsColumns = slices.Concat(newJobColumns, optionColumns())
+var jobWithOptionsColumns = slices.Concat(newJobColumns, optionColumns(), columns[NewJob]{
+	{"written_at", "timestamptz", sparse(itemWrittenAt)},
+})
+
+func itemWrittenAt(j *NewJob) pgtype.Timestamptz {
+	if j.DigestWindow == 0 {
+		return pgtype.Timestamptz{}
+	}
+	return optionalTime(j.WrittenAt)
+}
 
 func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	token := pgUUID(handoff.Token)
@@ -322,7 +338,7 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 		handoff.Worker,
 		micros(handoff.Lease),
 		idTails(resultIndexes),
-		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) }).array(jobs),
+		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.storedSendAt()) }).array(jobs),
 		sparse(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.Delay)) }).array(jobs),
 		jobs[0].LimitsChecked,
 	)
@@ -433,10 +449,22 @@ func (r *Inserted) setTimes(j *NewJob) {
 
 // dueAt returns the due time that insertSQL computes for the given creation time.
 func (j *NewJob) dueAt(created time.Time) time.Time {
-	if j.SendAt.IsZero() {
-		return created.Add(j.Delay.Truncate(time.Microsecond))
+	if sendAt := j.storedSendAt(); !sendAt.IsZero() {
+		return sendAt
 	}
-	return j.SendAt
+	return created.Add(j.Delay.Truncate(time.Microsecond))
+}
+
+// storedSendAt schedules a forwarded item without SendAt for the time when it was written, because digests take their items in
+// the order of scheduled_at. That time must precede the expiry, even if the source's clock is ahead.
+func (j *NewJob) storedSendAt() time.Time {
+	if j.DigestWindow == 0 || !j.SendAt.IsZero() {
+		return j.SendAt
+	}
+	if !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(j.WrittenAt) {
+		return time.Time{}
+	}
+	return j.WrittenAt
 }
 
 // A separate statement, because the insert's snapshot would not include a concurrently inserted row. A write follows to

@@ -322,13 +322,14 @@ func TestSystemPlansOfForwardedRequests(t *testing.T) {
 	p.analyze(t)
 	p.fillEmpty(t, smallRows)
 
-	keys := []ForwardedKey{{Key: "a"}, {Tenant: "acme", Key: "b", Category: "codes"}}
+	keys := []ForwardedKey{{Key: "a"}, {Tenant: "acme", Key: "b", Category: "codes", Group: "news"}}
 	plans := map[string]planned{
 		"states": {
 			sql:  p.store.sql(forwardedStatesSQL),
 			args: forwardedKeyColumns.args(keys),
 			reads: []string{
 				"notifications_idempotency", "notification_outcomes_pkey", "tenant_purges_pkey", "category_policies_pkey", "category_policies_expiry",
+				"notifications_pkey", "groups_pkey",
 			},
 		},
 		"repetitions": {

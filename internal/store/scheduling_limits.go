@@ -98,7 +98,8 @@ func (s *Store) SchedulingLimits(
 // Fault is like faultOf, with the tenant's horizon.
 func (l *SchedulingLimits) Fault(j *NewJob) Fault {
 	due := j.dueAt(l.Now)
-	if due.After(l.Now.Add(l.Horizon)) {
+	postponed := !j.SendAt.IsZero() || j.Delay > 0 // otherwise only a source's clock can be ahead
+	if postponed && due.After(l.Now.Add(l.Horizon)) {
 		return FaultHorizon
 	}
 

@@ -4459,9 +4459,13 @@ select n.position - 1, (select clock_timestamp()), j.id,
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0)
-  from unnest($1::text[], $2::text[], $3::text[]) with ordinality as n(tenant, idempotency_key, category, position)
-  left join lateral (select j.id from "notifyq".notifications j where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
+       case when j.id is not null then array[j.channel] || array(select f.channel from "notifyq".notifications f where f.id = j.fallback_id) end,
+       case when n.group_name is not null then (
+           select max(g.cancelled_at) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name) end
+  from unnest($1::text[], $2::text[], $3::text[], $4::text[]) with ordinality as n(tenant, idempotency_key, category, group_name, position)
+  left join lateral (select j.id, j.channel, j.fallback_id from "notifyq".notifications j
+                      where j.tenant = n.tenant and j.idempotency_key = n.idempotency_key offset 0) j on true
   left join lateral (select p.started_at, p.finished_at from "notifyq".tenant_purges p where p.tenant = n.tenant offset 0) p on true;
 
 -- name: store.forwardedTenantsSQL
@@ -5010,10 +5014,10 @@ with i as materialized (
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
-    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
+    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
      where case when not $4::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
     on conflict (tenant, idempotency_key) do nothing
@@ -5031,14 +5035,14 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
-    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
+    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us, n.transit_us
@@ -5114,10 +5118,10 @@ with i as materialized (
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
-    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
+    select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
      where case when not $4::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0 and ($4::boolean or (
            select case when l.tenant = '' then (
@@ -5143,9 +5147,9 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us) j
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
-    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us from i
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
+    select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0 and ($4::boolean or (
            select case when l.tenant = '' then (
@@ -5156,9 +5160,9 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
              from "notifyq".tenant_limits l
             where l.tenant = any(array['', i.tenant]) and (l.backlog > 0 or l.horizon_us > 0)
             order by l.tenant limit 1) is not true)
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.digest_window_us, n.transit_us
@@ -5273,16 +5277,16 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select i.tail::uuid, i.due_at, 
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6)), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
@@ -5323,25 +5327,25 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
     select * from (select i.tail::uuid, i.due_at, 
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6)), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
             where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
        and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
@@ -5381,14 +5385,14 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
@@ -5430,23 +5434,23 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
     select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
             where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
        and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
@@ -5487,14 +5491,14 @@ with clock as materialized (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
@@ -5535,23 +5539,23 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix from (
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
       from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) as materialized (
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
     select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us) i
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
          offset 0) i
      where ($8::boolean or not exists (
            select from "notifyq".tenant_limits l
             where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
        and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
                       when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
 ), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us)
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.transit_us, n.user_id, n.templated
@@ -5647,7 +5651,7 @@ insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenan
 on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.jobWithOptionsValuesSQL
-insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text, $16::text, $17::text, $18::text, $19::boolean, $20::text, $21::bigint, $22::integer, $23::text, $24::boolean, $25::bigint)
+insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text, $16::text, $17::text, $18::text, $19::boolean, $20::text, $21::bigint, $22::integer, $23::text, $24::boolean, $25::bigint, $26::timestamptz)
 on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.jobsByKeySQL
@@ -5722,6 +5726,9 @@ set tcp_keepalives_idle = 10; set tcp_keepalives_interval = 5; set tcp_keepalive
 
 -- name: store.keepAliveSQL[1]
 set tcp_user_timeout = 30000;
+
+-- name: store.keepCancellationsSQL
+insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
 
 -- name: store.keepFormatsSQL
 select set_config('notifyq.datestyle', current_setting('datestyle'), true),
@@ -5937,6 +5944,13 @@ listen notifyq;
 -- name: store.listenWithEventsSQL
 listen notifyq; listen notifyq_events;
 
+-- name: store.lockArrivalsSQL
+insert into "notifyq".groups as g (tenant, name)
+select k.tenant, k.name from (select unnest($1::text[]) as tenant, unnest($2::text[]) as name, unnest($3::timestamptz[]) as written_at) k
+ where k.written_at < statement_timestamp() - interval '2 seconds'
+on conflict (tenant, name) do update set changed_at = excluded.changed_at
+returning g.tenant, g.name, g.cancelled_at;
+
 -- name: store.lockDigestGroupsSQL
 insert into "notifyq".groups as g (tenant, name) select unnest($1::text[]), unnest($2::text[])
 on conflict (tenant, name) do update set changed_at = excluded.changed_at
@@ -5947,7 +5961,8 @@ with mine as materialized (
     select q.id from "notifyq".notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & 1 > 0, n.templated is true, n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+       n.priority, n.max_attempts, n.on_ambiguous & 1 > 0, n.templated is true, n.scheduled_at,
+       coalesce(n.written_at, n.created_at), coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)
@@ -6269,6 +6284,10 @@ select x.ref::text from "notifyq".users x where x.tenant = $1 order by x.id limi
 -- name: store.nextWaitlistCheckSQL
 select (extract(epoch from u.used_at - statement_timestamp()) * 1000000)::bigint from "notifyq".category_usage u
  where u.limit_key = '00000000-0000-0000-0000-000000000000' and isfinite(u.used_at) order by u.limit_key, u.used_at limit 1;
+
+-- name: store.noteCancellationSQL
+insert into "notifyq".groups as g (tenant, name, cancelled_at) values ($1, $2, least(statement_timestamp(), $3::timestamptz))
+on conflict (tenant, name) do update set changed_at = excluded.changed_at, cancelled_at = greatest(g.cancelled_at, excluded.cancelled_at);
 
 -- name: store.notePurgeSQL
 insert into "notifyq".tenant_purges (tenant, actor, started_at, finished_at) values ($1, $2, $3, $3)
@@ -6931,7 +6950,10 @@ select (select count(*) from walk), (select count(*) from gone), (select max(id:
 
 -- name: store.pruneGroupsSQL
 with idle as materialized (
-    select g.tenant, g.name from "notifyq".groups g
+    select g.tenant, g.name, (g.cancelled_at > (
+               select statement_timestamp() - interval '24 hours' * greatest(7,
+                      max(substring(w.name from '^forward_max_age_days ([0-9]{1,6})$')::integer))
+                 from "notifyq".worker_options w where starts_with(w.name, 'forward_max_age_days '))) is true as needed from "notifyq".groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
        and (g.held_until is null or (
                select true from "notifyq".user_notices n
@@ -6941,7 +6963,10 @@ with idle as materialized (
      limit $1
        for update skip locked
 ), gone as (
-    delete from "notifyq".groups g using idle where g.tenant = any(array[idle.tenant]) and g.name = any(array[idle.name])
+    delete from "notifyq".groups g using idle where not idle.needed and g.tenant = any(array[idle.tenant]) and g.name = any(array[idle.name])
+), renewed as (
+    update "notifyq".groups g set changed_at = statement_timestamp()
+      from idle where idle.needed and g.tenant = any(array[idle.tenant]) and g.name = any(array[idle.name])
 )
 select count(*) from idle;
 

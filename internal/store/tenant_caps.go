@@ -295,7 +295,7 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 		}
 
 		room, capped := rooms[job.Tenant]
-		job.OverCap = capped && added > max(room, 0)
+		job.OverCap = capped && !job.GroupCancelled && added > max(room, 0)
 		if capped && !job.OverCap {
 			rooms[job.Tenant] -= added
 			for hash := range own {

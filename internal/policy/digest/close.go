@@ -1,6 +1,7 @@
 package digest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -241,7 +242,7 @@ func (c Check) buildDigests(ctx context.Context, tx pgx.Tx, open []*window) erro
 			continue
 		}
 
-		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
+		sortItems(w.items)
 		if !w.admission.Drop {
 			w.items = renderableItems(w.items)
 		}
@@ -277,6 +278,13 @@ func (c Check) buildDigests(ctx context.Context, tx pgx.Tx, open []*window) erro
 		}
 	}
 	return nil
+}
+
+// sortItems puts the oldest item first. Forwarded items with the same SendAt can have been stored in any order.
+func sortItems(items []store.DigestItem) {
+	slices.SortStableFunc(items, func(a, b store.DigestItem) int {
+		return cmp.Or(a.ScheduledAt.Compare(b.ScheduledAt), a.WrittenAt.Compare(b.WrittenAt))
+	})
 }
 
 // mustCheckZone reports whether the digest of w may be in quiet hours in the given time zone. A user has only one zone.

@@ -190,6 +190,7 @@ func Restore(
 	}
 
 	if len(stored) == 0 {
+		sortItems(items)
 		job := newJob(bucket, items)
 		job.ID = id
 		job.SendAt = store.TimeOf(id)

@@ -215,7 +215,7 @@ func TestOnlyIdleGroupRowsArePruned(t *testing.T) {
 	b := newBundle(t)
 	b.cancelGroup("idle")
 	require.NoError(t, b.client.Group("paused").Pause(t.Context(), notifyq.Operation{}))
-	b.exec(`update @groups set changed_at = now() - interval '2 days'`)
+	b.exec(`update @groups set changed_at = now() - interval '2 days', cancelled_at = cancelled_at - interval '8 days'`)
 	_, err := b.store.PruneGroups(t.Context(), b.Pool, 10)
 	require.NoError(t, err)
 	require.Equal(t, "paused", one[string](b, "select name from @groups"))

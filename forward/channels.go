@@ -1,0 +1,79 @@
+package forward
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
+)
+
+var builtInChannels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
+
+// channelList is a result of knownChannels.
+type channelList struct {
+	names  []notifyq.Channel
+	readAt time.Time
+}
+
+// knownChannels returns the channels that the names in a batch may stand for. It reads the database only if a name is not spelled
+// exactly like a built-in channel, or like one that it has just read.
+func (r *Receiver) knownChannels(ctx context.Context, batch []received) ([]notifyq.Channel, error) {
+	if len(r.cfg.Channels) > 0 {
+		return r.cfg.Channels, nil
+	}
+
+	known := builtInChannels
+	if last := r.lastChannels.Load(); last != nil && time.Since(last.readAt) < workersCacheTime {
+		known = last.names
+	}
+	hasOther := func(item received) bool { return checkChannels(&item.Notification, known) != nil }
+	if !slices.ContainsFunc(batch, hasOther) {
+		return known, nil
+	}
+
+	names, err := r.core.KnownChannels(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	found := slices.Clone(builtInChannels)
+	for _, name := range names {
+		found = append(found, notifyq.Channel(name))
+	}
+	r.lastChannels.Store(&channelList{names: found, readAt: time.Now()})
+	return found, nil
+}
+
+// matchChannels returns n with the known spellings of its channels, by the rule of the SQL function resolve_recipient. The channels
+// of the job that has its key count as known, so that a repeated request keeps its fingerprint.
+func matchChannels(n notifyq.Notification, known []notifyq.Channel, state *store.ForwardedState) notifyq.Notification {
+	known = slices.Clip(known)
+	for _, name := range state.Channels {
+		known = append(known, notifyq.Channel(name))
+	}
+
+	n.Channel = spelling.Word(string(n.Channel), known)
+	if n.Fallback != nil {
+		fallback := *n.Fallback // the request may be tried again
+		fallback.Channel = spelling.Word(string(fallback.Channel), known)
+		n.Fallback = &fallback
+	}
+	return n
+}
+
+// checkChannels accepts any channel if allowed is empty.
+func checkChannels(n *notifyq.Notification, allowed []notifyq.Channel) error {
+	switch {
+	case len(allowed) == 0:
+		return nil
+	case !slices.Contains(allowed, n.Channel):
+		return invalid("Channel", fmt.Sprint("must be one of ", allowed))
+	case n.Fallback != nil && !slices.Contains(allowed, n.Fallback.Channel):
+		return invalid("Fallback.Channel", fmt.Sprint("must be one of ", allowed))
+	}
+	return nil
+}
