@@ -20,7 +20,8 @@ type coverage struct {
 
 // situations are the cases that the fixed seeds must reach. Those without a test are reported by a step or an invariant.
 var situations = map[string]func(*job) bool{
-	"a job moves": func(j *job) bool { return j.called(func(c *call) bool { return c.person() != j.person() }) },
+	"a cancellation overtakes a request": func(j *job) bool { return j.has("overtaken") },
+	"a job moves":                        func(j *job) bool { return j.called(func(c *call) bool { return c.person() != j.person() }) },
 	"a refused recipient starts a fallback": func(j *job) bool {
 		return j.Reason == notifyq.ReasonNotAllowed && j.fallback != nil && len(j.fallback.calls) > 0
 	},

@@ -165,6 +165,7 @@ func generate(seed uint64) script {
 	g.addOutbox()
 	g.addAccounts()
 	g.addUserRetraction()
+	g.addOvertaken()
 	return g.script
 }
 

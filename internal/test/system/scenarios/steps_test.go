@@ -132,6 +132,9 @@ func notification(s step) notifyq.Notification {
 }
 
 func (r *runner) send(ctx context.Context, s step) (err error) {
+	if s.has("overtaken") {
+		return r.sendOvertaken(ctx, s)
+	}
 	req := &request{action: action{s, r.mark()}, key: s.text("key"), idempotencyKey: s.text("key")}
 	if req.backlog, err = r.backlogOf(ctx, s, req.begin); err != nil {
 		return err
