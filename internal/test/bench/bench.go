@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -198,12 +199,12 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 	return runWithServers(ctx, t)
 }
 
-// runWithServers runs a task with the proxy and the SMTP sink that it needs. They run in this process, so they are not part of
-// the task's CPU time or profile.
+// runWithServers runs a task with the proxy, broker and SMTP sink that it needs. They run in this process, so they are not part
+// of the task's CPU time or profile.
 func runWithServers(ctx context.Context, t task) (figures, error) {
 	out := figures{}
-	if t.Far {
-		proxy, dsn, err := startProxy(ctx, t.DSN, farDelay, &roundTrips{})
+	if t.Far || t.DatabaseDelay > 0 {
+		proxy, dsn, err := startProxy(ctx, t.DSN, cmp.Or(t.DatabaseDelay, farDelay), &roundTrips{})
 		if err != nil {
 			return nil, err
 		}
@@ -214,6 +215,15 @@ func runWithServers(ctx context.Context, t task) (figures, error) {
 		if err != nil {
 			return nil, err
 		}
+	}
+
+	if t.Broker {
+		b, err := startBroker(ctx, t.BrokerDelay)
+		if err != nil {
+			return nil, err
+		}
+		defer b.stop()
+		t.BrokerURL = b.url
 	}
 
 	sink := newMailSink(t)

@@ -65,6 +65,14 @@ type task struct {
 	SendRate float64       `json:",omitempty"` // each worker's RatePerSecond
 	CallTime time.Duration `json:",omitempty"` // how long the provider takes
 
+	// Settings of a relay. Its jobs are events.
+	Broker        bool          `json:",omitempty"` // the task needs NATS
+	BrokerURL     string        `json:",omitempty"`
+	BrokerDelay   time.Duration `json:",omitempty"` // added to each round trip
+	DatabaseDelay time.Duration `json:",omitempty"` // the same, instead of Far
+	Topics        string        `json:",omitempty"`
+	Keys          int           `json:",omitempty"` // 0: the events are unordered
+
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
 	BatchSize   int `json:",omitempty"`
@@ -106,6 +114,7 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq batches":     measureBatches,
 		"notifyq call":        callNotifyq,
 		"notifyq rollback":    measureRollback,
+		"notifyq relay":       drainOutbox,
 		"notifyq replicas":    measureReplicas,
 		riverReplicas:         measureReplicas,
 		"river mailing":       withMailer(openRiverMailer, measureMailing),

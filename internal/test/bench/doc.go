@@ -31,6 +31,7 @@
 //   - Each caller's transaction inserts an order and enqueues a 1 KB payload. notifyq then has a concurrency of 100.
 //   - The plain backlog has 200,000 small jobs. notifyq uses a concurrency of 64 and a batch size of 8,000, and River is tuned. These
 //     are the fastest known settings for each. notifyq writes an event for each job, and River does not. Both keep finished jobs.
+//   - A relay has default settings, and its far broker or database is 5 ms away. NATS stores the events in files.
 //
 // # Replicas
 //

@@ -74,7 +74,7 @@ func names(all []measurement) []string {
 // measurements returns all measurements in the order in which they run.
 func measurements(o options) []measurement {
 	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), accountDrains(o), schedules(o), lives(o),
-		replicaCosts(o), smtpCampaigns(o), []measurement{realisticDrain(o), lists(o), inboxes(o)})
+		replicaCosts(o), smtpCampaigns(o), []measurement{realisticDrain(o), relayDrains(o), lists(o), inboxes(o)})
 }
 
 // drainer returns a constructor for contenders that drain the given number of jobs.

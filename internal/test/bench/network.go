@@ -15,7 +15,7 @@ import (
 
 const farDelay = time.Millisecond
 
-// startProxy adds a delay to each round trip to a database, and counts them. It returns the DSN that leads through the proxy.
+// startProxy adds a delay to each round trip to a server, and counts them. It returns the URL that leads through the proxy.
 func startProxy(ctx context.Context, dsn string, delay time.Duration, counter *roundTrips) (net.Listener, string, error) {
 	u, err := url.Parse(dsn)
 	if err != nil {

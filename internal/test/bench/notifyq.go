@@ -154,8 +154,8 @@ func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.Worker
 	return notifyq.NewWorker(q.pool, cfg)
 }
 
-// running starts a worker. The returned function stops it and returns Run's error.
-func running(ctx context.Context, w *notifyq.Worker) (stop func() error) {
+// running starts a worker or a relay. The returned function stops it and returns Run's error.
+func running(ctx context.Context, w interface{ Run(context.Context) error }) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() { done <- w.Run(ctx) }()
