@@ -44,6 +44,7 @@
 //	condition                                                    outcome
 //	the event breaks a limit, or AWS refuses its content         permanent
 //	no connection, no valid credentials, or throttling           unavailable: the relay pauses
+//	one of several queues or topics is only throttled for 3 s    rejected, so that the others go on
 //	the event is a request of package forward                    not sent
 //	the queue or topic, a permission or the KMS key is missing   rejected
 //	a redirect, or another refusal                               rejected

@@ -15,7 +15,10 @@ import (
 	"github.com/notifyq/notifyq/internal/cloud/awsauth"
 )
 
-const credentialsRemedy = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile or role"
+const (
+	credentialsRemedy = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile or role"
+	throttlingProblem = "AWS throttles the requests; raise the quota, or turn on high throughput for FIFO"
+)
 
 // refusal is an answer with any status but 200. It has none of AWS's text, which can quote the message or name the caller.
 type refusal struct {
@@ -59,6 +62,7 @@ const (
 	causeOther cause = iota
 	causeCredentials
 	causeThrottling
+	causeStall // throttling that lasts, and must not pause other queues or topics
 	causeMissing
 	causeDenied
 	causeEncryption
@@ -128,7 +132,9 @@ func (s *service) explain(target string, err error) error {
 	case causeCredentials:
 		return notifyq.Unavailable(because(refused.credentialsProblem()))
 	case causeThrottling:
-		return notifyq.Unavailable(because("AWS throttles the requests; raise the quota, or turn on high throughput for FIFO"))
+		return notifyq.Unavailable(because(throttlingProblem))
+	case causeStall:
+		return notifyq.Rejected(because(throttlingProblem))
 	case causeMissing:
 		return notifyq.Rejected(because("it does not exist; create it, or check the URL's region, account and name"))
 	case causeDenied:

@@ -30,6 +30,10 @@ const (
 	pingTimeout       = 20 * time.Second // exceeds the time for credentials and a connection, whose errors are more specific
 	outageLogInterval = time.Minute
 	maxWarnedTopics   = 1000
+
+	// maxStall is how long a queue or topic that accepts nothing may pause the relay. One that is only at its quota accepts some
+	// events every second.
+	maxStall = 3 * time.Second
 )
 
 var (
@@ -50,6 +54,7 @@ type Publisher struct {
 	mu             sync.Mutex
 	warnedTopics   map[string]bool
 	outageLoggedAt time.Time
+	throttledSince map[string]time.Time // the queues or topics whose last request was throttled
 
 	destination
 }
@@ -68,12 +73,13 @@ func New(cfg Config) (*Publisher, error) {
 	}
 
 	p := &Publisher{
-		settings:     s,
-		addresses:    map[string]string{},
-		ownTransport: httpclient.NewTransport(httpclient.ConnectTimeout, maxIdleConnections, nil),
-		log:          guard.Logger(cmp.Or(cfg.Logger, slog.Default())),
-		warnedTopics: map[string]bool{},
-		destination:  s.destination(),
+		settings:       s,
+		addresses:      map[string]string{},
+		ownTransport:   httpclient.NewTransport(httpclient.ConnectTimeout, maxIdleConnections, nil),
+		log:            guard.Logger(cmp.Or(cfg.Logger, slog.Default())),
+		warnedTopics:   map[string]bool{},
+		throttledSince: map[string]time.Time{},
+		destination:    s.destination(),
 	}
 	for _, name := range s.routes {
 		p.addresses[name] = s.service.address(s.region, s.account, name)
@@ -197,11 +203,37 @@ func (p *Publisher) outcome(ctx context.Context, target string, err error) error
 		refused.cause = causeContent
 	}
 
+	if refused := refusalWith(err, causeThrottling); p.stallsOthers(target, refused != nil) {
+		refused.cause = causeStall
+	}
+
 	err = p.settings.service.explain(target, err)
 	if notifyq.IsUnavailable(err) && !errors.Is(ctx.Err(), context.Canceled) {
 		p.logOutage(ctx, err)
 	}
 	return err
+}
+
+// stallsOthers notes a request's result. It reports whether target has only been throttled for maxStall, while others may work.
+func (p *Publisher) stallsOthers(target string, throttled bool) bool {
+	if len(p.addresses) == 1 {
+		return false
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if !throttled {
+		delete(p.throttledSince, target)
+		return false
+	}
+
+	since, known := p.throttledSince[target]
+	if !known {
+		p.throttledSince[target] = time.Now()
+		return false
+	}
+	return time.Since(since) >= maxStall
 }
 
 // logOutage is the only trace of the cause, because a relay stores no error for an unavailable publisher.

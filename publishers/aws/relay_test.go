@@ -1,7 +1,9 @@
 package aws
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -149,6 +151,36 @@ func TestSystemParkedEventHasItsReasonAndCanBeRedriven(t *testing.T) {
 	stored := server.Messages()
 	require.Len(t, stored, 2)
 	require.Equal(t, string(events[0].Body), stored[0].Body)
+}
+
+// A paused relay tries one event a second, in the order in which they fell due.
+func TestSystemThrottledQueueDoesNotStallAnother(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	server := awstest.Start(t, "events", "orders")
+	server.Use(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		body, _ := io.ReadAll(r.Body)
+		if bytes.Contains(body, []byte(`/orders"`)) {
+			awstest.Refuse(w, r, http.StatusBadRequest, "RequestThrottled")
+			return
+		}
+
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		next.ServeHTTP(w, r)
+	})
+	p, _ := connect(t, server.URL("sqs", "events", "topic=order.*:orders"))
+
+	o := newOutbox(t)
+	o.write(newEvents(300)...)
+	other := newEvent()
+	other.Topic = "cart.filled"
+	o.write(other)
+
+	o.relay(notifyq.RelayConfig{Publisher: p, Concurrency: 10, Retry: shortBackoff})
+	o.await(1, `published_at is not null`)
+
+	server.Use(nil)
+	o.await(301, `published_at is not null`)
 }
 
 // With 20 ms for each request, 2,000 events a second need 40 requests at once.
