@@ -21,7 +21,8 @@
 // and the request is not sent while the lookup fails.
 //
 // If its own topic is missing or forbidden, the request is mapped, and the relay reports notifyq.ProblemRequestsMisrouted. The same
-// happens if Config.Topic has a special rule for requests, or a wrapper changes their topic.
+// happens if Config.Topic has a special rule for requests, or a wrapper changes their topic. But once the relay has used a request's
+// own topic, a missing permission fails the request, which is retried.
 //
 // # Records
 //

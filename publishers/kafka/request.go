@@ -92,7 +92,7 @@ type requestAttempt struct {
 
 func (a *requestAttempt) Wait(ctx context.Context) error {
 	err := a.own.Wait(ctx)
-	if !errors.Is(err, errForbidden) {
+	if !errors.Is(err, errForbidden) || a.request.AwaitsPermission() {
 		return err
 	}
 

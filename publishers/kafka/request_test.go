@@ -109,6 +109,41 @@ func TestRequestIsMappedIfOnlyTheWriteShowsThatItsTopicIsForbidden(t *testing.T)
 	requireStored(t, cluster.Records("events"), e)
 }
 
+// A new login may connect before it has its permissions.
+func TestRequestWaitsIfItsTopicBecomesForbidden(t *testing.T) {
+	t.Parallel()
+	for name, key := range map[string]kmsg.Key{"at the lookup": kmsg.Metadata, "at the write": kmsg.Produce} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := kafkatest.Start(t, kfake.SeedTopics(1, "events", requestTopic))
+			monitor := routing.NewMonitor(slog.New(slog.DiscardHandler))
+			forwardWithNewLogin := func() error {
+				e := newEvent(requestTopic)
+				request := monitor.Begin(e.ID, e.AttemptedAt, e.Topic)
+				defer request.End()
+
+				if err := publish(t, connect(t, cluster.URL()+"?topic=events"), e); err != nil {
+					return err
+				}
+				request.Acknowledged()
+				return nil
+			}
+			require.NoError(t, forwardWithNewLogin())
+
+			fault := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{key}, Topic: requestTopic, Err: kerr.TopicAuthorizationFailed, Count: -1})
+			err := forwardWithNewLogin()
+			require.ErrorIs(t, err, errForbidden)
+			require.False(t, notifyq.IsPermanent(err))
+
+			fault.Remove()
+			require.NoError(t, forwardWithNewLogin())
+			require.Len(t, cluster.Records(requestTopic), 2)
+			require.Empty(t, cluster.Records("events"))
+			require.Empty(t, monitor.Settings())
+		})
+	}
+}
+
 func TestRequestWaitsWhileItsLookupFails(t *testing.T) {
 	t.Parallel()
 	cluster := kafkatest.Start(t, kfake.SeedTopics(1, "events", requestTopic))

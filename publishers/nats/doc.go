@@ -42,7 +42,8 @@
 // to it. The stream must not have a wider wildcard than notifyq.forward.>.
 //
 // Otherwise, the request follows the rules above, and the relay reports notifyq.ProblemRequestsMisrouted. The same happens if Subject
-// has a special rule for requests, or a wrapper changes their topic. While a lookup fails, the request is not sent.
+// has a special rule for requests, or a wrapper changes their topic. Once the relay has used a request's own subject, a missing
+// permission fails the request, which is retried. While a lookup fails, a request that has two possible routes is not sent.
 //
 // Allow the user to publish to $JS.API.STREAM.NAMES. Without that, a stream that has been down since the publisher started counts as
 // missing. A lookup also publishes an empty message that no stream stores, but that a plain subscriber sees.

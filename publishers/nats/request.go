@@ -51,12 +51,12 @@ func (p *Publisher) routeOf(ctx context.Context, e notifyq.Event) (route, error)
 		return configured, nil
 	}
 
-	finder := p.ownSubjects
 	if configured == own {
-		finder = p.wildcards
+		p.wildcards.Watch(ctx, request)
+		return own, nil
 	}
 
-	usable, err := finder.Choose(ctx, request)
+	usable, err := p.ownSubjects.Choose(ctx, request)
 	if err != nil {
 		return route{}, p.lookupError(err)
 	}

@@ -112,8 +112,9 @@ func TestRoutesOfAMixedRelaysRequest(t *testing.T) {
 
 			e, warning := mixedRequest(t)
 			require.NoError(t, publish(t, p, e))
-			require.Equal(t, c.want, warning())
+			require.Eventually(t, func() bool { return warning() == c.want }, patience, time.Millisecond)
 			if c.want == routing.None {
+				require.Never(t, func() bool { return warning() != routing.None }, silence, time.Millisecond)
 				require.Equal(t, 1, b.count(requestStream))
 				b.requireStored()
 				return
@@ -216,4 +217,26 @@ func TestRefusedLookupIsNoServerError(t *testing.T) {
 	e, _ := mixedRequest(t)
 	require.NoError(t, publish(t, p, e))
 	require.Never(t, func() bool { return failures.Load() > 0 }, silence, time.Millisecond)
+}
+
+func TestSilentAPIDoesNotHoldARequestThatHasOnlyOneRoute(t *testing.T) {
+	t.Parallel()
+	b, p := startShop(t, []string{"notifyq.>"}, func(c *Config) {
+		c.Stream = ""
+		c.SubjectPrefix = ""
+	})
+	b.createRequestStream()
+	p.wildcards = routing.NewFinder(func(context.Context, string, bool) (routing.Cause, error) {
+		<-t.Context().Done()
+		return routing.None, context.DeadlineExceeded
+	})
+
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+
+	e, _ := mixedRequest(t)
+	pending, err := p.Start(ctx, e)
+	require.NoError(t, err)
+	require.NoError(t, pending.Wait(ctx))
+	require.Equal(t, 1, b.count(requestStream))
 }

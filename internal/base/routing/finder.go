@@ -41,7 +41,7 @@ func NewFinder(lookUp LookUp) *Finder {
 	return &Finder{lookUp: lookUp, answers: map[string]*answer{}}
 }
 
-// Choose reports whether the request can use its own topic, and reports it as misrouted if not. After an error, do not send it.
+// Choose reports whether the request must use its own topic, and reports it as misrouted if not. After an error, do not send it.
 func (f *Finder) Choose(ctx context.Context, r *Request) (usable bool, err error) {
 	find := func(ctx context.Context) (Cause, error) { return f.find(ctx, r.Topic) }
 	cause, err := find(ctx)
@@ -49,10 +49,27 @@ func (f *Finder) Choose(ctx context.Context, r *Request) (usable bool, err error
 		return false, err
 	}
 
-	if cause != None {
-		r.misroute(cause, find)
+	if cause == None || cause == Forbidden && r.AwaitsPermission() {
+		return true, nil
 	}
-	return cause == None, nil
+
+	r.misroute(cause, find)
+	return false, nil
+}
+
+// Watch is like Choose, for a request that has only one route. The answer can only be a warning, so the request does not wait for it.
+func (f *Finder) Watch(ctx context.Context, r *Request) {
+	r.watched.Store(true)
+	if _, running := r.monitor.watching.LoadOrStore(r.Topic, true); running {
+		return
+	}
+
+	go func() {
+		defer r.monitor.watching.Delete(r.Topic)
+		if usable, _ := f.Choose(context.WithoutCancel(ctx), r); usable { // the next request repeats a failed lookup
+			r.monitor.clear(r.Topic)
+		}
+	}()
 }
 
 func (f *Finder) find(ctx context.Context, topic string) (Cause, error) {

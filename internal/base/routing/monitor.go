@@ -23,6 +23,10 @@ type Monitor struct {
 	log     *slog.Logger
 	changed chan struct{}
 
+	// These are sets of topics, of which each database that receives requests has a few.
+	routed   sync.Map // the broker has acknowledged a request on its own route
+	watching sync.Map // a lookup of Finder.Watch is running
+
 	mu       sync.Mutex
 	warnings map[string]warning // by topic
 }

@@ -69,6 +69,7 @@ type Request struct {
 	id        attemptID
 	monitor   *Monitor
 	misrouted atomic.Bool
+	watched   atomic.Bool // its route is checked in the background
 }
 
 // Begin announces an attempt. Call End afterwards.
@@ -98,9 +99,19 @@ func (r *Request) misroute(cause Cause, recheck func(context.Context) (Cause, er
 
 // Acknowledged reports that the broker has the request.
 func (r *Request) Acknowledged() {
-	if !r.misrouted.Load() {
-		r.monitor.clear(r.Topic)
+	if r.misrouted.Load() || r.watched.Load() {
+		return
 	}
+
+	r.monitor.routed.Store(r.Topic, true)
+	r.monitor.clear(r.Topic)
+}
+
+// AwaitsPermission reports whether the request must fail instead of being misrouted if its own topic is forbidden. That is so once
+// the relay has used the topic: its consumer reads there, and a new login or a changed permission must not lose requests.
+func (r *Request) AwaitsPermission() bool {
+	_, routed := r.monitor.routed.Load(r.Topic)
+	return routed
 }
 
 // ordinaryPrefix is as much like topics.ForwardPrefix as an unrelated prefix can be.

@@ -161,6 +161,34 @@ func TestWarningLastsUntilItsCauseIsGone(t *testing.T) {
 	})
 }
 
+func TestWatchWarnsWithoutDelayingTheRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := broker{cause: Wildcard}
+		f := NewFinder(b.lookUp)
+		m := newMonitor()
+		publish := func() {
+			start := time.Now()
+			r := begin(t, m, topic)
+			f.Watch(t.Context(), r)
+			r.Acknowledged()
+			require.Zero(t, time.Since(start))
+			time.Sleep(time.Second)
+		}
+
+		publish()
+		b.change(None, errors.New("down"))
+		require.Len(t, m.Settings(), 1)
+
+		publish()
+		b.change(None, nil)
+		require.Len(t, m.Settings(), 1, "an acknowledgement proves nothing")
+
+		publish()
+		require.Empty(t, m.Settings())
+	})
+}
+
 func TestWarningsAreLimited(t *testing.T) {
 	t.Parallel()
 	m := newMonitor()
