@@ -8,14 +8,19 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/nats-io/nats-server/v2/server"
 	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/examples/shards/consumer"
+	"github.com/notifyq/notifyq/forward"
 	"github.com/notifyq/notifyq/internal/test/awstest"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/kafkatest"
@@ -29,6 +34,7 @@ const natsPassword = "canary-password"
 type natsServer struct {
 	t       *testing.T
 	address string
+	js      jetstream.JetStream
 	stream  jetstream.Stream
 }
 
@@ -59,9 +65,9 @@ func startNATS(t *testing.T) *natsServer {
 	require.NoError(t, err)
 	t.Cleanup(conn.Close)
 
-	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(patience))
+	n.js, err = jetstream.New(conn, jetstream.WithDefaultTimeout(patience))
 	require.NoError(t, err)
-	n.stream, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"shop.order.*", "shop.notification.*"}})
+	n.stream, err = n.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"shop.order.*", "shop.notification.*"}})
 	require.NoError(t, err)
 	return n
 }
@@ -187,6 +193,81 @@ func TestSystemBrokerTakesJobEventsIfItsTopicsAskForThem(t *testing.T) {
 	s.as(shop).schedule("ann")
 	s.awaitPublished(1)
 	require.Equal(t, map[string]uint64{"shop.notification.sent": 1}, broker.subjects())
+}
+
+const requestTopic = "notifyq.forward.north.normal"
+
+// forward writes a request for the database north.
+func (s *system) forward() {
+	s.t.Helper()
+	client, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema}))
+	require.NoError(s.t, err)
+
+	request, err := forward.Event("north", notifyq.Notification{
+		IdempotencyKey: uuid.NewString(),
+		Recipient:      "canary@example.test",
+		Channel:        notifyq.ChannelEmail,
+		Payload:        []byte(`{"text":"Hello"}`),
+	})
+	require.NoError(s.t, err)
+
+	require.NoError(s.t, pgx.BeginFunc(s.t.Context(), s.db.Pool, func(tx pgx.Tx) error {
+		_, err := client.PublishTx(s.t.Context(), tx, request)
+		return err
+	}))
+}
+
+func (s *system) awaitEmptyOutbox() {
+	s.t.Helper()
+	until(s.t, "the outbox is drained", func() bool { return s.events("published_at is null") == 0 })
+}
+
+// The stream SHOP does not cover the prefixed request, which therefore waits.
+func TestSystemMixedWorkerForwardsThroughNATSOnceTheConsumerIsSetUp(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	s := withoutAPI(t, dbtest.New(t))
+	worker := s.worker(broker.setting(), "OUTBOX_BROKER_TOPICS=*,@forward")
+	worker.awaitLine("broker.checked")
+
+	s.forward()
+	require.Contains(t, worker.awaitLine("relay.requests_misrouted"), `"cause":"missing"`)
+	require.Regexp(t, requestTopic+".*create a stream", worker.awaitLine("broker.publish_failed"))
+
+	require.NoError(t, consumer.SetUpNATS(t.Context(), broker.js, "north", 1))
+	worker.awaitLine("relay.routing_recovered")
+	s.publish("order.paid", 1)
+	s.awaitEmptyOutbox()
+
+	name, _ := consumer.Streams("north")
+	requests, err := broker.js.Stream(t.Context(), name)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, requests.CachedInfo().State.Msgs)
+	require.Equal(t, map[string]uint64{"shop.order.paid": 1}, broker.subjects())
+	require.NotContains(t, worker.log(), "canary")
+}
+
+func TestSystemMixedWorkerForwardsThroughKafkaOnceTheConsumerIsSetUp(t *testing.T) {
+	begin(t)
+	cluster := kafkatest.Start(t, kfake.SeedTopics(1, "events"))
+	s := withoutAPI(t, dbtest.New(t))
+	worker := s.worker("OUTBOX_BROKER_URL="+cluster.URL()+"?topic=events", "OUTBOX_BROKER_TOPICS=@application,@forward")
+	worker.awaitLine("broker.checked")
+
+	s.forward()
+	s.awaitEmptyOutbox()
+	require.Contains(t, worker.awaitLine("relay.requests_misrouted"), `"cause":"missing"`)
+	require.Len(t, cluster.Records("events"), 1)
+
+	require.NoError(t, consumer.SetUpKafka(t.Context(), []kgo.Opt{kgo.SeedBrokers(cluster.Addrs()...)}, "north", 1, 1))
+	worker.awaitLine("relay.routing_recovered")
+	s.forward()
+	s.publish("order.paid", 1)
+	s.awaitEmptyOutbox()
+
+	require.Len(t, cluster.Records(requestTopic), 1)
+	require.Len(t, cluster.Records("events"), 2)
+	require.NotContains(t, worker.log(), "canary")
 }
 
 func TestSystemWorkerWithoutAProviderOnlyRelays(t *testing.T) {
