@@ -10,12 +10,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -196,6 +199,41 @@ func TestOnlyCancellingAWholeGroupCatchesItsRequests(t *testing.T) {
 			require.False(t, d.catches(0))
 		})
 	}
+}
+
+func TestFilterCoversRequestsBeforeItFreesTheBacklog(t *testing.T) {
+	t.Parallel()
+	d := newDestination(t)
+	d.exec(`create function @check() returns trigger language plpgsql as $$
+		begin assert exists (select from @groups where cancelled_at is not null); return new; end $$`)
+	d.exec(`create trigger noted before insert on @notification_outcomes for each row execute function @check()`)
+
+	for _, limit := range []int{0, 10} {
+		d.exec(`delete from @groups`)
+		d.store(aged(0, offer(fmt.Sprint(limit))))
+
+		filter := notifyq.ListParams{Tenant: "acme", Group: "sale", Limit: limit}
+		done, err := d.client.CancelMany(t.Context(), notifyq.CancelParams{Filter: filter})
+		require.NoError(t, err)
+		require.Equal(t, 1, done.Count)
+	}
+}
+
+func TestFilterForAGroupNoticesAWrongTenant(t *testing.T) {
+	t.Parallel()
+	d := newDestination(t)
+	d.store(aged(0, offer("a")))
+
+	ctx, warnings := d.client.WithWarnings(t.Context())
+	_, err := d.client.CancelMany(ctx, notifyq.CancelParams{Filter: notifyq.ListParams{Tenant: "acmee", Group: "sale"}})
+	require.NoError(t, err)
+	require.Contains(t, warnings(), `No job has the tenant "acmee"`)
+
+	require.NoError(t, d.client.Limits().Set(t.Context(), "bolt", notifyq.TenantLimits{Backlog: 1}, operator))
+	d.exec(`update @tenant_limits set moved_at = now() where tenant = 'bolt'`)
+	_, err = d.client.CancelMany(ctx, notifyq.CancelParams{Filter: notifyq.ListParams{Tenant: "bolt", Group: "sale"}})
+	require.ErrorIs(t, err, notifyq.ErrTenantMoved)
+	require.Zero(t, d.count("@groups where tenant = 'bolt'"))
 }
 
 func TestCancellationCoversRequestsWrittenOverFiveSecondsBefore(t *testing.T) {
@@ -444,6 +482,42 @@ func TestFullDigestTakesTheRequestsThatWereWrittenFirst(t *testing.T) {
 	require.NotEqual(t, d.job("acme", "1000").DigestID, d.job("acme", "0").DigestID)
 }
 
+// storeReversed stores two items, of which the second was written first. It returns their IDs in the order of arrival.
+func (d *destination) storeReversed() []uuid.UUID {
+	d.t.Helper()
+	d.store(aged(time.Minute, comment("newer")))
+	d.store(aged(time.Hour, comment("older")))
+	return []uuid.UUID{d.job("acme", "newer").ID, d.job("acme", "older").ID}
+}
+
+func TestRestoredDigestListsRequestsInTheOrderOfWriting(t *testing.T) {
+	t.Parallel()
+	d := newDestination(t)
+	ids := d.storeReversed()
+
+	const address = "ann@example.test"
+	bucket := store.DigestBucket{Tenant: "acme", Channel: "EMAIL", Recipient: address, RecipientKey: address}
+	require.NoError(t, pgx.BeginFunc(t.Context(), d.db.Pool, func(tx pgx.Tx) error {
+		return digest.Restore(t.Context(), core.InterfaceOf(d.client).Store(), tx, uuid.Must(uuid.NewV7()), bucket, ids, false)
+	}))
+	require.Equal(t, []string{"older", "newer"}, d.digest())
+}
+
+func TestDigestIsNotBuiltWithAnItemThatASweepHasYetToCancel(t *testing.T) {
+	t.Parallel()
+	d := newDestination(t)
+	ids := d.storeReversed()
+	d.exec(fmt.Sprintf(`update @groups set cancel_through = '%s' where tenant = 'acme'`, ids[0]))
+
+	built := &store.NewDigest{Items: []uuid.UUID{ids[1], ids[0]}}
+	built.Job.Tenant = "acme"
+	built.Job.Group = "sale"
+	require.NoError(t, pgx.BeginFunc(t.Context(), d.db.Pool, func(tx pgx.Tx) error {
+		return core.InterfaceOf(d.client).Store().InsertDigests(t.Context(), tx, []*store.NewDigest{built})
+	}))
+	require.Zero(t, built.ID)
+}
+
 func TestItemFromAClockThatIsAheadIsAccepted(t *testing.T) {
 	t.Parallel()
 	d := newDestination(t)
@@ -515,4 +589,32 @@ func TestRequestThatWasStoredWithItsOwnSpellingCanBeRepeated(t *testing.T) {
 
 	n.Channel = notifyq.ChannelEmail
 	require.ErrorIs(t, d.receive(aged(0, n))[0], notifyq.ErrKeyReused, "the stored job would never be sent")
+}
+
+func TestOwnChannelKeepsItsNameWhileItsWorkerRestarts(t *testing.T) {
+	t.Parallel()
+	d := newDestination(t)
+	n := offer("before")
+	n.Channel = "email"
+	_, err := d.client.Schedule(t.Context(), n)
+	require.NoError(t, err)
+
+	cfg := notifyq.WorkerConfig{
+		Schema:    d.db.Schema,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{n.Channel: {Provider: &notifyqtest.Provider{}}},
+	}
+	worker, err := notifyq.NewWorker(d.db.Pool, dbtest.WithMargins(cfg))
+	require.NoError(t, err)
+
+	ctx, stop := context.WithCancel(t.Context())
+	stopped := make(chan error, 1)
+	go func() { stopped <- worker.Run(ctx) }()
+	d.await(func() bool { return d.job("acme", "before").Status == notifyq.StatusSent })
+	stop()
+	require.NoError(t, <-stopped)
+	require.Zero(t, d.count("@workers"))
+
+	n.IdempotencyKey = "during"
+	d.store(aged(0, n))
+	require.Equal(t, n.Channel, d.job("acme", "during").Channel)
 }

@@ -13,10 +13,20 @@ import (
 
 var builtInChannels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
 
-// channelList is a result of knownChannels.
+// channelList is a cached result of knownChannels or sentChannels.
 type channelList struct {
 	names  []notifyq.Channel
 	readAt time.Time
+}
+
+func (l *channelList) isFresh() bool { return l != nil && time.Since(l.readAt) < workersCacheTime }
+
+func appendChannels(channels []notifyq.Channel, names []string) []notifyq.Channel {
+	channels = slices.Clip(channels) // other calls may share the array
+	for _, name := range names {
+		channels = append(channels, notifyq.Channel(name))
+	}
+	return channels
 }
 
 // knownChannels returns the channels that the names in a batch may stand for. It reads the database only if a name is not spelled
@@ -27,7 +37,7 @@ func (r *Receiver) knownChannels(ctx context.Context, batch []received) ([]notif
 	}
 
 	known := builtInChannels
-	if last := r.lastChannels.Load(); last != nil && time.Since(last.readAt) < workersCacheTime {
+	if last := r.lastChannels.Load(); last.isFresh() {
 		known = last.names
 	}
 	hasOther := func(item received) bool { return checkChannels(&item.Notification, known) != nil }
@@ -40,21 +50,36 @@ func (r *Receiver) knownChannels(ctx context.Context, batch []received) ([]notif
 		return nil, err
 	}
 
-	found := slices.Clone(builtInChannels)
-	for _, name := range names {
-		found = append(found, notifyq.Channel(name))
+	sent, err := r.sentChannels(ctx)
+	if err != nil {
+		return nil, err
 	}
+
+	found := appendChannels(slices.Concat(builtInChannels, sent), names)
 	r.lastChannels.Store(&channelList{names: found, readAt: time.Now()})
 	return found, nil
+}
+
+// sentChannels keeps an application's own channel "email" from becoming EMAIL while its workers restart.
+func (r *Receiver) sentChannels(ctx context.Context) ([]notifyq.Channel, error) {
+	if last := r.lastSent.Load(); last.isFresh() {
+		return last.names, nil
+	}
+
+	names, err := r.core.Store().SentChannels(ctx, r.core.Pool())
+	if err != nil {
+		return nil, r.core.DatabaseError("read channels", err)
+	}
+
+	sent := appendChannels(nil, names)
+	r.lastSent.Store(&channelList{names: sent, readAt: time.Now()})
+	return sent, nil
 }
 
 // matchChannels returns n with the known spellings of its channels, by the rule of the SQL function resolve_recipient. The channels
 // of the job that has its key count as known, so that a repeated request keeps its fingerprint.
 func matchChannels(n notifyq.Notification, known []notifyq.Channel, state *store.ForwardedState) notifyq.Notification {
-	known = slices.Clip(known)
-	for _, name := range state.Channels {
-		known = append(known, notifyq.Channel(name))
-	}
+	known = appendChannels(known, state.Channels)
 
 	n.Channel = spelling.Word(string(n.Channel), known)
 	if n.Fallback != nil {

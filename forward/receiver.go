@@ -28,7 +28,8 @@ type Config struct {
 	// Channels lists the channels that requests may name. By default, any is stored, and its jobs wait for a worker.
 	//
 	// A name's case is ignored if it then matches exactly one of them. By default, that applies to EMAIL, SMS, PUSH, and the
-	// channels of the client and the registered workers.
+	// channels that the client or a registered worker has, or that recently sent a job. If you have a channel such as "email",
+	// list it here or in ClientConfig.Channels, so that it never becomes EMAIL.
 	Channels []notifyq.Channel
 }
 
@@ -40,6 +41,7 @@ type Receiver struct {
 	retention retention
 
 	lastChannels atomic.Pointer[channelList]
+	lastSent     atomic.Pointer[channelList]
 }
 
 // NewReceiver returns a receiver that schedules through client, with its defaults and validators. A client from ForTenant

@@ -262,6 +262,17 @@ func (s *Store) KeepCancellations(ctx context.Context, pool *pgxpool.Pool, maxAg
 	})
 }
 
+// The limit covers hours of a busy database.
+var sentChannelsSQL = register(`
+select distinct m.channel from (select m.channel, m.outcome from @outcome_minutes m order by m.minute desc limit $1) m
+ where m.outcome = {sent}`)
+
+// SentChannels returns the channels on which workers last sent jobs. It still has a channel whose workers have stopped.
+func (s *Store) SentChannels(ctx context.Context, pool *pgxpool.Pool) ([]string, error) {
+	const rows = 10_000
+	return s.readNames(ctx, pool, sentChannelsSQL, rows)
+}
+
 // Repetition is a forwarded request that was written after the job with its key had finished.
 type Repetition struct {
 	JobID     uuid.UUID

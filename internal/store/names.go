@@ -19,7 +19,7 @@ const (
 	HasSuppressions
 	HasPolicies
 	HasEndpoints
-	hasGroups
+	HasGroups
 	hasContents
 	hasRedrives
 	hasOther // keys, senders, usage or a purge

@@ -330,6 +330,7 @@ func (p *planTables) healthPlans() map[string]planned {
 		}},
 		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
 		"served channels":     {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},
+		"sent channels":       {sql: p.store.sql(sentChannelsSQL), args: []any{10}, reads: []string{"outcome_minutes_pkey"}},
 		"unblocked": {
 			sql: p.store.sql(unblockedSQL), args: []any{uuids(p.ids()), time.Unix(0, 0), 10}, reads: append(partition, "notifications_pkey"), walks: true,
 		},

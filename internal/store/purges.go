@@ -564,7 +564,7 @@ update @tenant_purges set finished_at = $2 where tenant = $1`)
 
 // finishPurge removes the pause. It does nothing if rows have been added since their step, so that the purge starts again.
 func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor string) error {
-	const deleted = HasJobs | HasPolicies | HasEndpoints | hasGroups | hasContents | hasRedrives | hasUsers
+	const deleted = HasJobs | HasPolicies | HasEndpoints | HasGroups | hasContents | hasRedrives | hasUsers
 
 	data, err := s.TenantData(ctx, tx, tenant)
 	if err != nil {

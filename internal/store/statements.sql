@@ -5602,10 +5602,7 @@ select (select e.id from "notifyq".outbox_events e
            when 4 then 'notification.dead_lettered' else e.topic end) collate "C" between $2::text and $2::text and e.channel is not null
          order by (case e.status when 2 then 'notification.sent' when 3 then 'notification.failed'
            when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit 1) is not null
-    or (select d.id from "notifyq".outbox_discards d
-         where d.batch = -1 and d.topic = $2::text
-           and (d.id = $1::uuid or d.counted_at > statement_timestamp() - interval '10 minutes')
-         order by d.id desc limit 1) is not null;
+    or exists (select from "notifyq".outbox_discards d where d.id = $1::uuid and d.batch = -1);
 
 -- name: store.jobByKeySQL
 select
@@ -6140,7 +6137,7 @@ update "notifyq".workers w set gone_at = statement_timestamp()
 
 -- name: store.markParkedOnlySQL
 insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::uuid, -1, $2::text, '{}'::uuid[])
-    on conflict (id, batch) do update set counted_at = excluded.counted_at;
+    on conflict (id, batch) do nothing;
 
 -- name: store.markSecretSQL
 insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
@@ -9753,6 +9750,10 @@ with shared_clock as materialized (select statement_timestamp() as now), gone as
     select * from used_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select array_agg(id) from gone;
+
+-- name: store.sentChannelsSQL
+select distinct m.channel from (select m.channel, m.outcome from "notifyq".outcome_minutes m order by m.minute desc limit $1) m
+ where m.outcome = 2;
 
 -- name: store.sentSQL
 with gone as (
