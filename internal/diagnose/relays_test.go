@@ -74,3 +74,17 @@ func TestUnknownProcessMayTakeAnyTopic(t *testing.T) {
 	s.dueTopics = map[topics.Topic]time.Time{topics.Sent: now}
 	require.Empty(t, s.report().Problems)
 }
+
+func TestAdviceForFailingRequestsIsNotToDiscardThem(t *testing.T) {
+	t.Parallel()
+	s := healthyQueue()
+	s.retriedTopics = []store.FailedTopic{
+		{Name: topics.ForwardPrefix + "north.normal", Events: 2, Repeated: 2},
+		{Name: "order.paid", Events: 1, Repeated: 1},
+	}
+
+	problems := s.failingTopicProblems()
+	require.Len(t, problems, 2)
+	require.Contains(t, problems[0].Advice.Do, "Do not discard")
+	require.Contains(t, problems[1].Advice.Do, "or discard them")
+}

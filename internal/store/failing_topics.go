@@ -190,6 +190,10 @@ func (s *Store) isParkedOnly(ctx context.Context, pool *pgxpool.Pool, discard Di
 
 // NarrowDiscard sets discard.ParkedOnly if that applies now, and keeps it for every repetition. Call it before each batch.
 func (s *Store) NarrowDiscard(ctx context.Context, pool *pgxpool.Pool, discard *Discard) error {
+	if discard.ParkedOnly {
+		return nil
+	}
+
 	parkedOnly, err := s.isParkedOnly(ctx, pool, *discard)
 	if err != nil {
 		return err

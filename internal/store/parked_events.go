@@ -99,7 +99,7 @@ func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
 	return event, nil
 }
 
-// Request identifies a request in the outbox.
+// ForwardedRequest identifies a request in the outbox.
 type ForwardedRequest struct {
 	requesthead.Head
 	Tenant string

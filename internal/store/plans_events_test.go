@@ -266,10 +266,7 @@ func TestSystemPlansOfAFailingTopic(t *testing.T) {
 		"find":         plan(findDiscardSQL, []any{pgUUID(first), "small"}, 0, discards),
 		"batch":        plan(discardBatchSQL, []any{pgUUID(first), 0}, 0, discards),
 		"prune":        plan(pruneDiscardsSQL, nil, 0, discards),
-		"parked only": {
-			sql: p.store.sql(isParkedOnlySQL), args: []any{pgUUID(first), "small"},
-			reads: []string{failed, discards}, most: 1000, pages: 1200, // it may read every recent count
-		},
+		"parked only":  plan(isParkedOnlySQL, []any{pgUUID(first), "small"}, 0, failed, discards),
 	}
 
 	p.check(t, "stale", plans)
