@@ -385,9 +385,6 @@ func (c *Client) StoreContent(ctx context.Context, text string) (id string, err 
 	return perform(ctx, c, ownTx, action[string]{
 		name: "store content",
 		run: func(q store.Querier) (string, error) {
-			if err := c.store.CheckNotMoved(ctx, q, c.tenantName()); err != nil {
-				return "", err
-			}
 			return c.store.StoreContent(ctx, q, c.tenantName(), text)
 		},
 	})

@@ -213,6 +213,9 @@ func TestSystemEveryChangeOfAMovedTenantIsRefused(t *testing.T) {
 		assert.ErrorIs(t, err, notifyq.ErrTenantMoved, "%s with a field", call)
 	}
 
+	_, err = a.pool.Exec(ctx, "select "+a.db.Schema+".store_content('logo', 'bolt')")
+	assert.ErrorContains(t, err, "NQ004")
+
 	for _, table := range []string{"groups", "redrives", "contents", "api_keys", "category_policies", "tenant_endpoints"} {
 		assert.Zero(t, a.count(table), table)
 	}

@@ -32,6 +32,8 @@ func (s *Store) StoreContent(ctx context.Context, q Querier, tenant, text string
 		return "", &CapError{Cap: CapContentBytes}
 	case tenantPurgingCode:
 		return "", ErrTenantPurging
+	case tenantMovedCode:
+		return "", ErrTenantMoved
 	}
 	return hash, err
 }

@@ -135,6 +135,7 @@ const (
 	// The schema's own functions raise these codes.
 	capReachedCode    = "NQ002"
 	tenantPurgingCode = "NQ003"
+	tenantMovedCode   = "NQ004"
 )
 
 // IsPooled reports whether a prepared statement was missing or already existed, which indicates a pooler.

@@ -31,7 +31,9 @@ begin
     elsif octet_length(t) > 64 or t ~ '[[:cntrl:]]' then
         raise invalid_parameter_value using message = 'tenant: must be at most 64 bytes, without control characters';
     elsif t <> '' then
-        if exists (select from {{.Schema}}.tenant_purges p where p.tenant = t and p.finished_at is null) then
+        if exists (select from {{.Schema}}.tenant_limits l where l.tenant = t and l.moved_at is not null) then
+            raise sqlstate 'NQ004' using message = 'tenant: has moved to another database';
+        elsif exists (select from {{.Schema}}.tenant_purges p where p.tenant = t and p.finished_at is null) then
             raise sqlstate 'NQ003' using message = 'tenant: is being purged';
         end if;
     end if;
