@@ -23,6 +23,7 @@ type erasePage struct {
 	Scope  string
 	Result *notifyq.Erased // nil until the recipient is known
 	Done   bool
+	Moved  bool // the tenant is in another database, but late reports may have left the address here
 
 	// Users are the users who have the address. The erasure does not delete them.
 	Users  []userRow
@@ -148,15 +149,21 @@ func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, pa
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)
 		return nil
 	}
-	if err != nil {
+
+	page.Moved = errors.Is(err, notifyq.ErrTenantMoved)
+	if err != nil && !page.Moved {
 		return err
 	}
 
-	if page.Done && erased.InFlight > 0 {
+	status := http.StatusOK
+	if page.Done && page.Moved {
+		status = http.StatusConflict
+	}
+	if page.Done && (page.Moved || erased.InFlight > 0) {
 		title = "The erasure is incomplete"
 	}
 
 	page.Result = &erased
-	req.render(http.StatusOK, "erase", title, page)
+	req.render(status, "erase", title, page)
 	return nil
 }

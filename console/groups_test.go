@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"html"
 	"net/http"
+	"net/url"
 	"regexp"
 	"testing"
 	"time"
@@ -42,6 +43,29 @@ func TestChangesOfAMovedTenantAreRefused(t *testing.T) {
 		require.Equal(t, http.StatusConflict, status, action)
 		require.Contains(t, page, "The tenant has moved", action)
 	}
+}
+
+func TestLeftoversOfAMovedTenantCanBeErased(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	require.NoError(t, b.db.Divide(t.Context(), "..", "tenant = 'bolt'"))
+
+	late := notifyq.Report{Provider: "ses", Kind: notifyq.ReportComplained, Channel: "EMAIL", Address: "ann@example.com"}
+	_, err := b.client.ForTenant("bolt").RecordReports(t.Context(), []notifyq.Report{late})
+	require.NoError(t, err)
+
+	status, page := b.post("erase", url.Values{"Recipient": {late.Address}, "Tenant": {"bolt"}})
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, page, "The tenant has moved")
+
+	status, page = b.post("erase", hiddenFields(page, "confirmed", "yes"))
+	require.Equal(t, http.StatusConflict, status)
+	require.Contains(t, page, "The erasure is incomplete")
+
+	tables, err := b.db.TablesWith(t.Context(), late.Address)
+	require.NoError(t, err)
+	require.Empty(t, tables)
 }
 
 func TestGroupPagePausesResumesAndCancels(t *testing.T) {

@@ -325,7 +325,10 @@ func (s *session) erase(ctx context.Context, req api.Erase, reason *string, yes 
 	// Count the jobs first, so that the prompt can say how many there are.
 	if !req.DryRun && !yes {
 		dryRun := api.Erase{Recipient: req.Recipient, User: req.User, Tenant: req.Tenant, DryRun: true}
-		if _, err := s.post(ctx, "/recipients/erase", dryRun, &result); err != nil {
+		_, err := s.post(ctx, "/recipients/erase", dryRun, &result)
+		if isTenantMoved(err) {
+			s.warn("The tenant has moved. This erases only what remains here, such as late delivery reports.")
+		} else if err != nil {
 			return explainMissingRoute(err)
 		}
 	}
@@ -341,6 +344,9 @@ func (s *session) erase(ctx context.Context, req api.Erase, reason *string, yes 
 	}
 
 	raw, err := s.post(ctx, "/recipients/erase", req, &result)
+	if isTenantMoved(err) && !req.DryRun {
+		return &exitError{code: exitForbidden, text: "the tenant has moved, so only what remained here is erased. Repeat the erasure in the new database"}
+	}
 	if err != nil {
 		return explainMissingRoute(err)
 	}

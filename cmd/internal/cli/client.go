@@ -338,6 +338,11 @@ func isTemporary(err error) bool {
 	return errors.As(err, &apiErr) && apiErr.temporary()
 }
 
+func isTenantMoved(err error) bool {
+	var apiErr *apiError
+	return errors.As(err, &apiErr) && apiErr.code == "tenant_moved"
+}
+
 func hasStatus(err error, statuses ...int) bool {
 	var apiErr *apiError
 	return errors.As(err, &apiErr) && slices.Contains(statuses, apiErr.status)

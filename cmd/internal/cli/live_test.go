@@ -310,6 +310,37 @@ func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
 	require.Equal(t, "3 events discarded.\n", events(discard+" -yes").out)
 }
 
+func TestChangesOfAMovedTenantFail(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t)
+	require.NoError(t, l.db.Divide(t.Context(), "../../..", "tenant = 'bolt'"))
+
+	for _, command := range []string{
+		"cancel -tenant bolt -yes",
+		"redrive -tenant bolt -yes",
+		"group pause may -tenant bolt",
+		"group cancel may -tenant bolt -yes",
+		"erase ann@example.com -tenant bolt -dry-run",
+	} {
+		got := l.run(t, strings.Fields(command+" -reason r")...)
+		assert.NotEqual(t, exitDone, got.code, command)
+		assert.Contains(t, got.err, "has moved", command)
+	}
+
+	late := notifyq.Report{Provider: "ses", Kind: notifyq.ReportComplained, Channel: "EMAIL", Address: "ann@example.com"}
+	_, err := l.client.ForTenant("bolt").RecordReports(t.Context(), []notifyq.Report{late})
+	require.NoError(t, err)
+
+	got := l.interactive(t, "y\n", "erase", late.Address, "-tenant", "bolt", "-reason", "r")
+	require.NotEqual(t, exitDone, got.code)
+	require.Contains(t, got.err, "Repeat the erasure in the new database")
+
+	tables, err := l.db.TablesWith(t.Context(), late.Address)
+	require.NoError(t, err)
+	require.Empty(t, tables)
+}
+
 func TestShowAndHistoryIncludeProviderDetails(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()
