@@ -66,8 +66,6 @@ func (m *guideMove) run(text string, changes ...string) (output string, err erro
 		"divide.sql", script,
 		"notifyq_moved", m.stopped,
 		"schema=notifyq ", "schema="+m.to.db.Schema+" ",
-		"notifyq.tenant_limits", m.to.db.Schema+".tenant_limits",
-		"notifyq.moved_users", m.to.db.Schema+".moved_users",
 		"notifyq.outbox_events", m.from.db.Schema+".outbox_events",
 		"schema notifyq cascade", "schema "+m.from.db.Schema+" cascade",
 		"rename to notifyq", "rename to "+m.from.db.Schema,
@@ -122,13 +120,14 @@ func TestSystemWrongConditionsLeaveTheOldDatabaseWhole(t *testing.T) {
 		require.Equal(t, []string{"", "acme", "bolt", "dune"}, m.from.tenantsWithJobs(), c.name)
 	}
 
-	// As in a second move, the copy has the mark of an earlier one.
-	_, err := m.from.pool.Exec(t.Context(), "comment on table "+m.from.db.Schema+".moved_users is 'divided as table 1 of server 1'")
-	require.NoError(t, err)
-
 	m.stopWritesAndCopy()
-	output, _ := m.divide("tenant = 'acme'", goneFromOld)
-	require.Contains(t, output, `both copies would keep {""}`)
+	output, err := m.run("divide.sql", "save=lost.sql", "save=missing/lost.sql")
+	require.Error(t, err, output)
+	require.Len(t, m.to.tenantsWithJobs(), 4, "the file could not be written")
+
+	output, err = m.run("divide.sql", "compare=lost.sql", "compare=missing.sql")
+	require.Error(t, err, output)
+	require.Contains(t, output, "missing.sql")
 
 	m.to.copyFrom(m.stopped)
 	output, err = m.divide(goneFromNew, goneFromOld)
@@ -156,9 +155,11 @@ func TestSystemCopyCannotKeepATenantThatItHasLost(t *testing.T) {
 	_, err = m.from.queue.ForTenant("bolt").Schedule(t.Context(), offer())
 	require.NoError(t, err)
 
+	// The commands of earlier releases name no file.
 	m.stopWritesAndCopy()
-	output, err := m.divide(goneFromNew, goneFromOld)
+	output, err := m.run("divide.sql", "-v save=lost.sql", "", "-v compare=lost.sql", "")
 	require.NoError(t, err, output)
+	require.Equal(t, []string{"", "acme"}, m.from.tenantsWithJobs())
 	require.Equal(t, []string{"bolt", "dune"}, m.to.tenantsWithJobs())
 }
 

@@ -6,17 +6,22 @@
 -- Run it as the schema's owner, with all processes stopped. The new database refuses a second run.
 -- A tenant that has no row in any table is recorded only if the condition names it. The audit log stays in both copies.
 --
--- The script reads two optional settings of its session:
+-- Two optional variables name a file:
 --
---   notifyq.lost               The array of tenants that the new copy has lost. Set it in the old database, which then refuses
---                              a condition that would leave a tenant in both copies or in neither.
---   notifyq.allow_reordering   If it is on, tenants can move with unpublished ordered events, which later events may overtake.
+--   save      In the new database, the script writes the tenants that this copy has lost to the file.
+--   compare   In the old database, it reads that file, and refuses a condition that would leave a tenant in both copies or in neither.
+--
+-- If the session's setting notifyq.allow_reordering is on, tenants can move with unpublished ordered events, which later events
+-- may overtake.
 --
 -- To let a tenant return, delete its row of tenant_limits. That restores no data, so import its users and suppressions before
 -- it sends.
 \set ON_ERROR_STOP on
 begin;
 set local search_path = :schema;
+\if :{?compare}
+\i :compare
+\endif
 create temp table gone on commit drop as select id from notifications where :gone;
 analyze gone;
 
@@ -108,10 +113,6 @@ declare
     mark constant text := format('divided as table %s of server %s', marked, (pg_control_system()).system_identifier);
 begin
     if not (table this_copy) then
-        -- The guide takes any comment to mean that this copy has lost the empty tenant, so a copied one must go.
-        if obj_description(marked, 'pg_class') <> mark then
-            comment on table moved_users is null;
-        end if;
         return;
     end if;
     if obj_description(marked, 'pg_class') = mark then
@@ -126,7 +127,7 @@ end $$;
 -- Every tenant must remain in exactly one copy.
 do $$
 declare
-    lost constant text[] := nullif(current_setting('notifyq.lost', true), '');
+    lost constant text[] := nullif(current_setting('notifyq.lost', true), ''); -- set by the file to compare
     advice constant text := 'This database is unchanged. Correct its condition, or restore the new copy from the dump and divide it again.';
     wrong text[];
 begin
@@ -211,4 +212,10 @@ delete from quota_reservations where tenant <> chr(10) and (:gone);
 delete from notification_queue t using gone where t.id = gone.id;
 delete from notification_outcomes t using gone where t.id = gone.id;
 delete from notifications t using gone where t.id = gone.id;
+
+-- This precedes the commit, so that nothing is deleted if the file cannot be written.
+\if :{?save}
+select format('set local notifyq.lost = %L;', array(select tenant from tenants where is_gone or has_moved))
+\g (format=unaligned tuples_only=on expanded=off) :save
+\endif
 commit;
