@@ -145,7 +145,8 @@ func (f *inFlight) room(now time.Time, limit int) (room claimRoom, again time.Ti
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	free := f.freeSlots() - f.spare
+	// Events that only wait for their record cannot hang, so their slots count as spare ones.
+	free := min(f.freeSlots(), f.freeSlots()-f.spare+len(f.events)-f.active)
 	bytes := maxBodyBytes - maxBodyBytes/f.size*f.spare - f.bytes
 	spare := f.slow && (free <= 0 || bytes <= 0)
 	if spare {

@@ -45,6 +45,35 @@ func TestLongOutageEndsWithinASecond(t *testing.T) {
 	require.Equal(t, 4, logged)
 }
 
+func TestEventsThatAwaitTheirRecordCountAsSpare(t *testing.T) {
+	t.Parallel()
+	flight := newInFlight(320, nil)
+	flight.spare = spareSlots(&Config{Concurrency: 320})
+	room := func() int {
+		flight.requestClaim()
+		room, _ := flight.room(time.Now(), 320)
+		return room.events
+	}
+
+	events := make([]*Event, room())
+	for i := range events {
+		events[i] = &Event{}
+	}
+	flight.add(events, true)
+	require.Len(t, events, 300)
+	require.Zero(t, room())
+
+	for _, e := range events[:5] {
+		flight.markOutcomeKnown(e)
+	}
+	require.Equal(t, 5, room(), "at most 300 events may be sending")
+
+	for _, e := range events[5:100] {
+		flight.markOutcomeKnown(e)
+	}
+	require.Equal(t, 20, room(), "at most 320 events may be claimed")
+}
+
 func TestLargeEventsThatHangLeaveSpareBytes(t *testing.T) {
 	t.Parallel()
 	flight := newInFlight(500, nil)
