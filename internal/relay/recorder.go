@@ -48,10 +48,23 @@ func newRecorder(r *Relay) *recorder {
 		Unstorable: rec.dropUnstorable,
 		Failed:     rec.writeFailed,
 		Responded:  rec.noteResponse,
+		MayWait:    rec.mayWait,
+		MaxWait:    maxRecordWait,
 		Random:     r.cfg.Random,
 	})
 
 	return rec
+}
+
+const maxRecordWait = 2 * time.Millisecond
+
+// mayWait lets the outcomes of a backlog share a write. A claim's acknowledgements arrive close together, and the first would
+// otherwise get a transaction to itself while the others wait for it.
+func (rec *recorder) mayWait(queued []outcome) bool {
+	if !queued[0].event.backlog || len(queued) >= rec.relay.cfg.Concurrency/4 {
+		return false
+	}
+	return rec.relay.inFlight.activeCount() > 1 // the last queued event may still count as active
 }
 
 // stripErrorText removes the publisher's text from an outcome that the database refuses. It reports whether there was any.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -59,24 +60,36 @@ func (p *Publisher) buildMessage(event notifyq.Event, to route) (*natsgo.Msg, er
 		return nil, fmt.Errorf("the headers %s", rule)
 	}
 
-	header := natsgo.Header{
-		jetstream.MsgIDHeader: {event.ID.String()},
-		HeaderTopic:           {event.Topic},
+	return &natsgo.Msg{Subject: subject, Header: headerOf(&event, to), Data: event.Body}, nil
+}
+
+func headerOf(event *notifyq.Event, to route) natsgo.Header {
+	const ownHeaders = 6
+
+	// The values share one allocation.
+	header := make(natsgo.Header, ownHeaders+len(event.Headers))
+	values := make([]string, 0, ownHeaders+len(event.Headers))
+	set := func(name, value string) {
+		values = append(values, value)
+		header[name] = slices.Clip(values[len(values)-1:])
 	}
 
+	set(jetstream.MsgIDHeader, event.ID.String())
+	set(HeaderTopic, event.Topic)
+
 	for name, value := range event.Headers {
-		header[name] = []string{value}
+		set(name, value)
 	}
 	for name, value := range eventheader.Optional(event.Tenant, event.CreatedAt) {
-		header[name] = []string{quoteIfNeeded(value)}
+		set(name, quoteIfNeeded(value))
 	}
 	if event.Key != "" {
-		header[HeaderKey] = []string{event.Key}
+		set(HeaderKey, event.Key)
 	}
 	if to.stream != "" {
-		header[jetstream.ExpectedStreamHeader] = []string{to.stream}
+		set(jetstream.ExpectedStreamHeader, to.stream)
 	}
-	return &natsgo.Msg{Subject: subject, Header: header, Data: event.Body}, nil
+	return header
 }
 
 // quoteIfNeeded returns a JSON string for a value that clients would trim, or that could be mistaken for such a string.

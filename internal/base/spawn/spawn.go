@@ -4,8 +4,8 @@ package spawn
 
 import "time"
 
-// reuseFor is how long a goroutine accepts further work.
-const reuseFor = 200 * time.Millisecond
+// reuseFor is how long a goroutine accepts further work. Each of a busy relay's 500 gets only about 20 events a second.
+const reuseFor = 2 * time.Second
 
 // Pool holds the goroutines that wait for work.
 type Pool struct {
