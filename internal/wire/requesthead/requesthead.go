@@ -47,7 +47,10 @@ func Read(start []byte) Head {
 // readObject calls readValue for each member of the object at d, until it returns false.
 func readObject(d *json.Decoder, readValue func(name string) bool) {
 	opening, err := d.Token()
-	if err != nil || opening != json.Delim('{') {
+	if err != nil {
+		return
+	}
+	if opening != json.Delim('{') {
 		return
 	}
 
