@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
@@ -115,7 +116,7 @@ type ClientConfig struct {
 	// it on every client, and run a relay.
 	RestoreEvents bool
 
-	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
+	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs, rotate their secrets and send them events.
 	TenantWebhooks *TenantWebhooks
 
 	clientStages
@@ -180,8 +181,9 @@ type Client struct {
 	senderCache *sender.Cache
 	senders     map[string][]string // stored lists by tenant; set only by withSenders
 
-	packer      *content.Packer
-	webhookKeys *keyring.Ring // nil without TenantWebhooks
+	packer        *content.Packer
+	webhookKeys   *keyring.Ring // nil without TenantWebhooks
+	webhookTopics topics.Offer
 
 	registrations *atomic.Int32 // running calls of Register
 
@@ -273,6 +275,9 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		users:             new(core.SharedUsers),
 	}
 	c.store.RestoreEvents = cfg.RestoreEvents
+	if cfg.TenantWebhooks != nil {
+		c.webhookTopics = slices.Clone(cfg.TenantWebhooks.Topics)
+	}
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hasPoolHook}
 
 	c.jobWakers = c.newWakers(store.KindJobs)

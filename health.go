@@ -426,6 +426,7 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
+		all = append(all, c.WebhookEndpoints().topicsSetting())
 	}
 
 	c.registrations.Add(1)

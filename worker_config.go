@@ -62,7 +62,7 @@ type ProviderConfig struct {
 	Name string
 }
 
-// WorkerConfig configures a [Worker]. It needs Providers, a Publisher or MaintenanceOnly.
+// WorkerConfig configures a [Worker]. It needs Providers, a Publisher, TenantWebhooks or MaintenanceOnly.
 type WorkerConfig struct {
 	// Providers maps each channel to its provider. Jobs of other channels are left to other workers.
 	Providers map[Channel]ProviderConfig
@@ -215,8 +215,8 @@ type WorkerConfig struct {
 
 	// Publisher, if set, runs a [Relay] inside the worker. It turns on RecordEvents, unless Relay.Topics excludes those events.
 	//
-	// Without Providers and MaintenanceOnly, the worker only publishes events, deletes old ones and purges tenants. It never
-	// recovers or expires a job, and [Client.Health] counts it as a relay.
+	// Without Providers, TenantWebhooks and MaintenanceOnly, the worker only publishes events, deletes old ones and purges
+	// tenants. It never recovers or expires a job, and [Client.Health] counts it as a relay.
 	Publisher Publisher
 
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
@@ -224,7 +224,7 @@ type WorkerConfig struct {
 	Relay RelayConfig
 
 	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. Every worker records
-	// those events, regardless of this field and RecordEvents.
+	// those events, regardless of this field and RecordEvents. Without Providers, it implies MaintenanceOnly.
 	TenantWebhooks *TenantWebhooks
 
 	// Retention is how long finished jobs and redrives are kept, at least 1 min. The default, 0, keeps them forever.
@@ -337,7 +337,9 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 
 // outboxOnly reports whether the worker runs only its relay. An engine would recover and expire other workers' jobs, and
 // might not record their events.
-func (cfg *WorkerConfig) outboxOnly() bool { return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly }
+func (cfg *WorkerConfig) outboxOnly() bool {
+	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly && cfg.TenantWebhooks == nil
+}
 
 // maxBatch is the largest BatchSize.
 const maxBatch = 10_000
@@ -542,8 +544,8 @@ func (cfg *WorkerConfig) validateProviders() error {
 	switch {
 	case cfg.MaintenanceOnly && len(cfg.Providers) > 0:
 		return invalid("Providers", "must be empty when MaintenanceOnly is set")
-	case cfg.outboxOnly():
-		return cfg.validateOutboxOnly()
+	case len(cfg.Providers) == 0 && !cfg.MaintenanceOnly:
+		return cfg.validateWithoutProviders()
 	}
 
 	for channel, provider := range cfg.Providers {
@@ -564,17 +566,19 @@ func (cfg *WorkerConfig) validateProviders() error {
 	return nil
 }
 
-// validateOutboxOnly refuses work that the relay would not do, and the signs of a forgotten provider.
-func (cfg *WorkerConfig) validateOutboxOnly() error {
+// validateWithoutProviders refuses the signs of a forgotten provider, and work that a relay alone would not do.
+func (cfg *WorkerConfig) validateWithoutProviders() error {
 	const rule = "must name at least one channel"
 
 	switch {
-	case cfg.Publisher == nil:
-		return invalid("Providers", rule+", unless Publisher or MaintenanceOnly is set")
+	case cfg.Publisher == nil && cfg.TenantWebhooks == nil:
+		return invalid("Providers", rule+", unless Publisher, TenantWebhooks or MaintenanceOnly is set")
 	case cfg.hasPrepareHook() || cfg.hasResolveHook() || len(cfg.RateLimits) > 0:
 		return invalid("Providers", rule+" to use Prepare, Resolve or RateLimits")
-	case cfg.Retention != 0 || cfg.AuditRetention != 0 || cfg.RequestEvents || cfg.TenantWebhooks != nil || len(cfg.Settings) > 0:
-		return invalid("Providers", rule+" to use Retention, AuditRetention, RequestEvents, TenantWebhooks or Settings, unless MaintenanceOnly is set")
+	case cfg.TenantWebhooks != nil:
+		return nil
+	case cfg.Retention != 0 || cfg.AuditRetention != 0 || cfg.RequestEvents || len(cfg.Settings) > 0:
+		return invalid("Providers", rule+" to use Retention, AuditRetention, RequestEvents or Settings, unless MaintenanceOnly is set")
 	}
 	return nil
 }

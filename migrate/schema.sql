@@ -980,6 +980,7 @@ CREATE INDEX webhook_deliveries_address ON webhook_deliveries (address_hash) WHE
 CREATE INDEX webhook_deliveries_deferred ON webhook_deliveries (deferred_for, failure_count, created_at DESC) WHERE deferred_for IS NOT NULL AND num_nonnulls(claim_token, published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_due ON webhook_deliveries (next_attempt_at, id) WHERE published_at IS NULL AND parked_at IS NULL;
 CREATE INDEX webhook_deliveries_ended ON webhook_deliveries (COALESCE(published_at, parked_at)) WHERE COALESCE(published_at, parked_at) IS NOT NULL;
+CREATE INDEX webhook_deliveries_endpoint_due ON webhook_deliveries (endpoint_id, next_attempt_at, id) WHERE COALESCE(published_at, parked_at) IS NULL;
 CREATE INDEX webhook_deliveries_log ON webhook_deliveries (endpoint_id, num_nonnulls(published_at, parked_at, parked_at), created_at, event_id);
 CREATE INDEX webhook_deliveries_recipient ON webhook_deliveries (recipient_key) WHERE recipient_key IS NOT NULL;
 CREATE INDEX webhook_deliveries_unreadable ON webhook_deliveries (endpoint_id, created_at) WHERE last_error = 'not_sent: no encryption key of the worker decrypts the signing secret'::text AND num_nonnulls(published_at, parked_at) = 0;

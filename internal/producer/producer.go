@@ -159,6 +159,19 @@ func (p *Producer) Publish(ctx context.Context, tx store.Querier, events []store
 	return ids, nil
 }
 
+// SendWebhook writes an event for a tenant's endpoints in the caller's transaction, and wakes the relays after its commit.
+func (p *Producer) SendWebhook(ctx context.Context, tx store.Querier, event store.NewWebhook) (store.SentWebhook, error) {
+	sent, err := p.cfg.Store.SendWebhook(ctx, tx, event)
+	if err != nil {
+		return store.SentWebhook{}, err
+	}
+
+	if sent.Deliveries > 0 {
+		p.eventCommits.watch(ctx, sent.Transaction)
+	}
+	return sent, nil
+}
+
 // commitTogether stores calls in one transaction. After a data error, lock timeout or statement timeout, it returns the
 // calls that must be retried separately.
 func (p *Producer) commitTogether(ctx context.Context, calls []*commitCall) (separate []*commitCall) {

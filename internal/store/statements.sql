@@ -9675,6 +9675,11 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     )
 select count(*) from due;
 
+-- name: store.sendWebhookSQL
+select s.event_id, s.deliveries, case when s.deliveries > 0 then pg_current_xact_id()::text::bigint else 0 end,
+       coalesce(s.error_code, ''), coalesce(s.error, '')
+  from "notifyq".try_send_webhook($1::text, $2::text, $3::text, $4::uuid) s;
+
 -- name: store.sendersSQL
 select s.tenant, s.senders from "notifyq".tenant_senders s where s.tenant = any($1::text[]);
 

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 69
+	Version = 70
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -135,6 +135,8 @@ func ServiceFunctions() []string {
 		"cap_room(text, text)",
 		"lock_notices(text[], boolean)",
 		"publish(text, text, text, jsonb, boolean, text, uuid, bytea)",
+		"try_send_webhook(text, text, text, uuid)",
+		"send_webhook(text, text, text, uuid)",
 	}
 }
 

@@ -1,0 +1,55 @@
+package store
+
+import (
+	"context"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// NewWebhook is an application's event for a tenant's endpoints.
+type NewWebhook struct {
+	ID     uuid.UUID // zero: generated
+	Tenant string
+	Topic  string
+	Data   string
+}
+
+// SentWebhook is the result of SendWebhook.
+type SentWebhook struct {
+	ID          uuid.UUID
+	Deliveries  int
+	Transaction int64  // see EndedTransactions; 0 without deliveries
+	Refusal     string // of invalid input, as in "data: must be a JSON object"
+}
+
+// A call that stores nothing assigns no transaction ID.
+var sendWebhookSQL = register(`
+select s.event_id, s.deliveries, case when s.deliveries > 0 then ` + transactionSQL + ` else 0 end,
+       coalesce(s.error_code, ''), coalesce(s.error, '')
+  from @try_send_webhook($1::text, $2::text, $3::text, $4::uuid) s`)
+
+// SendWebhook stores a delivery for each subscribed endpoint that does not have the event yet. It returns ErrTenantMoved or
+// ErrTenantPurging without aborting the transaction.
+func (s *Store) SendWebhook(ctx context.Context, q Querier, event NewWebhook) (SentWebhook, error) {
+	var sent SentWebhook
+	var id pgtype.UUID
+	var code string
+	args := []any{event.Tenant, event.Topic, event.Data, optionalUUID(event.ID)}
+	err := query(ctx, q, s.sql(sendWebhookSQL), args, func(rows pgx.Rows) error {
+		return scanOptional(rows, &id, &sent.Deliveries, &sent.Transaction, &code, &sent.Refusal)
+	})
+
+	switch {
+	case err != nil:
+		return SentWebhook{}, err
+	case code == tenantMovedCode:
+		return SentWebhook{}, ErrTenantMoved
+	case code == tenantPurgingCode:
+		return SentWebhook{}, ErrTenantPurging
+	}
+
+	sent.ID = id.Bytes
+	return sent, nil
+}

@@ -1,0 +1,142 @@
+package notifyq
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// MaxWebhookDataBytes limits [WebhookEvent.Data]. Each subscribed endpoint stores a copy.
+const MaxWebhookDataBytes = 256 << 10
+
+// WebhookEvent is an application's event for a tenant's endpoints. They receive it in this body:
+//
+//	{"eventId":"019b…","type":"invoice.paid","timestamp":"2026-01-02T03:04:05.678Z","data":{"invoice":17},"tenant":"acme"}
+type WebhookEvent struct {
+	// Topic must be listed in TenantWebhooks.Topics.
+	Topic string
+
+	// Data is a JSON object of at most 256 KiB, and arrives as it is written. Erasure does not reach it, so send IDs instead of
+	// personal data.
+	Data []byte
+
+	// ID is generated if it is uuid.Nil. An endpoint that has an event with this ID in its log gets no second one, even if the
+	// topic or the data differs.
+	ID uuid.UUID
+}
+
+// SendTx sends an event to the tenant's endpoints that subscribe to its topic. Each gets it at least once if tx commits, and
+// never if tx rolls back. The commit wakes the workers, as it does after [Client.ScheduleTx].
+//
+// SendTx returns the event's ID and the number of new deliveries. That number is 0 if no endpoint subscribes, and nothing is
+// stored then. An [*InvalidError], [ErrWebhooksNotConfigured], [ErrTenantMoved] and [ErrTenantPurging] leave tx usable.
+func (ws WebhookEndpoints) SendTx(ctx context.Context, tx pgx.Tx, e WebhookEvent) (id uuid.UUID, deliveries int, err error) {
+	return ws.send(ctx, pgxTx(tx), &e)
+}
+
+// SendSQLTx is like [WebhookEndpoints.SendTx] but takes a database/sql transaction.
+func (ws WebhookEndpoints) SendSQLTx(ctx context.Context, tx SQLTx, e WebhookEvent) (id uuid.UUID, deliveries int, err error) {
+	return ws.send(ctx, sqlTx(tx), &e)
+}
+
+func (ws WebhookEndpoints) send(ctx context.Context, tx callerTx, e *WebhookEvent) (uuid.UUID, int, error) {
+	c := ws.client
+	sent, err := perform(ctx, c, tx, action[store.SentWebhook]{
+		name:          "send webhook",
+		validationErr: ws.checkEvent(e),
+		run: func(q store.Querier) (store.SentWebhook, error) {
+			return c.producer.SendWebhook(ctx, q, store.NewWebhook{
+				ID:     e.ID,
+				Tenant: c.tenantName(),
+				Topic:  e.Topic,
+				Data:   string(e.Data),
+			})
+		},
+	})
+	if err != nil {
+		return uuid.Nil, 0, err
+	}
+
+	// Only the server knows how deeply its parser can nest.
+	if sent.Refusal != "" {
+		return uuid.Nil, 0, invalid("Data", strings.TrimPrefix(sent.Refusal, "data: "))
+	}
+	return sent.ID, sent.Deliveries, nil
+}
+
+func (ws WebhookEndpoints) checkEvent(e *WebhookEvent) error {
+	if err := ws.checkConfigured(); err != nil {
+		return err
+	}
+
+	switch {
+	case e.Topic == topics.Own || !slices.Contains(ws.client.webhookTopics, e.Topic):
+		return invalid("Topic", "must be one of the application's topics in TenantWebhooks.Topics")
+	case len(e.Data) > MaxWebhookDataBytes:
+		return invalid("Data", "must be at most 256 KiB")
+	case !utf8.Valid(e.Data):
+		return invalid("Data", "must be valid UTF-8")
+	case !isJSONObject(e.Data):
+		return invalid("Data", "must be a JSON object")
+	case e.ID.Version() == 8:
+		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
+	}
+	return nil
+}
+
+func isJSONObject(data []byte) bool {
+	return json.Valid(data) && bytes.TrimSpace(data)[0] == '{'
+}
+
+// topicsSetting must match among the processes that check endpoints' filters.
+func (ws WebhookEndpoints) topicsSetting() registration.Setting {
+	key := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
+	return registration.Unordered(key, ws.client.webhookTopics...)
+}
+
+// checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An
+// endpoint may keep the patterns of its current filter, which is nil for a new endpoint.
+func (ws WebhookEndpoints) checkFilter(filter, current []string) error {
+	offer := ws.client.webhookTopics
+	if len(filter) > maxEndpointTopics {
+		return invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
+	}
+
+	wasEmpty := current != nil && len(current) == 0
+	if len(filter) == 0 && !wasEmpty && !offer.HasOwn() {
+		return invalid("Events", "must list at least one topic, such as "+offer[0])
+	}
+
+	for i, pattern := range filter {
+		if slices.Contains(current, pattern) {
+			continue
+		}
+		if err := offer.CheckPattern(pattern); err != nil {
+			return invalid(fmt.Sprintf("Events[%d]", i), err.Error())
+		}
+	}
+	return nil
+}
+
+// warnOfFilter warns of a filter such as *, which seems to select the application's events.
+func (ws WebhookEndpoints) warnOfFilter(ctx context.Context, action string, filter []string) {
+	missed := ws.client.webhookTopics.Missed(filter)
+	if len(missed) == 0 {
+		return
+	}
+
+	const format = "The endpoint will not receive topics such as %s. Add their names, or a pattern with a longer prefix."
+	core.Warn(ctx, ws.client.log, action, fmt.Sprintf(format, missed[0]))
+}
