@@ -27,6 +27,7 @@ type claimer struct {
 	dueTimes      chan time.Time // times to add to dueAlarm
 
 	topics topicQueue
+	lanes  lanes
 
 	besideRequests    bool // see watchForRequests
 	requestsCheckedAt time.Time
@@ -58,6 +59,8 @@ type claimRoom struct {
 	bytes  int
 	probe  bool // claim the newest event, to test an endpoint whose circuit is open
 	spare  bool // only the spare slots are left
+
+	requested bool // by a wake-up or a poll, and not only by a backlog
 }
 
 type claimResult struct {
@@ -174,6 +177,10 @@ func (c *claimer) noteFailure(err error) {
 }
 
 func (c *claimer) claim(ctx context.Context, room claimRoom) (claimResult, error) {
+	if c.relay.cfg.Tenants {
+		return c.claimByEndpoint(ctx, room)
+	}
+
 	promotes := c.relay.cfg.Store.OrderInUse()
 	if promotes {
 		if err := c.promoteHeads(ctx); err != nil {
@@ -213,14 +220,10 @@ func (c *claimer) claimAnyTopic(ctx context.Context, room claimRoom) (claimResul
 	}
 
 	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) ([]store.ClaimedEvent, error) {
-		switch {
-		case cfg.Tenants:
-			return cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, from, room.events, room.bytes)
-		case room.probe:
+		if room.probe {
 			return cfg.Store.ClaimNewestEvent(ctx, cfg.Pool, claimant)
-		default:
-			return cfg.Store.ClaimEvents(ctx, cfg.Pool, claimant, from, room.events, room.bytes)
 		}
+		return cfg.Store.ClaimEvents(ctx, cfg.Pool, claimant, from, room.events, room.bytes)
 	})
 	c.fullScan.Record(started, fullScan, err)
 	c.claimTook = time.Since(started)

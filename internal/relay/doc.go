@@ -12,7 +12,7 @@
 //
 // # Endpoints
 //
-// An event's endpoint is known only after the claim. If the endpoint has no room, the event is released until a slot is
+// In the outbox, an event's endpoint is known only after the claim. If the endpoint has no room, the event is released until a slot is
 // expected. If that is more than 10 s away or the circuit is open, the event is deferred: its row names the endpoint, and
 // claims skip it until a relay resumes it. The oldest are resumed first. While the endpoint is busy, each resumed event
 // lets one new event compete, so neither kind starves. A relay with a single endpoint claims only probes while the
@@ -70,6 +70,7 @@
 // second relay publishes that table, so tenants share no capacity with the operator's events. That relay starts once the
 // first endpoint exists.
 //
-// Every claim reads its endpoints' URLs, secrets and states, so there is no cache to invalidate. An application's own
-// events are not sent to tenants, because their bodies may be internal to the operator.
+// It claims by endpoint, so that one tenant's backlog delays no other; see lanes.go. Every claim reads its endpoints' URLs,
+// secrets and states, so there is no cache to invalidate. The application's events in the outbox are not sent to tenants,
+// because their bodies may be internal to the operator.
 package relay

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -26,6 +28,10 @@ func (e Endpoint) key() store.EndpointKey {
 type endpoint struct {
 	info     Endpoint
 	capacity *capacity // shared by all of the relay's endpoints
+
+	// Only for a tenant's endpoint:
+	held  atomic.Int64        // claimed deliveries without an outcome
+	turns *semaphore.Weighted // see awaitTurn
 
 	mu          sync.Mutex
 	stored      store.Endpoint

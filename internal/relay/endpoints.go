@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -74,6 +76,7 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 
 func (p *endpoints) add(info Endpoint, state store.Endpoint) *endpoint {
 	ep := &endpoint{info: info, capacity: p.capacity, sendTime: usualSendTime}
+	ep.turns = semaphore.NewWeighted(int64(ep.maxConcurrency()))
 	p.update(ep, state)
 
 	p.mu.Lock()
@@ -338,11 +341,15 @@ func (p *endpoints) track(events []*Event, sent time.Time) {
 
 		info := p.relay.cfg.Endpoint(e)
 		state := e.Delivery.Endpoint.Health()
-		if ep := p.lookUp(info); ep == nil {
-			p.add(info, state)
+		ep := p.lookUp(info)
+		if ep == nil {
+			ep = p.add(info, state)
 		} else if ep.noteClaim(state, sent) {
 			p.update(ep, state)
 		}
+
+		e.heldBy = ep
+		ep.held.Add(1)
 	}
 }
 

@@ -26,6 +26,10 @@ type Event struct {
 	predecessors []uuid.UUID
 	successors   []store.ClaimedEvent
 
+	// The endpoint of a tenant's delivery, as of the claim; see awaitTurn.
+	heldBy  *endpoint
+	hasTurn atomic.Bool
+
 	concluded    atomic.Bool
 	slotReturned atomic.Bool
 	abandoned    atomic.Bool // the watchdog abandoned its send
@@ -177,8 +181,14 @@ func (f *inFlight) room(now time.Time, limit int) (room claimRoom, again time.Ti
 		}
 	}
 
+	room = claimRoom{
+		events:    min(free, limit),
+		bytes:     bytes,
+		spare:     spare,
+		requested: f.claimWanted,
+	}
 	f.claimWanted = false
-	return claimRoom{events: min(free, limit), bytes: bytes, spare: spare}, time.Time{}
+	return room, time.Time{}
 }
 
 func (f *inFlight) freeSlots() int { return f.size - len(f.events) - max(f.abandoned-f.size, 0) }

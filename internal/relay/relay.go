@@ -129,6 +129,9 @@ type Relay struct {
 	// outcomes.
 	background *semaphore.Weighted
 
+	// intakeCtx ends when the drain begins.
+	intakeCtx context.Context
+
 	// sendCtx is the parent context of publisher calls. It stays active until the drain ends.
 	sendCtx context.Context
 	senders *spawn.Pool
@@ -178,6 +181,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	lateCtx, cancelLate := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelLate()
 
+	r.intakeCtx = ctx
 	r.sendCtx = sends
 	r.senders = spawn.NewPool(ctx.Done())
 	r.databaseCtx = calls

@@ -46,6 +46,12 @@ func (r *Relay) send(event *Event) {
 
 // start acquires an endpoint slot and reports whether the event may be sent now. If not, it ends the claim.
 func (r *Relay) start(event *Event) bool {
+	if !r.awaitTurn(event) {
+		waited := min(event.ClaimedAt.Sub(event.Due.At), maxRetryAfter)
+		r.endUnsent(event, releaseOutcome(event, -waited, "endpoint busy")) // it keeps its place
+		return false
+	}
+
 	if why := r.inFlight.beginSend(event, time.Now(), r.cfg.Timeout, r.abandonGrace()); why != "" {
 		r.endUnsent(event, releaseOutcome(event, 0, why))
 		return false
@@ -240,6 +246,7 @@ func (r *Relay) countFailure(e *Event, ep *endpoint, result Result) outcome {
 
 // record gives an outcome to the recorder.
 func (r *Relay) record(o outcome) {
+	o.event.endTurn()
 	r.recorder.Add(o)
 	r.inFlight.markOutcomeKnown(o.event)
 }

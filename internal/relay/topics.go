@@ -145,9 +145,6 @@ func (q *topicQueue) advance(shares []store.DueTopic, events []*Event, outOfByte
 
 // claimsByTopic reports whether the next claim must choose its topics. Otherwise, one scan of all due events is cheaper.
 func (c *claimer) claimsByTopic(now time.Time) bool {
-	if c.relay.cfg.Tenants {
-		return false
-	}
 	return c.relay.failing.exist(now) || !c.relay.cfg.Topics.IsZero() || c.besideRequests || c.relay.inFlight.awaitsProbe()
 }
 
@@ -158,7 +155,7 @@ func (c *claimer) watchForRequests(ctx context.Context) error {
 		checkEvery = 10 * time.Second
 	)
 
-	if c.relay.cfg.Tenants || c.claimTook < slowClaim || time.Since(c.requestsCheckedAt) < checkEvery {
+	if c.claimTook < slowClaim || time.Since(c.requestsCheckedAt) < checkEvery {
 		return nil
 	}
 

@@ -3,13 +3,11 @@ package store
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -154,136 +152,6 @@ var deliveryStatements = func() map[statement]statement {
 // deliveries and endpoints. Call it before the store is used.
 func (s *Store) UseDeliveries() { s.variants = deliveryStatements }
 
-// See claimEventsTemplate.
-var claimDeliveriesSQL = register(`
-with due as materialized (
-    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
-      from @webhook_deliveries e
-     where e.published_at is null and e.parked_at is null
-       and (e.next_attempt_at, e.id) > ($1::timestamptz, $2::uuid) and e.next_attempt_at <= statement_timestamp()
-     order by e.next_attempt_at, e.id
-     limit $3
-       for update skip locked
-), fitting as materialized (
-    select s.id, s.next_attempt_at, statement_timestamp() as now
-      from (select d.id, d.next_attempt_at, sum(d.size) over (order by d.next_attempt_at, d.id) - d.size as before from due d) s
-     where s.before < $4
-)
-update @webhook_deliveries e
-   set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
-       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end
-  from fitting f
- where e.id = any(array[f.id])
-returning e.id, e.event_id, e.endpoint_id, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
-          coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
-          coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.user_id, ''), coalesce(e.reason, '')`)
-
-// ClaimedDelivery is the part of a ClaimedEvent that only a delivery to a tenant's endpoint has.
-type ClaimedDelivery struct {
-	EventID  uuid.UUID
-	Endpoint *TenantEndpoint // nil if it was deleted
-
-	endpointID string
-}
-
-// ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
-// URL or secret.
-func (s *Store) ClaimDeliveries(
-	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, low Cursor, limit, maxBytes int,
-) ([]ClaimedEvent, error) {
-	var events []ClaimedEvent
-	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		args := []any{cursorTime(low), pgUUID(low.ID), limit, maxBytes, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease)}
-		b.Queue(s.sql(claimDeliveriesSQL), args...).Query(collectInto(&events, scanDelivery))
-	})
-	if err != nil {
-		return nil, err
-	}
-	if len(events) == 0 {
-		return nil, nil
-	}
-
-	endpoints, err := s.endpointsOfDeliveries(ctx, pool, events)
-	if err != nil {
-		// The claim has already committed.
-		return nil, &partError{err}
-	}
-
-	for i := range events {
-		event := &events[i]
-		event.Delivery.Endpoint = endpoints[event.Delivery.endpointID]
-		if event.Delivery.Endpoint != nil {
-			event.Tenant = event.Delivery.Endpoint.Tenant
-		}
-		event.Body = event.appendTo(event.Body)
-	}
-	return events, nil
-}
-
-func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
-	event := ClaimedEvent{Delivery: new(ClaimedDelivery)}
-	var job pgtype.UUID
-	var status, attempts int16
-	err := row.Scan(
-		&event.ID,
-		&event.Delivery.EventID,
-		&event.Delivery.endpointID,
-		&job,
-		&status,
-		&attempts,
-		&event.Topic,
-		&event.Key,
-		&event.Body,
-		timeScanner{&event.CreatedAt},
-		&event.ClaimedAt,
-		&event.Failures,
-		timeScanner{&event.Due.At},
-		&event.Channel,
-		&event.IdempotencyKey,
-		&event.Group,
-		&event.Category,
-		&event.User,
-		&event.Reason,
-	)
-	if err != nil {
-		return ClaimedEvent{}, err
-	}
-
-	event.Due.ID = event.ID
-
-	// The delivery of a job's outcome stores no body.
-	if status != 0 {
-		event.Body = eventBody(event.Delivery.EventID, job.Bytes, status, attempts, event.CreatedAt)
-	}
-	return event, nil
-}
-
-func (s *Store) endpointsOfDeliveries(
-	ctx context.Context, pool *pgxpool.Pool, events []ClaimedEvent,
-) (map[string]*TenantEndpoint, error) {
-	ids := make([]string, len(events))
-	for i := range events {
-		ids[i] = events[i].Delivery.endpointID
-	}
-
-	slices.Sort(ids)
-	byID := make(map[string]*TenantEndpoint)
-	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		queueForEachRow(b, s.sql(tenantEndpointsByIDSQL), []any{slices.Compact(ids)}, func(row pgx.CollectableRow) error {
-			endpoint, err := scanTenantEndpoint(row)
-			if err != nil {
-				return err
-			}
-
-			byID[endpoint.ID] = &endpoint
-			return nil
-		})
-	})
-	return byID, err
-}
-
 // The states of a webhook delivery, as deliveryStateSQL computes them.
 const (
 	DeliveryPending int32 = iota
@@ -406,12 +274,6 @@ func (s *Store) PruneDeliveries(
 ) (deleted int, last time.Time, err error) {
 	return pruneFrom(ctx, pool, s.sql(pruneDeliveriesSQL), from, keep, limit)
 }
-
-var deliveryLagSQL = register(`
-select case when isfinite(d.due) then greatest(extract(epoch from statement_timestamp() - d.due) * 1000000, 0)::bigint else 0 end
-  from (select (select e.next_attempt_at from @webhook_deliveries e
-                 where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity'
-                 order by e.next_attempt_at, e.id limit 1) as due offset 0) d`)
 
 // SecretUnreadable is the last error of a delivery whose endpoint's secret a worker could not decrypt. It is stored, and is
 // part of the predicate of webhook_deliveries_unreadable, so it must not change.

@@ -1438,25 +1438,44 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
 
 -- name: store.claimDeliveriesSQL
 with due as materialized (
-    select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size
-      from "notifyq".webhook_deliveries e
-     where e.published_at is null and e.parked_at is null
-       and (e.next_attempt_at, e.id) > ($1::timestamptz, $2::uuid) and e.next_attempt_at <= statement_timestamp()
-     order by e.next_attempt_at, e.id
-     limit $3
-       for update skip locked
+    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place
+      from unnest($6::text[], $7::integer[], $8::timestamptz[], $9::uuid[], $10::integer[], $11::integer[], $12::timestamptz[], $13::boolean[], $14::boolean[]) as l(endpoint, most, from_at, from_id, held, newest, newer_than, probe, any_probe)
+     cross join lateral (
+         select d.*, row_number() over () as n from (
+             select e.*, true as is_newest
+               from (select e.id from (
+                         select e.id, e.failure_count, e.next_attempt_at from "notifyq".webhook_deliveries e
+                          where l.newest > 0 and e.endpoint_id = l.endpoint and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at <= statement_timestamp()
+                            and e.next_attempt_at >= case when l.probe then '-infinity'
+                                                          else greatest(l.newer_than, statement_timestamp() - interval '10 seconds') end
+                          order by e.next_attempt_at desc, e.id desc limit 100) e
+                      where e.failure_count = 0 or l.any_probe
+                      order by e.failure_count, e.next_attempt_at desc limit l.newest) c
+              cross join lateral (
+                  select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size from "notifyq".webhook_deliveries e
+                   where e.id = c.id and num_nonnulls(e.published_at, e.parked_at) + 0 = 0 and e.next_attempt_at <= statement_timestamp()
+                     for update skip locked) e
+             union all
+             select e.*, false from (
+                 select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size from "notifyq".webhook_deliveries e
+                  where not l.probe and e.endpoint_id = l.endpoint and coalesce(e.published_at, e.parked_at) is null
+                    and (e.next_attempt_at, e.id) > (l.from_at, l.from_id) and e.next_attempt_at <= statement_timestamp()
+                  order by e.next_attempt_at, e.id limit l.most
+                    for update skip locked) e
+             limit l.most) d) d
+     group by d.id, d.next_attempt_at, d.size
 ), fitting as materialized (
-    select s.id, s.next_attempt_at, statement_timestamp() as now
-      from (select d.id, d.next_attempt_at, sum(d.size) over (order by d.next_attempt_at, d.id) - d.size as before from due d) s
-     where s.before < $4
+    select s.id, s.next_attempt_at, s.is_newest, statement_timestamp() as now
+      from (select d.*, sum(d.size) over (order by d.place, d.id) - d.size as before from due d) s
+     where s.before < case s.place when 1 then $1::bigint else $2::bigint end
 )
 update "notifyq".webhook_deliveries e
-   set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
+   set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end
   from fitting f
  where e.id = any(array[f.id])
-returning e.id, e.event_id, e.endpoint_id, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
+returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
           coalesce(e.user_id, ''), coalesce(e.reason, '');
@@ -2610,10 +2629,28 @@ select s.part, found.recipient
  where s.rest = '';
 
 -- name: store.deliveryLagSQL
-select case when isfinite(d.due) then greatest(extract(epoch from statement_timestamp() - d.due) * 1000000, 0)::bigint else 0 end
-  from (select (select e.next_attempt_at from "notifyq".webhook_deliveries e
-                 where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity'
-                 order by e.next_attempt_at, e.id limit 1) as due offset 0) d;
+with recursive firsts (endpoint_id, due) as (
+    select ''::text collate "C", 'infinity'::timestamptz
+    union all
+    select e.endpoint_id, e.next_attempt_at
+      from firsts f
+     cross join lateral (
+         select e.endpoint_id, e.next_attempt_at from "notifyq".webhook_deliveries e
+          where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
+          order by e.endpoint_id, e.next_attempt_at limit 1) e
+)
+select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) * 1000000, 0), 0)::bigint
+  from firsts f
+ where (select e.next_attempt_at from "notifyq".webhook_deliveries e where e.published_at is null and e.parked_at is null
+         order by e.next_attempt_at, e.id limit 1) <= statement_timestamp()
+   and case when isfinite(f.due) and f.due <= statement_timestamp() then
+           (select w.failures >= 10 and w.disabled_at is null from "notifyq".tenant_endpoints w where w.id = f.endpoint_id) is not true
+           and not exists (
+               select from (select e.claim_token from "notifyq".webhook_deliveries e
+                             where e.endpoint_id = f.endpoint_id and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at > statement_timestamp()
+                             order by e.next_attempt_at, e.id limit 1000) e
+                where e.claim_token is not null)
+       end;
 
 -- name: store.deliveryLogSQL
 select d.* from unnest($2::int[]) as s(state)
@@ -2894,6 +2931,32 @@ with waiting as materialized (
      where n.tenant = any(array[w.tenant]) and n.ref = w.ref and n.key = w.key
 )
 select tenant, count(*), array_agg(distinct key), min(created_at) from waiting group by tenant;
+
+-- name: store.dueEndpointsSQL
+with recursive newest as materialized (
+    select e.endpoint_id, e.next_attempt_at as due from "notifyq".webhook_deliveries e
+     where e.published_at is null and e.parked_at is null and e.next_attempt_at >= $1 and e.next_attempt_at <= statement_timestamp()
+     order by e.next_attempt_at desc, e.id desc limit $2
+), firsts (endpoint_id, due) as (
+    select ''::text collate "C", 'infinity'::timestamptz
+    union all
+    select e.endpoint_id, e.next_attempt_at
+      from firsts f
+     cross join lateral (
+         select e.endpoint_id, e.next_attempt_at from "notifyq".webhook_deliveries e
+          where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
+          order by e.endpoint_id, e.next_attempt_at limit 1) e
+), found as materialized (
+    select d.endpoint_id, max(d.due) as due
+      from (select endpoint_id, due from newest
+            union all
+            select endpoint_id, due from firsts
+             where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
+     group by d.endpoint_id
+)
+select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null
+  from found f
+  left join lateral (select w.target, w.enabled_at, w.disabled_at from "notifyq".tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true;
 
 -- name: store.dueSoonSQL
 select count(*)
