@@ -199,8 +199,8 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 	return runWithServers(ctx, t)
 }
 
-// runWithServers runs a task with the proxy, broker and SMTP sink that it needs. They run in this process, so they are not part
-// of the task's CPU time or profile.
+// runWithServers runs a task with the proxy, broker, SMTP sink and webhook receiver that it needs. They run in this process,
+// so they are not part of the task's CPU time or profile.
 func runWithServers(ctx context.Context, t task) (figures, error) {
 	out := figures{}
 	if t.Far || t.DatabaseDelay > 0 {
@@ -236,9 +236,16 @@ func runWithServers(ctx context.Context, t task) (figures, error) {
 		t.SMTPPort = relay.client.Port
 	}
 
+	receiver := startReceiver(t.Endpoints, 0)
+	defer receiver.close()
+	t.EndpointURLs = receiver.urls
+
 	f, err := runChild(ctx, t)
 	if err != nil {
 		return nil, err
+	}
+	if t.Endpoints > 0 && receiver.count() != t.Jobs {
+		return nil, fmt.Errorf("the receiver got %d of %d webhooks", receiver.count(), t.Jobs)
 	}
 
 	maps.Copy(out, f)

@@ -73,6 +73,11 @@ type task struct {
 	Topics        string        `json:",omitempty"`
 	Keys          int           `json:",omitempty"` // 0: the events are unordered
 
+	// Settings of webhooks. Their jobs are deliveries, and CallTime and Replicas apply to a backlog.
+	Endpoints    int      `json:",omitempty"` // the task needs a receiver with this many
+	EndpointURLs []string `json:",omitempty"`
+	Silent       bool     `json:",omitempty"` // the backlog's endpoint never answers
+
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
 	BatchSize   int `json:",omitempty"`
@@ -115,6 +120,10 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq call":        callNotifyq,
 		"notifyq rollback":    measureRollback,
 		"notifyq relay":       drainOutbox,
+		"notifyq webhooks":    drainWebhooks,
+		"notifyq burst":       withBacklog(measureBurst),
+		"notifyq backlog":     withBacklog(measureBacklogWork),
+		"river webhooks":      drainRiverWebhooks,
 		"notifyq replicas":    measureReplicas,
 		riverReplicas:         measureReplicas,
 		"river mailing":       withMailer(openRiverMailer, measureMailing),

@@ -44,7 +44,7 @@ func (c *comparison) compare(figure string) compared {
 
 // better returns which ratios favor this build: higher is better for rates, and lower for times, memory and per-job costs.
 func better(figure string) string {
-	if (strings.HasSuffix(figure, "/s") && figure != idleTrips) || figure == "jobs" {
+	if (strings.HasSuffix(figure, "/s") && figure != idleTrips) || figure == "jobs" || strings.HasSuffix(figure, backlogShare) {
 		return "above 1"
 	}
 	return "below 1"

@@ -50,6 +50,19 @@
 //   - Of two workers, the one that made the last call is frozen with SIGSTOP, eight times. Only the next job's delay counts. This needs Unix.
 //   - For the ten relays, a job is an event from PublishTx.
 //
+// # Webhooks
+//
+// An event has 260 bytes of data. Each tenant has one endpoint, with its own loopback port. Workers have default settings. River's worker
+// reads the endpoint, signs and posts, with the same 10 connections for each endpoint.
+//
+// In webhooks-burst and webhooks-work, one tenant has the backlog, and another sends an event every 90 ms. Delays run from just before
+// that event's commit to its arrival. The workers share one process. Every event must arrive, or still be pending in the backlog.
+//
+//   - webhooks-burst has two windows of 10 s, or 20 s for a silent endpoint. The first starts at the backlog's commit. The second starts
+//     when one statement makes all of its deliveries due, after they were deferred. Capacity is 10 requests for each worker in 50 ms.
+//   - webhooks-work runs workers for 10 s on a vacuumed backlog, and on a tenth of it. Autovacuum is off. It divides the work in the
+//     tables and their indexes by both tenants' deliveries. That includes the other tenant's inserts.
+//
 // # What limits the results
 //
 //   - For mail, the worker's time goes to rendering, the SMTP exchange, MIME encoding and garbage collection. A notice's jobs share

@@ -43,6 +43,7 @@ type options struct {
 	rounds     int
 	only       string
 	contenders string // a regular expression
+	backlog    int    // webhooks for one endpoint; 0: the default
 	json       string
 	profiles   string // directory for CPU profiles
 	beside     string // path of another build
@@ -74,7 +75,8 @@ func names(all []measurement) []string {
 // measurements returns all measurements in the order in which they run.
 func measurements(o options) []measurement {
 	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), accountDrains(o), schedules(o), lives(o),
-		replicaCosts(o), smtpCampaigns(o), []measurement{realisticDrain(o), relayDrains(o), lists(o), inboxes(o)})
+		replicaCosts(o), smtpCampaigns(o), []measurement{realisticDrain(o), relayDrains(o), lists(o), inboxes(o)},
+		[]measurement{webhookDrains(o), webhookBursts(o), webhookWork(o)})
 }
 
 // drainer returns a constructor for contenders that drain the given number of jobs.

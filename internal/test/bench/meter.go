@@ -90,6 +90,15 @@ func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 	return used
 }
 
+// serverTime returns the CPU time that the current backends have used since the start.
+func (m *meter) serverTime(ctx context.Context) time.Duration {
+	var total time.Duration
+	for pid, used := range m.backends(ctx) {
+		total += used - m.server[pid]
+	}
+	return total
+}
+
 // scheduledTime returns a backend's exact CPU time, or 0 if the kernel does not report it. Clock ticks are too coarse for
 // many backends that each do little.
 func scheduledTime(pid int32) time.Duration {
@@ -118,10 +127,7 @@ func letSettle(d time.Duration) {
 func (m *meter) stop(ctx context.Context, jobs int, out figures) error {
 	took := time.Since(m.began)
 	cpu := cpuTime() - m.cpu
-	var server time.Duration
-	for pid, used := range m.backends(ctx) {
-		server += used - m.server[pid]
-	}
+	server := m.serverTime(ctx)
 
 	stopProfile()
 	if m.holder != nil {
