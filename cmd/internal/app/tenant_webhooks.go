@@ -25,6 +25,7 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 	return &notifyq.TenantWebhooks{
 		EncryptionKeys: s.EncryptionKeys,
 		Sender:         sender,
+		Topics:         s.TenantWebhookTopics,
 		Relay:          relay,
 		Retention:      time.Duration(s.TenantWebhookRetentionDays) * day,
 	}, nil

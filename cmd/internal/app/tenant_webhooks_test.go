@@ -2,12 +2,19 @@ package app
 
 import (
 	"encoding/base64"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestTenantWebhooksIgnoreTheOperatorsAllowList(t *testing.T) {
@@ -21,4 +28,59 @@ func TestTenantWebhooksIgnoreTheOperatorsAllowList(t *testing.T) {
 		_, err = cfg.Sender.Publisher("http://127.0.0.1/hooks", keys) // does not connect
 		require.Equal(t, allowed, err == nil)
 	}
+}
+
+func TestWorkerWithoutProviderSendsTheApplicationsWebhooks(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+
+	var received buffer
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(&received, r.Body) }))
+	defer receiver.Close()
+
+	shared := []string{
+		"DATABASE_URL=" + db.URL,
+		"DATABASE_SCHEMA=" + db.Schema,
+		"PROVIDER=",
+		"ENCRYPTION_KEYS=" + strings.Repeat("A", 43),
+		"TENANT_WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
+	}
+	api := launch(t, settings.RoleAPI, append(shared, "TENANT_WEBHOOK_TOPICS=invoice.paid")...)
+	worker := launch(t, settings.RoleWorker, shared...)
+	for _, p := range []*running{api, worker} {
+		until(t, "it is ready", func() bool { code, _ := p.get("/readyz"); return code == http.StatusOK })
+	}
+
+	create := func(events string) int {
+		body := `{"name": "crm", "url": "` + receiver.URL + `", "events": ` + events + `}`
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+api.address+"/webhook-endpoints", strings.NewReader(body))
+		require.NoError(t, err)
+		request.Header.Set("Content-Type", "application/json")
+
+		response, err := receiver.Client().Do(request)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		return response.StatusCode
+	}
+	require.Equal(t, http.StatusBadRequest, create(`["notification.*"]`))
+	require.Equal(t, http.StatusCreated, create(`["invoice.*"]`))
+
+	client := newClient(t, db)
+	waiting := schedule(t, client, canaryRecipient)
+
+	const data = `{"text": "canary"}`
+	_, err := db.Pool.Exec(t.Context(), "select "+db.Schema+".send_webhook('', 'invoice.paid', $1)", data)
+	require.NoError(t, err)
+	until(t, "the event arrives", func() bool { return strings.Contains(received.String(), `"data":`+data) })
+
+	health, err := client.Health(t.Context(), notifyq.HealthParams{})
+	require.NoError(t, err)
+	for _, problem := range health.Problems {
+		require.NotEqual(t, notifyq.ProblemSettingsDiffer, problem.Code, problem)
+	}
+
+	require.Zero(t, worker.end())
+	requireNoCanary(t, worker)
+	ends(t, client, waiting, notifyq.StatusPending) // the mock must not take it
 }

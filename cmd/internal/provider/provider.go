@@ -69,7 +69,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 		set.Channels[channel] = channelConfig(s, channel, byName, logger)
 	}
 
-	if len(set.Channels) == 0 {
+	if len(set.Channels) == 0 && !s.WebhooksOnly {
 		return Set{}, errors.New("CHANNELS: must include a channel that PROVIDER serves")
 	}
 	return set, nil

@@ -203,19 +203,23 @@ func (c *checker) checkBrokerWithoutWebhook() {
 func (c *checker) warnOfUnusedDelivery() {
 	needWorker := []string{"REQUEST_EVENTS", "ENCRYPTION_KEYS", "RETENTION_DAYS", "ARCHIVE_DIR", "AUDIT_RETENTION_DAYS", "USERS"}
 
-	var unused []string
-	for _, row := range table(c.settings) {
+	if unused := c.givenForProviders(table(c.settings), needWorker); len(unused) > 0 {
+		c.warn("without PROVIDER, this worker only publishes events, and ignores " + strings.Join(unused, ", "))
+	}
+}
+
+// givenForProviders returns the names of the rows that are set, and that belong to a provider or are listed in others.
+func (c *checker) givenForProviders(rows []setting, others []string) []string {
+	var names []string
+	for _, row := range rows {
 		if strings.HasPrefix(row.name, "AWS_") {
-			continue // the broker may use these
+			continue // the broker or the platform may use these
 		}
 
 		isSet := c.given[row.name] != "" && c.given[row.name] != row.defaultText
-		if isSet && (row.belongsToProvider() || slices.Contains(needWorker, row.name)) {
-			unused = append(unused, row.name)
+		if isSet && (row.belongsToProvider() || slices.Contains(others, row.name)) {
+			names = append(names, row.name)
 		}
 	}
-
-	if len(unused) > 0 {
-		c.warn("without PROVIDER, this worker only publishes events, and ignores " + strings.Join(unused, ", "))
-	}
+	return names
 }

@@ -49,6 +49,7 @@ func (c *checker) check() {
 	c.checkUsers()
 	c.checkTemplatesDir()
 	c.checkPublicURL()
+	c.checkWebhookTopics()
 	c.requireIf(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
 
 	if c.valid("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
@@ -83,12 +84,17 @@ func (c *checker) checkWorker() {
 		return
 	}
 
-	c.checkProvider()
-	c.checkDelivery()
-	c.checkVendors()
-	c.checkProxy()
-	c.checkWebhook()
-	c.checkAllowed()
+	if s.WebhooksOnly {
+		c.checkWebhooksOnly()
+		c.checkWebhook()
+	} else {
+		c.checkProvider()
+		c.checkDelivery()
+		c.checkVendors()
+		c.checkProxy()
+		c.checkWebhook()
+		c.checkAllowed()
+	}
 
 	if s.RateLimitWindow != time.Hour && c.given["RATE_LIMIT_MAX"] == "" {
 		c.warn("RATE_LIMIT_WINDOW_SECONDS is ignored because RATE_LIMIT_MAX is not set")

@@ -44,6 +44,9 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 }
 
 func (s Settings) comparedTemplates() []notifyq.Setting {
+	if s.WebhooksOnly {
+		return nil // it renders nothing
+	}
 	if s.TemplatesDir == "" {
 		return []notifyq.Setting{{Name: "TEMPLATES_DIR"}}
 	}

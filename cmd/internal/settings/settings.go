@@ -138,6 +138,8 @@ type Settings struct {
 
 	TenantWebhookAllowCIDRs    []netip.Prefix
 	TenantWebhookRetentionDays int
+	TenantWebhookTopics        []string
+	WebhooksOnly               bool // a worker with encryption keys, and neither a provider nor a broker
 
 	RetentionDays            int // 0 keeps them forever
 	ArchiveDir               string
@@ -296,8 +298,10 @@ func (c *checker) readDelivery(table []setting) []setting {
 	s.setOverrides(owns, c.given["PROVIDER_TIMEOUT_MS"] != "")
 
 	noDefault := c.given["PROVIDER"] == "" && !c.opts.Dev
-	s.OutboxOnly = noDefault && c.opts.delivers() && c.hasBroker() && len(s.Own) == 0
-	if noDefault && (s.hasOwnProvider() || s.OutboxOnly) {
+	noProvider := noDefault && c.opts.delivers() && len(s.Own) == 0
+	s.OutboxOnly = noProvider && c.hasBroker()
+	s.WebhooksOnly = noProvider && !c.hasBroker() && c.hasEncryptionKeys()
+	if noDefault && (s.hasOwnProvider() || s.OutboxOnly || s.WebhooksOnly) {
 		s.Provider = "" // unconfigured channels must not fall back to the mock
 	}
 

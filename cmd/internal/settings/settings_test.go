@@ -161,6 +161,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"WEBHOOK_POLL_INTERVAL_MS":       {"9"},
 		"WEBHOOK_TIMEOUT_MS":             {"0"},
 		"WEBHOOK_MAX_ATTEMPTS":           {"0", "1001"},
+		"TENANT_WEBHOOK_TOPICS":          {"canary,", "canary.*", "can ary", "canary;x", "@canary", "canary,notification.sent", "notifyq.canary"},
 		"WEBHOOK_JOB_BACKOFF":            {"perhaps"},
 		"WEBHOOK_ALLOW_CIDRS":            {"canary", "10.0.0.1/8", "10.0.0.0", "10.0.0.0/8, 11.0.0.0/8", "::ffff:10.0.0.0/104"},
 		"RETENTION_DAYS":                 {"-1", "3651"},
@@ -185,7 +186,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 99)
+	require.Len(t, names, 100)
 }
 
 func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {

@@ -161,7 +161,7 @@ func providerRows(s *Settings) []setting {
 	rows := group(
 		groupProvider,
 		row("PROVIDER", "", enum(&s.Provider, providerNames()...),
-			"default provider; notifyq-worker requires it unless every channel has its own or OUTBOX_BROKER_URL is set, and -dev defaults to mock, which delivers nothing"),
+			"default provider; notifyq-worker requires it unless every channel has its own, or OUTBOX_BROKER_URL or ENCRYPTION_KEYS is set, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
 	)
@@ -230,6 +230,9 @@ func webhookRows(s *Settings) []setting {
 			"add the job's tenant, channel, idempotency key, user, group, category and reason to the bodies of job events"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
+		row("TENANT_WEBHOOK_TOPICS", "", webhookTopics(&s.TenantWebhookTopics),
+			"the application's topics, to which tenants' endpoints can subscribe; add @notifyq to keep offering notifyq's events; "+
+				"requires ENCRYPTION_KEYS").readBy(RoleAPI),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(bothRoles),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, maxKeepDays),
