@@ -41,12 +41,14 @@ func operator(*http.Request) (console.Viewer, error) {
 }
 
 // open serves a console under a prefix, as an operator unless o sets another viewer.
-func open(t *testing.T, o console.Options) *browser {
+func open(t *testing.T, o console.Options, webhookTopics ...string) *browser {
 	t.Helper()
 	b := &browser{t: t, db: dbtest.New(t)}
 	silent := slog.New(slog.DiscardHandler)
+	webhooks := webhooktest.Config()
+	webhooks.Topics = webhookTopics
 	var err error
-	b.client, err = notifyq.NewClient(b.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: b.db.Schema, Logger: silent}))
+	b.client, err = notifyq.NewClient(b.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooks, Schema: b.db.Schema, Logger: silent}))
 	require.NoError(t, err)
 	if o.Viewer == nil {
 		o.Viewer = operator

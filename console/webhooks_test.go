@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"net/http"
+	"net/http/cookiejar"
 	"net/url"
 	"testing"
 
@@ -67,4 +68,63 @@ func TestReadOnlyViewerSeesNoWebhookPathOrOtherTenant(t *testing.T) {
 	}
 	status, _ := b.post("webhooks/crm/rotate", nil)
 	require.Equal(t, http.StatusForbidden, status)
+}
+
+func TestApplicationsWebhookIsListedAndResent(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, acmeViewer(true), "invoice.paid")
+
+	form := url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}}
+	for _, filter := range []string{"", "notification.sent"} {
+		form.Set("Events", filter)
+		status, page := b.post("webhooks", form)
+		require.Equal(t, http.StatusBadRequest, status)
+		require.Contains(t, page, "invoice.paid")
+	}
+
+	form.Set("Events", "invoice.*")
+	_, page := b.post("webhooks", form)
+	require.Contains(t, page, "whsec_")
+
+	const id = "019b0000-0000-7000-8000-000000000017"
+	_, err := b.db.Pool.Exec(t.Context(), "select "+b.db.Schema+`.send_webhook('acme', 'invoice.paid', '{"a":"canary"}', $1)`, id)
+	require.NoError(t, err)
+
+	page = b.get("webhooks/crm")
+	require.Contains(t, page, "invoice.paid <small>"+id)
+	require.NotContains(t, page, "canary")
+
+	_, page = b.post("webhooks/crm/replay?event="+id, nil)
+	require.Contains(t, page, "will be resent")
+}
+
+func TestEndpointCanBeEditedAfterItsFilterIsNoLongerOffered(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, acmeViewer(true), "invoice.paid")
+	b.post("webhooks", url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}, "Events": {"invoice.*"}})
+
+	for _, filter := range []string{"", "notification.*"} {
+		_, err := b.db.Pool.Exec(t.Context(), "update "+b.db.Schema+".tenant_endpoints set topics = $1", "{"+filter+"}")
+		require.NoError(t, err)
+
+		_, page := b.post("webhooks/crm", url.Values{"URL": {"https://example.test/b"}, "Events": {filter}})
+		require.Contains(t, page, "Endpoint updated", filter)
+	}
+}
+
+func TestFormWarnsThatAnEmptyFilterOmitsTheApplicationsEvents(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, acmeViewer(true), "invoice.paid", "@notifyq")
+
+	jar, err := cookiejar.New(nil) // a cookie carries the warning past the redirect
+	require.NoError(t, err)
+	b.server.Client().Jar = jar
+
+	for _, path := range []string{"webhooks", "webhooks/crm"} {
+		_, page := b.post(path, url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}})
+		require.Contains(t, page, "will not receive topics such as invoice.paid", path)
+	}
 }

@@ -449,10 +449,14 @@ func (a *apiHandler) documentWebhooks() {
 	request := a.schemaOf(reflect.TypeFor[api.RequestWebhook]())
 	restore := a.schemaOf(reflect.TypeFor[api.RestoreWebhook]())
 	test := a.schemaOf(reflect.TypeFor[api.TestWebhook]())
+	application := a.schemaOf(reflect.TypeFor[api.ApplicationWebhook]())
 
 	const (
 		aboutRestore = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
 		aboutTest    = "Sent only to the tenant's endpoint that is being tested."
+
+		aboutApplication = "Stands for each of the application's own topics, such as invoice.paid. Sent only to the tenant's endpoints " +
+			"that subscribe to the topic. Delivery is at least once and unordered."
 	)
 
 	webhooks := map[string]*huma.PathItem{}
@@ -481,6 +485,7 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicContactChanged, "A stored user's device or address was added or removed", aboutRestore, restore)
 
 	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", aboutTest, test)
+	add("application_event", "The application sent an event to a tenant", aboutApplication, application)
 
 	a.huma.OpenAPI().Webhooks = webhooks
 }

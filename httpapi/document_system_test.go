@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -61,11 +62,12 @@ func (in *inbox) await(t *testing.T, topics ...string) map[string][]string {
 func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	ctx, hooks := t.Context(), webhooktest.Config()
 	hooks.Sender = tenant
+	hooks.Topics = []string{"invoice.paid", "@notifyq"}
 	quiet := slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, RestoreEvents: true, Logger: quiet}))
 	require.NoError(t, err)
 	endpoints := client.ForTenant("acme").WebhookEndpoints()
-	_, _, err = endpoints.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test"}, notifyq.Operation{})
+	_, _, err = endpoints.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test", Events: []string{"*", "invoice.*"}}, notifyq.Operation{})
 	require.NoError(t, err)
 	worker, err := notifyq.NewWorker(s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: s.db.Schema, Client: client, Publisher: operator, TenantWebhooks: hooks, RequestEvents: true, PollInterval: 50 * time.Millisecond,
@@ -78,6 +80,10 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	_, err = endpoints.SendTest(ctx, "crm", notifyq.Operation{})
 	require.NoError(t, err)
 	tenant.await(t, notifyq.TopicWebhookTest)
+	require.NoError(t, pgx.BeginFunc(ctx, s.db.Pool, func(tx pgx.Tx) error {
+		_, _, err := endpoints.SendTx(ctx, tx, notifyq.WebhookEvent{Topic: "invoice.paid", Data: []byte(`{"id":17}`)})
+		return err
+	}))
 
 	send := func(name string) uuid.UUID {
 		job, err := client.Schedule(ctx, notifyq.Notification{
@@ -130,7 +136,10 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	document := s.serves.OpenAPI()
 	topics := inSources(t, `\bTopic[A-Z]\w* += "([a-z_.]+)"`, "../*.go")
 	topics = append(topics, journal.WithdrawnForUser)
-	require.ElementsMatch(t, topics, slices.Collect(maps.Keys(document.Webhooks)))
+	require.ElementsMatch(t, slices.Concat(topics, []string{"application_event"}), slices.Collect(maps.Keys(document.Webhooks)))
+
+	entries := maps.Clone(document.Webhooks)
+	entries["invoice.paid"] = entries["application_event"]
 
 	operator, tenant := &inbox{bodies: map[string][]string{}}, &inbox{bodies: map[string][]string{}}
 	s.causeEveryEvent(t, operator, tenant)
@@ -140,10 +149,11 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged, notifyq.TopicTimingChanged, journal.WithdrawnForUser,
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
+	topics = append(topics, "invoice.paid")
 	defer func() { require.ElementsMatch(t, topics, slices.Collect(maps.Keys(tenant.await(t, topics...)))) }()
 	for _, received := range []map[string][]string{operator.await(t, shared...), tenant.await(t, topics...)} {
 		for topic, bodies := range received {
-			schema := document.Components.Schemas.SchemaFromRef(document.Webhooks[topic].Post.RequestBody.Content["application/json"].Schema.Ref)
+			schema := document.Components.Schemas.SchemaFromRef(entries[topic].Post.RequestBody.Content["application/json"].Schema.Ref)
 			for _, body := range bodies {
 				require.Empty(t, schemaErrors(t, document.Components.Schemas, schema, body), body)
 				var members map[string]json.RawMessage

@@ -37,9 +37,11 @@ type live struct {
 // tenantKey is restricted to the default tenant.
 const tenantKey = "tenant-key"
 
-func newLive(t *testing.T) *live {
+func newLive(t *testing.T, webhookTopics ...string) *live {
 	db, log := dbtest.New(t), slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: log}))
+	webhooks := webhooktest.Config()
+	webhooks.Topics = webhookTopics
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooks, Schema: db.Schema, Logger: log}))
 	require.NoError(t, err)
 	authenticate := func(r *http.Request) (httpapi.Identity, error) {
 		id := httpapi.Identity{Actor: "ann", Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate}}

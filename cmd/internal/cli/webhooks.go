@@ -21,7 +21,9 @@ func webhooksCommand() command {
 		name:    "webhooks",
 		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
-		details: "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.",
+		details: "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries. " +
+			"Without -events, or with *, a new endpoint gets all of notifyq's events and none of the application's. " +
+			"That is refused if the application offers only its own topics.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
 		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) runFunc {
@@ -29,7 +31,7 @@ func webhooksCommand() command {
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
 			flags.BoolVar(&c.all, "all", false, "list the endpoints of all tenants")
 			flags.StringVar(&c.to, "to", "", "create, update: the `URL` that receives events")
-			flags.StringVar(&c.topics, "events", "", "create, update: comma-separated `topics` to send, or * for all")
+			flags.StringVar(&c.topics, "events", "", "create, update: comma-separated `topics` to send, such as invoice.*")
 			flags.DurationVar(&c.overlap, "overlap", 24*time.Hour, "rotate: how long the replaced secret also signs")
 			flags.StringVar(&c.event, "event", "", "deliveries, replay: only the event with this `ID`")
 			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published or parked")
@@ -174,7 +176,7 @@ func (e *webhookEndpoint) owner() string {
 
 func (e *webhookEndpoint) topics() string {
 	if e.Events == nil || len(*e.Events) == 0 {
-		return "all"
+		return "all of notifyq's"
 	}
 	return strings.Join(*e.Events, ", ")
 }

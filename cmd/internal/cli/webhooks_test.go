@@ -35,3 +35,37 @@ func TestWebhooksManagesATenantsEndpoint(t *testing.T) {
 	l.ok(t, args("delete crm -yes")...)
 	require.Equal(t, exitNotFound, l.run(t, args("show crm")...).code)
 }
+
+func TestWebhooksListsAndResendsTheApplicationsEvents(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t, "invoice.paid")
+	args := func(line string) []string { return strings.Fields("webhooks " + line + " -tenant acme -reason r") }
+
+	const create = "create crm -to https://example.test/a"
+	for _, filter := range []string{"", " -events notification.sent"} {
+		refused := l.run(t, args(create+filter)...)
+		require.NotEqual(t, exitDone, refused.code)
+		require.Contains(t, refused.err, "invoice.paid")
+	}
+	l.ok(t, args(create+" -events invoice.*")...)
+
+	const id = "019b0000-0000-7000-8000-000000000017"
+	l.exec(t, `select @send_webhook('acme', 'invoice.paid', '{}', '`+id+`')`)
+	l.exec(t, `update @webhook_deliveries set parked_at = now(), parked_reason = 'exhausted'`)
+	require.Regexp(t, id+` +invoice\.paid +parked`, l.ok(t, args("deliveries crm")...))
+
+	require.Contains(t, l.ok(t, args("replay crm -event "+id)...), "1 event queued")
+	require.Regexp(t, id+` +invoice\.paid +pending`, l.ok(t, args("deliveries crm")...))
+}
+
+func TestWebhooksWarnsThatAWildcardOmitsTheApplicationsEvents(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t, "invoice.paid", "@notifyq")
+
+	for _, line := range []string{"create crm -to https://example.test/a", "update crm -events *"} {
+		output := l.ok(t, strings.Fields("webhooks "+line+" -tenant acme -reason r")...)
+		require.Contains(t, output, "will not receive topics such as invoice.paid")
+	}
+}

@@ -99,6 +99,15 @@ type RestoreWebhook struct {
 	DueFrom       *time.Time `json:"dueFrom,omitempty" doc:"Only the inbox items that were scheduled for this time or later were removed"`
 }
 
+// ApplicationWebhook carries an event that the application sent to a tenant.
+type ApplicationWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	Type   string         `json:"type" doc:"The topic" example:"invoice.paid"`
+	Data   map[string]any `json:"data" doc:"The object that the application sent, unchanged"`
+	Tenant string         `json:"tenant,omitempty" doc:"Absent for the default tenant"`
+}
+
 // TestWebhook is the body of a test event.
 type TestWebhook struct {
 	_ struct{} `additionalProperties:"true"`
