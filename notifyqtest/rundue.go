@@ -43,6 +43,9 @@ const (
 // With only a Publisher, RunDue publishes events and finishes tenants' purges, and neither delivers nor expires jobs. If jobs are
 // due and the schema has no event or purge, it returns an error for the missing provider.
 //
+// With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints. It does not wait for the others of an
+// endpoint at which one has failed.
+//
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
 	if pool == nil {
@@ -85,7 +88,7 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 }
 
 func isOutboxOnly(cfg *notifyq.WorkerConfig) bool {
-	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly
+	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly && cfg.TenantWebhooks == nil
 }
 
 func checkForgottenProvider(ctx context.Context, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) error {
@@ -119,6 +122,11 @@ func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
 		options := testmode.Get(&cfg.Relay)
 		options.DisableHeartbeat = true
 		testmode.Set(&cfg.Relay, options)
+	}
+
+	if cfg.TenantWebhooks != nil {
+		cfg.TenantWebhooks = new(*cfg.TenantWebhooks)
+		cfg.TenantWebhooks.Relay.PollInterval = pollEvery
 	}
 
 	cfg.Providers = maps.Clone(cfg.Providers)
@@ -271,6 +279,16 @@ func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cf
 
 	if cfg.RequestEvents {
 		due, err := queue.RequestEventsDue(ctx, pool)
+		if err != nil {
+			return false, err
+		}
+		if due {
+			return true, nil
+		}
+	}
+
+	if cfg.TenantWebhooks != nil && cfg.AllowedRecipients == nil {
+		due, err := queue.DeliveriesDue(ctx, pool)
 		if err != nil {
 			return false, err
 		}

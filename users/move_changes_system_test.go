@@ -80,6 +80,7 @@ func tenantChanges() map[string][]any {
 		"notifyq.WebhookEndpoints.Enable":       {"crm"},
 		"notifyq.WebhookEndpoints.Replay":       {"crm", notifyq.WebhookDeliveryFilter{EventID: id}},
 		"notifyq.WebhookEndpoints.RotateSecret": {"crm", time.Hour},
+		"notifyq.WebhookEndpoints.Send":         {notifyq.WebhookEvent{Topic: "invoice.paid", Data: []byte("{}")}},
 		"notifyq.WebhookEndpoints.SendTest":     {"crm"},
 		"notifyq.WebhookEndpoints.Update":       {"crm", hook},
 
@@ -166,7 +167,9 @@ func TestSystemEveryChangeOfAMovedTenantIsRefused(t *testing.T) {
 	ctx := t.Context()
 	a := movedApp(t)
 
-	queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, TenantWebhooks: webhooktest.Config()}))
+	webhooks := webhooktest.Config()
+	webhooks.Topics = []string{"invoice.paid", "@notifyq"}
+	queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, TenantWebhooks: webhooks}))
 	require.NoError(t, err)
 	bolt := queue.ForTenant("bolt")
 

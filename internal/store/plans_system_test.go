@@ -77,18 +77,24 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	p.fakeClaims()
 	p.store.UseDeliveries()
 	const key, due, deferred, log = "webhook_deliveries_pkey", "webhook_deliveries_due", "webhook_deliveries_deferred", "webhook_deliveries_log"
+	const ofEndpoint = "webhook_deliveries_endpoint_due"
 	const byID, byName = "tenant_endpoints_pkey", "tenant_endpoints_name"
 	endpoint := anID.String()
 	id := pgUUID(anID)
+	claim := deliveryLaneColumns.args([]DeliveryLane{
+		{Endpoint: endpoint, Limit: 30, Newest: 5},
+		{Endpoint: endpoint, Limit: 1, Newest: 1, Probe: ProbeAny},
+	}, 1<<20, 1<<20, id, "w", 1)
 	ids := uuids(p.ids())
 	start := cursorTime(Cursor{})
 	_, forms := p.store.formsQuery(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
-		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: []any{start, id, planBatch, 1, id, "w", 1}, reads: []string{due, key}},
+		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: claim, reads: []string{ofEndpoint, key}, sorts: 1},
+		"search":           {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch}, reads: []string{due, ofEndpoint, byID}},
 		"endpoints":        {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
 		"fan out":          {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
 		"log":              {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50}, reads: []string{log}, sorts: 1},
-		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due}},
+		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
 		"unreadable":       {sql: p.store.sql(unreadableEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_unreadable", byName, byID}, sorts: 1},
 		"retry unreadable": {sql: p.store.sql(retryUnreadableSQL), args: []any{""}, reads: []string{"webhook_deliveries_unreadable", key}},
 		"forms":            {sql: p.store.sql(deliveryFormsSQL), args: forms, reads: []string{"webhook_deliveries_recipient"}},

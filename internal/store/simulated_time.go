@@ -248,6 +248,21 @@ select exists (select from @outbox_signals),
    and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`,
 	"{topic}", indexedTopicSQL)
 
+var deliveriesDueSQL = register(`
+select exists (
+    select from @webhook_deliveries e
+     where e.published_at is null and e.parked_at is null
+     group by e.endpoint_id
+    having bool_or(e.claim_token is not null)
+        or bool_or(e.next_attempt_at <= statement_timestamp()) and bool_and(e.last_error is null))`)
+
+// DeliveriesDue reports whether a delivery to a tenant's endpoint is claimed, or is due at an endpoint where none has failed. It
+// scans all pending deliveries, so use it only in tests.
+func (s *Store) DeliveriesDue(ctx context.Context, q Querier) (due bool, err error) {
+	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL)).Scan(&due)
+	return due, err
+}
+
 // EventsDueSoon reports whether a relay with filter has a signal to handle, or an event that is claimed or due within d. It scans
 // all pending events, so use it only in tests.
 func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration, filter topics.Filter) (bool, error) {

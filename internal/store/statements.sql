@@ -2600,6 +2600,14 @@ delete from "notifyq".contents c where c.id = any($1::uuid[]) and not exists (
             when c.tenant = '' then exists (select from "notifyq".notifications n where n.tenant = '')
             else exists (select from "notifyq".notifications n where n.tenant = c.tenant and n.tenant <> '' offset 0) end;
 
+-- name: store.deliveriesDueSQL
+select exists (
+    select from "notifyq".webhook_deliveries e
+     where e.published_at is null and e.parked_at is null
+     group by e.endpoint_id
+    having bool_or(e.claim_token is not null)
+        or bool_or(e.next_attempt_at <= statement_timestamp()) and bool_and(e.last_error is null));
+
 -- name: store.deliveryFormsSQL
 with recursive spelled (part, rest, other) as (
     select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)

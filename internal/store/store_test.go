@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -63,8 +64,10 @@ func TestEnumNamesMatchSchema(t *testing.T) {
 func TestEveryNameInAStatementIsKnown(t *testing.T) {
 	t.Parallel()
 	s := newStore("notifyq", Guards{Cancel: []int16{StatusPending}, Redrive: []int16{StatusFailed, StatusDeadLettered}})
+	repetition := regexp.MustCompile(`\{\d+,\d+\}`) // in a regular expression
 	for name, sql := range textsOf(s) {
 		sql = strings.ReplaceAll(sql, `'{}'`, "") // an empty array
+		sql = repetition.ReplaceAllString(sql, "")
 		require.False(t, strings.ContainsAny(sql, "{}@"), "%s: %s", name, sql)
 	}
 }

@@ -89,5 +89,8 @@ func TestForwardLinksOnlyWhatTheLibraryDoes(t *testing.T) {
 
 	library, forward, _ := strings.Cut(string(out), "\n")
 	require.Contains(t, strings.Fields(forward), module)
-	require.Subset(t, append(strings.Fields(library), module), strings.Fields(forward))
+
+	// This leaf package has the spellings that requests share with the HTTP API.
+	const spelling = module + "/internal/wire/spelling"
+	require.Subset(t, append(strings.Fields(library), module, spelling), strings.Fields(forward))
 }

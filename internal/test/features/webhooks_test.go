@@ -10,10 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
@@ -125,4 +127,36 @@ func TestTenantGetsSignedWebhooksAboutItsOwnJobs(t *testing.T) {
 	deliveries, _, err := endpoints.Deliveries(t.Context(), "crm", notifyq.WebhookDeliveryFilter{})
 	require.NoError(t, err)
 	require.Len(t, deliveries, 1)
+}
+
+func TestApplicationSendsAWebhookToItsCustomer(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	ctx := t.Context()
+
+	sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: loopback})
+	require.NoError(t, err)
+	webhooks := &notifyq.TenantWebhooks{EncryptionKeys: []string{testSecret}, Sender: sender, Topics: []string{"invoice.paid"}}
+	f.client = f.newClient(notifyq.ClientConfig{TenantWebhooks: webhooks})
+
+	receiver := newWebhookReceiver(t)
+	endpoints := f.client.ForTenant("acme").WebhookEndpoints()
+	_, secret, err := endpoints.Create(ctx, "erp", notifyq.WebhookSettings{URL: receiver.url, Events: []string{"invoice.*"}}, byOperator)
+	require.NoError(t, err)
+
+	const data = `{"total": 1.10, "id": 17}`
+	require.NoError(t, pgx.BeginFunc(ctx, f.pool, func(tx pgx.Tx) error {
+		_, deliveries, err := endpoints.SendTx(ctx, tx, notifyq.WebhookEvent{Topic: "invoice.paid", Data: []byte(data)})
+		require.Equal(t, 1, deliveries)
+		return err
+	}))
+
+	// This worker has no provider.
+	require.NoError(t, notifyqtest.RunDue(ctx, f.pool, notifyq.WorkerConfig{Client: f.client, TenantWebhooks: webhooks}))
+	require.Len(t, receiver.accepted, 1)
+
+	request := receiver.next(t)
+	require.Contains(t, string(request.body), `"data":`+data+`,"tenant":"acme"}`)
+	_, err = notifyq.VerifyWebhook(request.header, request.body, []string{secret}, 0)
+	require.NoError(t, err)
 }

@@ -1,0 +1,259 @@
+package integration
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const invoicePaid = "invoice.paid"
+
+// offer replaces the client with one that has these topics.
+func (h *hookFixture) offer(names ...string) {
+	h.cfg.Topics = names
+	h.client = h.newClient(h.Pool, notifyq.ClientConfig{TenantWebhooks: new(h.cfg)})
+	h.acme = h.client.ForTenant("acme").WebhookEndpoints()
+}
+
+func (h *hookFixture) sendWebhook(tenant string, event notifyq.WebhookEvent) (id uuid.UUID, deliveries int) {
+	h.t.Helper()
+	h.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+		var err error
+		id, deliveries, err = h.client.ForTenant(tenant).WebhookEndpoints().SendTx(h.t.Context(), tx, event)
+		require.NoError(h.t, err)
+	})
+	return id, deliveries
+}
+
+func paid(data string) notifyq.WebhookEvent {
+	return notifyq.WebhookEvent{Topic: invoicePaid, Data: []byte(data)}
+}
+
+func (h *hookFixture) subscribersOf(topic string) []string {
+	return one[[]string](h.bundle, `select array(select w.name from @tenant_endpoints w
+		where exists (select from @webhook_deliveries d where d.endpoint_id = w.id and d.topic = $1) order by 1)`, topic)
+}
+
+func TestApplicationsWebhookReachesOnlyEndpointsThatAskedForIt(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "empty")
+	h.create("acme", "star", "*")
+	h.create("acme", "requests", "request.*")
+
+	h.offer(invoicePaid, "request.approved", "@notifyq")
+	h.create("acme", "exact", invoicePaid, "request.approved")
+	h.create("acme", "prefix", "invoice.*", "inv*")
+	h.create("globex", "foreign", invoicePaid)
+
+	_, deliveries := h.sendWebhook("acme", paid("{}"))
+	require.Equal(t, 2, deliveries)
+	require.Equal(t, []string{"exact", "prefix"}, h.subscribersOf(invoicePaid))
+
+	require.Equal(t, 1, one[int](h.bundle, `select @send_webhook('acme', 'request.approved', '{}')`))
+	require.Equal(t, []string{"exact"}, h.subscribersOf("request.approved"))
+
+	h.worker()
+	h.job("acme", "ann")
+	h.awaitRequests("star", 1)
+	require.Equal(t, []string{"empty", "star"}, h.subscribersOf(notifyq.TopicSent))
+}
+
+func TestNewFiltersCannotExposeEventsThatAreNotOffered(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	ctx := t.Context()
+	h.create("acme", "all")
+	h.create("acme", "sent", notifyq.TopicSent)
+
+	h.offer(invoicePaid)
+	h.create("acme", "erp", invoicePaid)
+	update := func(name string, events ...string) error {
+		_, err := h.acme.Update(ctx, name, notifyq.WebhookSettings{Events: append([]string{}, events...)}, h.op)
+		return err
+	}
+
+	var refusal *notifyq.InvalidError
+	for _, filter := range [][]string{nil, {"*"}, {"n*"}, {invoicePaid, notifyq.TopicFailed}} {
+		_, _, err := h.acme.Create(ctx, "new", notifyq.WebhookSettings{URL: h.url, Events: filter}, h.op)
+		assert.ErrorAs(t, err, &refusal, "%q", filter)
+		assert.ErrorAs(t, update("erp", filter...), &refusal, "%q", filter)
+		assert.ErrorAs(t, update("sent", filter...), &refusal, "%q", filter)
+	}
+
+	require.NoError(t, update("all"))
+	require.NoError(t, update("sent", notifyq.TopicSent, invoicePaid))
+}
+
+func TestFilterThatOnlySeemsToSelectTheApplicationsEventsWarns(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid, "@notifyq")
+	h.create("acme", "crm", invoicePaid)
+
+	var warnings core.Warnings
+	_, err := h.acme.Update(core.WithWarnings(t.Context(), &warnings), "crm", notifyq.WebhookSettings{Events: []string{"*"}}, h.op)
+	require.NoError(t, err)
+	require.Contains(t, warnings.String(), invoicePaid)
+}
+
+func TestWebhookDataArrivesAsItWasWritten(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	secret := h.create("acme", "crm", invoicePaid)
+	h.worker()
+
+	for i, data := range []string{
+		"{}",
+		" {\r\n\t\"b\": 1.10, \"a\": 1e131071, \"b\": -0}\n",
+		`{"tenant":"globex","text":"\u0000 \ud800 \\x00 %s %% <&> é ` + "\u2028" + `"}`,
+		`{"a":"` + strings.Repeat("x", notifyq.MaxWebhookDataBytes-8) + `"}`,
+	} {
+		id, _ := h.sendWebhook("acme", paid(data))
+		request := h.awaitRequests("crm", i+1)[i]
+		require.True(t, request.signedBy(secret))
+		require.Equal(t, id.String(), request.header.Get("webhook-id"))
+		require.Contains(t, request.body, `"data":`+data+`,"tenant":"acme"}`)
+
+		var body struct {
+			EventID   uuid.UUID
+			Type      string
+			Timestamp time.Time
+		}
+		require.NoError(t, json.Unmarshal([]byte(request.body), &body))
+		require.Equal(t, id, body.EventID)
+		require.Equal(t, invoicePaid, body.Type)
+		require.WithinDuration(t, time.Now(), body.Timestamp, patience)
+	}
+}
+
+func TestRepeatedWebhookReachesOnlyNewEndpoints(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.create("acme", "crm", invoicePaid)
+	h.worker()
+
+	event := paid("{}")
+	event.ID, _ = h.sendWebhook("acme", event)
+	h.awaitLog(notifyq.WebhookPublished, 1)
+	_, deliveries := h.sendWebhook("acme", event)
+	require.Zero(t, deliveries)
+
+	h.create("acme", "erp", invoicePaid)
+	_, deliveries = h.sendWebhook("acme", event)
+	require.Equal(t, 1, deliveries)
+
+	// The log derives the delivery's ID in Go's statements, so this compares them with the SQL function.
+	replayed, _, err := h.acme.Replay(t.Context(), "crm", notifyq.WebhookDeliveryFilter{EventID: event.ID}, h.op)
+	require.NoError(t, err)
+	require.Equal(t, 1, replayed)
+	requests := h.awaitRequests("crm", 2)
+	require.Equal(t, requests[0].body, requests[1].body)
+}
+
+func TestRefusedWebhookLeavesTheTransactionUsable(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	ctx := t.Context()
+	h.offer(invoicePaid, "@notifyq")
+	h.create("acme", "crm", invoicePaid)
+	h.exec(`insert into @tenant_limits (tenant, updated_at, moved_at) values ('moved', now(), now())`)
+	h.exec(`insert into @tenant_purges (tenant, actor, started_at) values ('purging', '', now())`)
+
+	h.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+		send := func(tenant string, event notifyq.WebhookEvent) error {
+			_, _, err := h.client.ForTenant(tenant).WebhookEndpoints().SendTx(ctx, tx, event)
+			return err
+		}
+
+		for field, events := range map[string][]notifyq.WebhookEvent{
+			"Topic": {{Topic: "invoice.voided"}, {Topic: "@notifyq"}, {Topic: notifyq.TopicSent}},
+			"ID":    {{Topic: invoicePaid, Data: []byte("{}"), ID: uuid.MustParse("019b0000-0000-8000-8000-000000000000")}},
+			"Data": {
+				paid(""), paid("[]"), paid("null"), paid("{"), paid(`{},"tenant":"globex"`), paid("\ufeff{}"),
+				paid("{\"a\":\"\xff\"}"), paid("{\"a\":\"\x00\"}"), paid("{}" + strings.Repeat(" ", notifyq.MaxWebhookDataBytes)),
+			},
+		} {
+			for i, event := range events {
+				var refusal *notifyq.InvalidError
+				require.ErrorAs(t, send("acme", event), &refusal, "%s %d", field, i)
+				require.Equal(t, field, refusal.Field)
+			}
+		}
+
+		require.ErrorIs(t, send("moved", paid("{}")), notifyq.ErrTenantMoved)
+		require.ErrorIs(t, send("purging", paid("{}")), notifyq.ErrTenantPurging)
+		require.NoError(t, send("acme", paid("{}")))
+	})
+	require.Equal(t, 1, h.count("@webhook_deliveries"))
+}
+
+func TestSQLRefusesAWebhookWithItsFieldAndRule(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	ctx := t.Context()
+	h.exec(`insert into @tenant_limits (tenant, updated_at, moved_at) values ('moved', now(), now())`)
+
+	type call struct {
+		tenant, topic, data *string
+		code, refusal       string
+	}
+	calls := []call{
+		{nil, new(invoicePaid), new("{}"), "22023", "tenant: must not be null"},
+		{new("moved"), new(invoicePaid), new("{}"), "NQ004", "tenant: has moved"},
+		{new("acme"), nil, new("{}"), "22023", "topic: must have"},
+		{new("acme"), new(`a","tenant":"globex`), new("{}"), "22023", "topic: must have"},
+		{new("acme"), new("a\n"), new("{}"), "22023", "topic: must have"},
+		{new("acme"), new(invoicePaid), nil, "22023", "data: must be a JSON object"},
+		{new("acme"), new(invoicePaid), new("[]"), "22023", "data: must be a JSON object"},
+		{new("acme"), new(invoicePaid), new(`{},"a":{}`), "22023", "data: must be a JSON object"},
+		{new("acme"), new(invoicePaid), new(`{"a":` + strings.Repeat("[", 200_000)), "22023", "data: must be a JSON object"},
+		{new("acme"), new(invoicePaid), new("{}" + strings.Repeat(" ", notifyq.MaxWebhookDataBytes)), "22023", "data: must be at most"},
+	}
+	for _, topic := range append(topics.ForTenants(), "notifyq.forward.a") {
+		calls = append(calls, call{new("acme"), &topic, new("{}"), "22023", "topic: must not be a topic reserved"})
+	}
+
+	h.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+		for _, c := range calls {
+			var code, refusal string
+			row := tx.QueryRow(ctx, h.sql(`select error_code, error from @try_send_webhook($1, $2, $3)`), c.tenant, c.topic, c.data)
+			require.NoError(t, row.Scan(&code, &refusal))
+			assert.Equal(t, c.code, code)
+			assert.Contains(t, refusal, c.refusal)
+		}
+	})
+
+	for _, c := range calls {
+		_, err := h.Pool.Exec(ctx, h.sql(`select @send_webhook($1, $2, $3)`), c.tenant, c.topic, c.data)
+		assert.Equal(t, c.code, store.Code(err))
+		assert.ErrorContains(t, err, c.refusal)
+	}
+}
+
+func TestCommitOfAWebhookWakesAWorkerWithoutProviders(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.create("acme", "crm", invoicePaid)
+
+	h.cfg.Relay.PollInterval = time.Hour
+	h.worker(func(cfg *notifyq.WorkerConfig) { cfg.Providers = nil })
+	for i := range 3 {
+		h.sendWebhook("acme", paid("{}"))
+		h.awaitRequests("crm", i+1)
+	}
+}
