@@ -457,7 +457,9 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 func (w *Worker) settings() []registration.Setting {
 	cfg := &w.cfg
 	all := fingerprints(cfg.Settings)
-	all = append(all, registeredSetting("WEBHOOK_URL", "Publisher or RecordEvents", cfg.RecordEvents))
+	if !cfg.leavesJobs() {
+		all = append(all, registeredSetting("WEBHOOK_URL", "Publisher or RecordEvents", cfg.RecordEvents))
+	}
 	for channel, provider := range cfg.Providers {
 		all = append(all, cfg.channelSettings(channel, provider)...)
 	}
@@ -564,6 +566,7 @@ func (w *Worker) engineConfig(ownPool *pgxpool.Pool, notifyRelays func()) engine
 		AuditRetention:   w.cfg.AuditRetention,
 		ParkedRetention:  w.cfg.ParkedRetention,
 		Events:           w.cfg.RecordEvents,
+		LeavesJobs:       w.cfg.leavesJobs(),
 		Deliver:          w.deliver,
 		DeliverBatch:     w.deliverBatch,
 		Decide:           w.retry,

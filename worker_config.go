@@ -224,7 +224,9 @@ type WorkerConfig struct {
 	Relay RelayConfig
 
 	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. Every worker records
-	// those events, regardless of this field and RecordEvents. Without Providers, it implies MaintenanceOnly.
+	// those events, regardless of this field and RecordEvents.
+	//
+	// Without Providers and MaintenanceOnly, the worker also runs retention and purges, but never recovers or expires a job.
 	TenantWebhooks *TenantWebhooks
 
 	// Retention is how long finished jobs and redrives are kept, at least 1 min. The default, 0, keeps them forever.
@@ -335,11 +337,11 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 	return relay, nil
 }
 
-// outboxOnly reports whether the worker runs only its relay. An engine would recover and expire other workers' jobs, and
-// might not record their events.
-func (cfg *WorkerConfig) outboxOnly() bool {
-	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly && cfg.TenantWebhooks == nil
-}
+// leavesJobs reports whether the worker must not recover or expire other workers' jobs. It might not record their events.
+func (cfg *WorkerConfig) leavesJobs() bool { return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly }
+
+// outboxOnly reports whether the worker runs only its relay.
+func (cfg *WorkerConfig) outboxOnly() bool { return cfg.leavesJobs() && cfg.TenantWebhooks == nil }
 
 // maxBatch is the largest BatchSize.
 const maxBatch = 10_000
@@ -544,7 +546,7 @@ func (cfg *WorkerConfig) validateProviders() error {
 	switch {
 	case cfg.MaintenanceOnly && len(cfg.Providers) > 0:
 		return invalid("Providers", "must be empty when MaintenanceOnly is set")
-	case len(cfg.Providers) == 0 && !cfg.MaintenanceOnly:
+	case cfg.leavesJobs():
 		return cfg.validateWithoutProviders()
 	}
 

@@ -87,12 +87,12 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	return errors.Join(err, <-done)
 }
 
-func isOutboxOnly(cfg *notifyq.WorkerConfig) bool {
-	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly && cfg.TenantWebhooks == nil
+func leavesJobs(cfg *notifyq.WorkerConfig) bool {
+	return len(cfg.Providers) == 0 && !cfg.MaintenanceOnly
 }
 
 func checkForgottenProvider(ctx context.Context, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) error {
-	if !isOutboxOnly(cfg) {
+	if !leavesJobs(cfg) || cfg.TenantWebhooks != nil {
 		return nil
 	}
 
@@ -255,7 +255,7 @@ func awaitIdle(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig
 
 // countQueueWork counts the due jobs, or the purges for a worker that leaves jobs alone.
 func countQueueWork(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) (int, error) {
-	if isOutboxOnly(cfg) {
+	if leavesJobs(cfg) {
 		purges, err := queue.PurgingTenants(ctx, pool)
 		return len(purges), err
 	}

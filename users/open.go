@@ -32,8 +32,8 @@ type Setup struct {
 	// to its subchannels, unless they have their own.
 	Client notifyq.ClientConfig
 
-	// Worker has this process's providers. Without any, the process only schedules. Open sets Client and AutoSuppress, and
-	// derives the defaults of Schema, Logger and UnsubscribeURL.
+	// Worker has this process's providers. Without any, the process only schedules, even with TenantWebhooks. Open sets Client
+	// and AutoSuppress, and derives the defaults of Schema, Logger and UnsubscribeURL.
 	Worker notifyq.WorkerConfig
 
 	// Remote lists the channels that other processes serve, each with its provider's validator, such as smtp.Check, or nil.

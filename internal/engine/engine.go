@@ -50,6 +50,7 @@ type Config struct {
 	Lease            time.Duration
 	RecoveryInterval time.Duration
 	RecoveryGrace    time.Duration // 0 except in tests
+	LeavesJobs       bool          // it maintains nothing that concerns other workers' jobs
 	ShutdownTimeout  time.Duration
 	Margin           time.Duration // 0 except in tests; see timing.Margins
 	Retention        time.Duration // 0 keeps finished jobs

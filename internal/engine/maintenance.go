@@ -54,6 +54,11 @@ func (e *Engine) maintain(ctx context.Context) {
 		ArchiveCall:  e.archiveCall,
 	}
 
+	if e.cfg.LeavesJobs {
+		maintenance.Run(ctx, append(queue.TasksWithoutJobs(), keep.Tasks(db)...), e.cfg.Random)
+		return
+	}
+
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)
 	tasks = append(tasks, e.lowerBoundTask())
 	for _, check := range e.cfg.Checks {

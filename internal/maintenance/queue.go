@@ -56,6 +56,8 @@ type Queue struct {
 
 	// MetDangling signals that a claim has met a queue row without a notification.
 	MetDangling <-chan struct{}
+
+	keepsRequestEvents bool // even if no worker writes them
 }
 
 // Changes counts the jobs that a step changed.
@@ -100,9 +102,19 @@ func (q Queue) Tasks() []Task {
 		{Name: "report counts", Every: rarely, Step: q.prune("worker.forget_failed", q.Store.PruneReportCounts)},
 		{Name: "bounce counts", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneBounceCounts)},
 		{Name: "report rejections", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneRejections)},
-		{Name: "offline workers", Every: min(rarely, store.HeartbeatInterval/2), Step: q.sweepWorkers()},
+		q.offlineWorkersTask(),
 	}
 	return append(tasks, q.repairTasks()...)
+}
+
+// TasksWithoutJobs returns the tasks of a worker that must leave jobs and their events to other workers.
+func (q Queue) TasksWithoutJobs() []Task {
+	q.keepsRequestEvents = true
+	return []Task{PurgeTask(q.Database, q.Every, q.NewSweep), q.offlineWorkersTask()}
+}
+
+func (q Queue) offlineWorkersTask() Task {
+	return Task{Name: "offline workers", Every: min(10*q.Every, store.HeartbeatInterval/2), Step: q.sweepWorkers()}
 }
 
 // recoverClaims ends expired claims.
@@ -207,7 +219,7 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 			return 0, nil
 		})
 
-		if overdue {
+		if overdue && !q.keepsRequestEvents {
 			q.expireRequestEvents(ctx)
 		}
 		return Idle

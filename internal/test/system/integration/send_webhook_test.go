@@ -170,7 +170,7 @@ func TestRefusedWebhookLeavesTheTransactionUsable(t *testing.T) {
 	ctx := t.Context()
 	h.offer(invoicePaid, "@notifyq")
 	h.create("acme", "crm", invoicePaid)
-	h.exec(`insert into @tenant_limits (tenant, updated_at, moved_at) values ('moved', now(), now())`)
+	h.exec(`insert into @tenant_limits (tenant, backlog, updated_at, moved_at) values ('moved', 1, now(), now())`)
 	h.exec(`insert into @tenant_purges (tenant, actor, started_at) values ('purging', '', now())`)
 
 	h.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
@@ -205,7 +205,7 @@ func TestSQLRefusesAWebhookWithItsFieldAndRule(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)
 	ctx := t.Context()
-	h.exec(`insert into @tenant_limits (tenant, updated_at, moved_at) values ('moved', now(), now())`)
+	h.exec(`insert into @tenant_limits (tenant, backlog, updated_at, moved_at) values ('moved', 1, now(), now())`)
 
 	type call struct {
 		tenant, topic, data *string
@@ -256,4 +256,28 @@ func TestCommitOfAWebhookWakesAWorkerWithoutProviders(t *testing.T) {
 		h.sendWebhook("acme", paid("{}"))
 		h.awaitRequests("crm", i+1)
 	}
+}
+
+// It lacks the other workers' event settings, so their events would be lost.
+func TestWorkerForWebhooksAloneLeavesJobsToOthers(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.job("acme", "ann")
+	h.exec(`update @notification_queue set expires_at = now() - interval '1 hour', next_attempt_at = now() - interval '2 hours'`)
+	h.exec(`insert into @worker_options (name) values ('record_events')`)
+	h.worker(func(cfg *notifyq.WorkerConfig) { cfg.Providers = nil })
+
+	// A purge takes several rounds of maintenance.
+	h.job("globex", "bob")
+	_, err := h.client.PurgeTenant(t.Context(), "globex", h.op)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return h.count("@tenant_purges where finished_at is not null") == 1 }, patience, poll)
+	require.Equal(t, 1, h.count("@notification_queue"))
+	require.Equal(t, 1, h.count("@worker_options where name = 'record_events'"))
+
+	h.worker(func(cfg *notifyq.WorkerConfig) {
+		cfg.Providers = nil
+		cfg.MaintenanceOnly = true
+	})
+	require.Eventually(t, func() bool { return h.count("@notification_queue") == 0 }, patience, poll)
 }
