@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -37,6 +38,7 @@ type process struct {
 // line is one log entry.
 type line struct {
 	Msg, Address, JobID string
+	WorkerID            string
 	text                string
 }
 
@@ -114,6 +116,21 @@ func (p *process) logged(msg, jobID string) (count int) {
 		}
 	}
 	return count
+}
+
+// workerID waits for the ID that a worker stores with its claims.
+func (p *process) workerID() (id string) {
+	p.t.Helper()
+	until(p.t, p.name+" logs its ID", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+
+		for _, l := range p.lines {
+			id = cmp.Or(id, l.WorkerID)
+		}
+		return id != ""
+	})
+	return id
 }
 
 func (p *process) log() string {
