@@ -74,6 +74,15 @@ var situations = map[string]func(*job) bool{
 	"a whole channel is turned off": nil, "notices are retracted in bulk": nil, "a filter cancels a scheduled item": nil,
 	"a job waits for its user's quiet hours": nil, "a plain digest is translated": nil,
 	"a notice is retracted for one of its users": nil, "a late notice skips one user": nil,
+
+	"a webhook is rolled back":            nil,
+	"a webhook is repeated":               nil,
+	"a webhook passes its tenant's pause": nil,
+	"a webhook outlasts an erasure":       nil,
+	"a crash interrupts a webhook":        nil,
+	"a purge refuses a webhook":           nil,
+	"an endpoint refuses a webhook":       nil,
+	"an endpoint gets a job's event":      nil,
 }
 
 func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }
@@ -151,6 +160,7 @@ func (c *coverage) add(seed uint64, l *ledger) {
 	if c.pairs == nil {
 		c.pairs, c.reached = map[[2]string]int{}, map[string][]uint64{}
 	}
+	reachWebhookSituations(l)
 	for name, test := range situations {
 		if slices.Contains(l.reached, name) || test != nil && slices.ContainsFunc(l.jobs, test) {
 			c.reached[name] = append(c.reached[name], seed)

@@ -11,6 +11,7 @@
 //	timing_test.go         users' frequencies and quiet hours
 //	bulk_test.go           bulk retractions, and cancellation by filter
 //	outbox_test.go         the application's ordered events, and their relay
+//	webhooks_test.go       tenants' endpoints, and the application's events for them
 //	deleted_rows_test.go   scripts that end with a manual DELETE
 //	runner_test.go         plays a script: workers, simulated time and the final drain
 //	providers_test.go      the fake providers

@@ -166,7 +166,7 @@ func generate(seed uint64) script {
 	g.addAccounts()
 	g.addUserRetraction()
 	g.addOvertaken()
-	return g.script
+	return addWebhooks(g.script, seed)
 }
 
 // addBudget sets a budget at any point of some scripts, and may remove it later.

@@ -62,6 +62,9 @@ var invariants = []struct {
 	{"prompt", dueJobsAreCalled},
 	{"failover", refusedJobsReturnToTheFirstProvider},
 	{"outbox", eventsArriveInOrder},
+	{"webhook", webhooksArrive},
+	{"subscription", webhooksReachOnlySubscribers},
+	{"webhook-timing", webhooksArePrompt},
 }
 
 func (l *ledger) check() (found []violation) {

@@ -34,6 +34,8 @@ type ledger struct {
 	actions            []action
 	published, relayed []notifyq.Event // the application's events, as committed and as acknowledged
 	reached            []string        // situations that only a step can see
+	endpoints          []*tenantEndpoint
+	purgedEndpoints    []*tenantEndpoint
 	// lostClaims are the jobs that a crash left claimed without a call. Recovery cannot know that they were not sent.
 	lostClaims []uuid.UUID
 
@@ -74,6 +76,8 @@ type run struct {
 	start, end moment
 	settings   []settings // at its start, and after each change
 	complete   bool       // it ended with no job due or claimed
+
+	webhooksComplete bool // it stopped gracefully, with no delivery due or claimed
 }
 
 func (r *run) always(holds func(settings) bool) bool {

@@ -23,6 +23,11 @@ func (r *runner) purge(ctx context.Context, s step) error {
 	if hasUsers {
 		r.reach("a tenant with users is purged")
 	}
+	if r.fleet == nil { // workers could finish the purge first
+		if err := r.checkPurgeRefusesWebhooks(ctx, tenant); err != nil {
+			return err
+		}
+	}
 	if err := r.set(ctx, newStep("pause-tenant tenant=%s", tenant)); err != nil {
 		return err
 	}
@@ -59,4 +64,6 @@ func (r *runner) forget(tenant string) {
 	r.published = slices.DeleteFunc(r.published, func(e notifyq.Event) bool { return e.Tenant == tenant })
 	r.relayed = slices.DeleteFunc(r.relayed, func(e notifyq.Event) bool { return e.Tenant == tenant })
 	r.reports = slices.DeleteFunc(r.reports, func(rep *report) bool { return rep.about.Tenant == tenant })
+	r.purgedEndpoints = filter(r.endpoints, func(e *tenantEndpoint) bool { return e.text("tenant") == tenant })
+	r.endpoints = filter(r.endpoints, func(e *tenantEndpoint) bool { return e.text("tenant") != tenant })
 }

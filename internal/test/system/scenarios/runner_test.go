@@ -106,6 +106,9 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 	if err := r.drainOutbox(ctx); err != nil {
 		return nil, fmt.Errorf("outbox: %w", err)
 	}
+	if err := r.drainWebhooks(ctx); err != nil {
+		return nil, fmt.Errorf("webhooks: %w", err)
+	}
 	if found, err := r.check(ctx); err != nil || len(found) > 0 || r.backup == nil {
 		return found, err
 	}
@@ -155,6 +158,7 @@ func (r *runner) reset(ctx context.Context) (err error) {
 	} else if r.needsHooks() {
 		set.Attach(&cfg)
 	}
+	cfg.TenantWebhooks = r.tenantWebhooks(fakeSender{})
 	testmode.Set(&cfg, testmode.Options{AlwaysShare: true})
 	if r.app, err = notifyq.NewClient(r.db.Pool, dbtest.WithMargins(cfg)); err != nil {
 		return err
@@ -241,6 +245,7 @@ func (f *fleet) config(i int) notifyq.WorkerConfig {
 		ShutdownTimeout: time.Millisecond, // stop waits for the calls that it does not abandon
 	}
 	setAllowed(&cfg, f.current())
+	cfg.TenantWebhooks = f.tenantWebhooks(fakeSender{f})
 	if !f.blocked {
 		cfg.ShutdownTimeout = callTimeout
 	}
@@ -299,9 +304,16 @@ func (r *runner) finishRun(ctx context.Context) (err error) {
 		f.blocked = false
 		close(f.open)
 	}
-	if r.runs[f.index].complete, err = f.settle(ctx, polls); err != nil || !wasBlocked {
+	if r.runs[f.index].complete, err = f.settle(ctx, polls); err != nil {
 		return cmp.Or(err, r.stop())
 	}
+
+	webhooksComplete, err := f.settleWebhooks(ctx)
+	if err != nil || !wasBlocked {
+		r.runs[f.index].webhooksComplete = webhooksComplete
+		return cmp.Or(err, r.stop())
+	}
+
 	// These workers abandon their calls when they stop, so a call that starts from now on must not return.
 	r.mu.Lock()
 	f.open, f.blocked = make(chan struct{}), true

@@ -30,6 +30,9 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"backup":  (*runner).backUp,
 	"relay":   (*runner).relay,
 
+	"endpoint": (*runner).addEndpoint,
+	"webhook":  (*runner).sendWebhook,
+
 	"delete-rows": (*runner).deleteRows,
 
 	"cancel":        (*runner).cancel,
