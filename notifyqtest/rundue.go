@@ -43,8 +43,8 @@ const (
 // With only a Publisher, RunDue publishes events and finishes tenants' purges, and neither delivers nor expires jobs. If jobs are
 // due and the schema has no event or purge, it returns an error for the missing provider.
 //
-// With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints. It does not wait for the others of an
-// endpoint at which one has failed.
+// With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints. After ten failures in one call, it stops
+// waiting for the endpoints at which one has failed.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
@@ -82,7 +82,7 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(workerCtx) }()
 
-	err = awaitIdle(ctx, pool, cfg, done)
+	err = awaitIdle(ctx, pool, worker, cfg, done)
 	cancel()
 	return errors.Join(err, <-done)
 }
@@ -224,14 +224,14 @@ func countDueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, c
 }
 
 // awaitIdle returns when nothing is due and nothing is being delivered or published.
-func awaitIdle(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, done chan error) error {
+func awaitIdle(ctx context.Context, pool *pgxpool.Pool, worker *notifyq.Worker, cfg notifyq.WorkerConfig, done chan error) error {
 	queue := storeOf(cfg.Schema)
 
 	ticker := time.NewTicker(pollEvery)
 	defer ticker.Stop()
 
 	for {
-		due, err := anythingDue(ctx, queue, pool, &cfg)
+		due, err := anythingDue(ctx, queue, pool, worker, &cfg)
 		if err != nil {
 			if ctx.Err() != nil {
 				return fmt.Errorf("notifyqtest: jobs or events are still due: %w", ctx.Err())
@@ -267,8 +267,10 @@ func countQueueWork(ctx context.Context, queue *store.Store, pool *pgxpool.Pool,
 	return countDueJobs(ctx, queue, pool, channels, hooksOf(cfg))
 }
 
-// anythingDue reports whether a worker with cfg has anything to work on.
-func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) (bool, error) {
+// anythingDue reports whether the worker has anything to work on.
+func anythingDue(
+	ctx context.Context, queue *store.Store, pool *pgxpool.Pool, worker *notifyq.Worker, cfg *notifyq.WorkerConfig,
+) (bool, error) {
 	work, err := countQueueWork(ctx, queue, pool, cfg)
 	if err != nil {
 		return false, err
@@ -288,7 +290,9 @@ func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cf
 	}
 
 	if cfg.TenantWebhooks != nil && cfg.AllowedRecipients == nil {
-		due, err := queue.DeliveriesDue(ctx, pool)
+		// Ten failures can open an endpoint's circuit, which holds back its due deliveries.
+		skipFailing := worker.Stats().TenantWebhooks.Failed >= 10
+		due, err := queue.DeliveriesDue(ctx, pool, skipFailing)
 		if err != nil {
 			return false, err
 		}

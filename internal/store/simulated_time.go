@@ -254,12 +254,12 @@ select exists (
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and bool_and(e.last_error is null))`)
+        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null)))`)
 
-// DeliveriesDue reports whether a delivery to a tenant's endpoint is claimed, or is due at an endpoint where none has failed. It
-// scans all pending deliveries, so use it only in tests.
-func (s *Store) DeliveriesDue(ctx context.Context, q Querier) (due bool, err error) {
-	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL)).Scan(&due)
+// DeliveriesDue reports whether a delivery to a tenant's endpoint is claimed or due. skipFailing ignores the due deliveries of
+// endpoints where one has failed. It scans all pending deliveries, so use it only in tests.
+func (s *Store) DeliveriesDue(ctx context.Context, q Querier, skipFailing bool) (due bool, err error) {
+	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL), skipFailing).Scan(&due)
 	return due, err
 }
 

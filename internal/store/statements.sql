@@ -2606,7 +2606,7 @@ select exists (
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and bool_and(e.last_error is null));
+        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null)));
 
 -- name: store.deliveryFormsSQL
 with recursive spelled (part, rest, other) as (
