@@ -209,7 +209,7 @@ type WorkerConfig struct {
 
 	// RequestEvents writes a [TopicRequestFinished] event with the outcome of each idempotency key. It goes to tenants'
 	// endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with RecordEvents, or a
-	// Publisher that takes the topic. Set it on all workers; see
+	// Publisher that takes the topic. Set it on all workers with providers; see
 	// https://github.com/notifyq/notifyq/blob/main/docs/guides/events.md.
 	RequestEvents bool
 
@@ -577,6 +577,8 @@ func (cfg *WorkerConfig) validateWithoutProviders() error {
 		return invalid("Providers", rule+", unless Publisher, TenantWebhooks or MaintenanceOnly is set")
 	case cfg.hasPrepareHook() || cfg.hasResolveHook() || len(cfg.RateLimits) > 0:
 		return invalid("Providers", rule+" to use Prepare, Resolve or RateLimits")
+	case cfg.TenantWebhooks != nil && cfg.RequestEvents: // it would finish other workers' requests, and might skip their outbox
+		return invalid("Providers", rule+" to use RequestEvents, unless MaintenanceOnly is set")
 	case cfg.TenantWebhooks != nil:
 		return nil
 	case cfg.Retention != 0 || cfg.AuditRetention != 0 || cfg.RequestEvents || len(cfg.Settings) > 0:

@@ -46,7 +46,7 @@ func (c *checker) checkWebhookTopics() {
 
 // checkWebhooksOnly refuses the signs of a forgotten PROVIDER, because notifications would wait while the worker looks healthy.
 func (c *checker) checkWebhooksOnly() {
-	needProvider := []string{"RATE_LIMIT_MAX", "TEMPLATES_DIR", "USERS"}
+	needProvider := []string{"RATE_LIMIT_MAX", "REQUEST_EVENTS", "TEMPLATES_DIR", "USERS"}
 	rows := slices.Concat(table(c.settings), vendorRows(vendors.Values{}, everyVendor))
 
 	if unused := c.givenForProviders(rows, needProvider); len(unused) > 0 {

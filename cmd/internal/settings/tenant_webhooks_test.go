@@ -49,7 +49,10 @@ func TestTenantWebhooksNeedNoProvider(t *testing.T) {
 		assert.False(t, s.WebhooksOnly, fields)
 	}
 
-	forgotten := []string{"SMTP_URL=smtp://localhost", "SENDGRID_API_KEY=x", "RATE_LIMIT_MAX=1", "USERS=true", "PROVIDER_SMS_CONCURRENCY=1"}
+	forgotten := []string{
+		"SMTP_URL=smtp://localhost", "SENDGRID_API_KEY=x", "RATE_LIMIT_MAX=1", "USERS=true", "PROVIDER_SMS_CONCURRENCY=1",
+		"REQUEST_EVENTS=true",
+	}
 	for _, fields := range forgotten {
 		_, err = load(worker, fields)
 		require.ErrorContains(t, err, "PROVIDER: is required", fields)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"encoding/json"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 const invoicePaid = "invoice.paid"
@@ -280,4 +282,41 @@ func TestWorkerForWebhooksAloneLeavesJobsToOthers(t *testing.T) {
 		cfg.MaintenanceOnly = true
 	})
 	require.Eventually(t, func() bool { return h.count("@notification_queue") == 0 }, patience, poll)
+}
+
+// It would take some of the requests from the other workers, and their events would never reach the outbox.
+func TestWorkerForWebhooksAloneRefusesRequestEvents(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+
+	_, err := notifyq.NewWorker(h.Pool, notifyq.WorkerConfig{TenantWebhooks: &h.cfg, RequestEvents: true})
+	require.ErrorContains(t, err, "to use RequestEvents")
+}
+
+func TestRunDueSendsWebhooksToAnEndpointThatHasFailed(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	ctx := t.Context()
+	h.offer(invoicePaid)
+	h.create("acme", "crm", invoicePaid)
+	h.cfg.Relay.Retry.BaseDelay = time.Hour
+	cfg := notifyq.WorkerConfig{Client: h.client, TenantWebhooks: &h.cfg}
+
+	h.status.Store(http.StatusInternalServerError)
+	h.sendWebhook("acme", paid("{}"))
+	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
+
+	h.status.Store(http.StatusOK)
+	h.sendWebhook("acme", paid("{}"))
+	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
+	require.Len(t, h.received("crm"), 2, "the new event")
+
+	require.NoError(t, notifyqtest.Advance(ctx, h.Pool, h.Schema, 2*time.Hour))
+	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
+	require.Len(t, h.received("crm"), 3, "the retry")
+
+	h.status.Store(http.StatusTooManyRequests)
+	h.burst("acme", 500, `{"a":1}`)
+	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
+	require.Less(t, len(h.received("crm")), 100, "it does not wait for an open circuit")
 }
