@@ -278,6 +278,8 @@ func (e *endpoint) claimRoom(held int, now time.Time) (n int, probe store.ProbeK
 
 // awaitTurn waits until fewer deliveries than its concurrency are being sent to the event's endpoint. It reports false after
 // maxTurnWait or at shutdown.
+//
+//nolint:contextcheck // a send has no caller's context, and r.intakeCtx ends at shutdown
 func (r *Relay) awaitTurn(e *Event) bool {
 	if e.heldBy == nil || !e.Delivery.Endpoint.DisabledAt.IsZero() { // it is only parked
 		return true
