@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"database/sql"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -469,6 +470,7 @@ func clientMethods(t *testing.T, c *Client, pgxTx pgx.Tx, sqlTx SQLTx, each func
 		reflect.TypeFor[SQLTx]():             reflect.ValueOf(&sqlTx).Elem(),
 		reflect.TypeFor[string]():            reflect.ValueOf("name"),
 		reflect.TypeFor[Event]():             reflect.ValueOf(Event{Topic: "order.placed", Body: []byte("{}")}),
+		reflect.TypeFor[WebhookEvent]():      reflect.ValueOf(WebhookEvent{Topic: "order.placed", Data: []byte("{}")}),
 		reflect.TypeFor[Suppression]():       reflect.ValueOf(Suppression{Channel: ChannelEmail, Address: "ann@example.com"}),
 		reflect.TypeFor[SuppressionFilter](): reflect.ValueOf(SuppressionFilter{Address: "ann@example.com"}),
 	}
@@ -510,10 +512,18 @@ func offlineClient(t *testing.T) *Client {
 	pool, err := pgxpool.New(t.Context(), "host="+t.TempDir())
 	require.NoError(t, err)
 	pool.Close()
-	c, err := NewClient(pool, dbtest.WithMargins(ClientConfig{}))
+
+	webhooks := &TenantWebhooks{
+		EncryptionKeys: []string{base64.StdEncoding.EncodeToString(make([]byte, 32))},
+		Sender:         unusedSender{},
+		Topics:         []string{"order.placed"},
+	}
+	c, err := NewClient(pool, dbtest.WithMargins(ClientConfig{TenantWebhooks: webhooks}))
 	require.NoError(t, err)
 	return c
 }
+
+type unusedSender struct{ WebhookSender }
 
 func TestEveryMethodRejectsANilTransaction(t *testing.T) {
 	t.Parallel()
