@@ -319,7 +319,27 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 		return err
 	}
 
+	if err := c.eraseRequestedAddresses(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
+		return err
+	}
 	return c.eraseSpellings(ctx, p, tenant, found, progress)
+}
+
+// eraseRequestedAddresses removes a recipient from the users that notice requests have yet to store.
+func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string, tenant *string) error {
+	var erased []string
+	for _, text := range spellings {
+		erased = append(erased, c.suppressionAddresses(text)...)
+	}
+
+	// The channel is as the request spelled it, so every form of the address counts.
+	matches := func(text string) bool {
+		return slices.ContainsFunc(c.suppressionAddresses(text), func(form string) bool { return slices.Contains(erased, form) })
+	}
+
+	return c.inTx(ctx, func(q store.Querier) error {
+		return c.store.EraseRequestedAddresses(ctx, q, tenant, c.options.ReplayedAt, matches)
+	})
 }
 
 // countErasable sets progress to what an erasure would do. It returns the jobs' distinct recipients.
@@ -371,6 +391,14 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 	}
 	if p.DryRun {
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User}, progress)
+	}
+
+	// Requests come first, because a worker could turn them into jobs meanwhile.
+	err = c.inTx(ctx, func(q store.Querier) error {
+		return c.store.EraseRequestedUser(ctx, q, *tenant, p.User, c.options.ReplayedAt)
+	})
+	if err != nil {
+		return nil, err
 	}
 
 	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}

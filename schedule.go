@@ -291,6 +291,9 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	batch := c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
 		job, err := c.newJob(ns[i])
 		job.TraceContext = trace
+		if notice := c.options.Notice; notice != nil && job.DigestWindow == 0 { // a digest that a user has chosen keeps its hour
+			job.Transit = notice.Transit
+		}
 		if forwarded == nil {
 			return job, err
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/maintenance"
@@ -54,6 +55,7 @@ var ErrDrainTimeout = errors.New("not drained in time")
 //   - Each update of a tenant's send rate reads that tenant's earlier updates.
 //   - Claims cannot skip anything after the oldest due job of their channel and priority, such as a job of a paused
 //     tenant.
+//   - Each notice from SQL reads the requests that were applied before it.
 //   - Recovery, expiry, [Client.Stats] and [Client.Health] read all dead rows.
 //
 // [docs/reference/performance.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/performance.md
@@ -315,6 +317,7 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 		return nil // stopped before it started
 	}
 
+	applyNotices := w.noticeRequests(&cfg)
 	cfg.Checks = w.presendChecks(&cfg)
 	entry := w.newEntry(&cfg)
 	cfg.CircuitChanged = entry.Changed
@@ -351,6 +354,10 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	stopRequestEvents := w.startRequestEvents(ctx, requests)
 	defer stopRequestEvents()
 
+	var applying sync.WaitGroup
+	applying.Go(func() { applyNotices(ctx) })
+	defer applying.Wait()
+
 	stuck, unrecorded := e.Run(ctx)
 	return drainError(stuck, unrecorded)
 }
@@ -365,6 +372,43 @@ func drainError(stuck []uuid.UUID, unrecorded int) error {
 
 	return fmt.Errorf("%w: %d deliveries still running (%s), %d outcomes not recorded",
 		ErrDrainTimeout, len(stuck), strings.Join(named.Strings(), ", "), unrecorded)
+}
+
+const maxConcurrentNotices = 3
+
+// noticeRequests returns the function that applies the requests of notify_json until its context ends. It makes the engine look
+// for them. A worker without users or providers applies none.
+func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context) {
+	users := w.cfg.stages().Users
+	if users == nil || len(cfg.Channels) == 0 {
+		return func(context.Context) {}
+	}
+
+	signals := map[bool]chan struct{}{true: make(chan struct{}, 1), false: make(chan struct{}, 1)}
+	cfg.Notices = func(due bool) {
+		select {
+		case signals[due] <- struct{}{}:
+		default:
+		}
+	}
+
+	return func(ctx context.Context) {
+		concurrency := min(w.cfg.Concurrency, maxConcurrentNotices)
+		pool, closePool, err := w.openPool(ctx, int32(concurrency))
+		if err != nil { // the worker's other pools have the same settings, so it has been stopped
+			return
+		}
+		defer closePool()
+
+		users.ApplyNotices(ctx, core.NoticeWorker{
+			Concurrency: concurrency,
+			Pool:        pool,
+			Logger:      w.log,
+			Channels:    channelNames(cfg.Channels),
+			Due:         signals[true],
+			Unchecked:   signals[false],
+		})
+	}
 }
 
 // requestEvents returns the task that writes request events, or nil without the option. It makes the engine wake the task.

@@ -236,6 +236,36 @@ CREATE TABLE notice_locks (
     CONSTRAINT notice_locks_overlap EXCLUDE USING gist (box(point(name_hash::double precision, CASE WHEN is_exclusive THEN 0::bigint ELSE id END::double precision), point(name_hash::double precision + 0.5::double precision, CASE WHEN is_exclusive THEN '4503599627370496'::bigint ELSE id END::double precision)) WITH &&)
 ) WITH (vacuum_truncate=false);
 
+-- Notices from SQL that wait for a worker.
+CREATE TABLE notice_requests (
+    id              uuid NOT NULL,
+    created_at      timestamptz NOT NULL,
+    next_attempt_at timestamptz NOT NULL,
+    ended_at        timestamptz,
+    priority        smallint NOT NULL,
+    failures        smallint NOT NULL DEFAULT 0,
+    replaces        boolean NOT NULL,
+    tenant          text COLLATE "C" NOT NULL,
+    idempotency_key text COLLATE "C" NOT NULL,
+    category        text COLLATE "C" NOT NULL,
+    template        text COLLATE "C" NOT NULL,
+    group_name      text COLLATE "C",
+    user_ids        text[] COLLATE "C" NOT NULL,
+    new_users       jsonb,
+    options         jsonb NOT NULL,
+    outcome         text,
+    last_error      text,
+
+    CONSTRAINT notice_requests_pkey PRIMARY KEY (id),
+    CONSTRAINT notice_requests_end CHECK ((outcome IS NULL) = (ended_at IS NULL)),
+    CONSTRAINT notice_requests_outcome CHECK (outcome = ANY (ARRAY['refused'::text, 'unreached'::text]))
+) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000);
+CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL;
+CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
+CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, replaces, created_at) WHERE group_name IS NOT NULL;
+CREATE INDEX notice_requests_key ON notice_requests (tenant, idempotency_key);
+CREATE INDEX notice_requests_new_users ON notice_requests (tenant, id) WHERE new_users IS NOT NULL;
+
 -- Unsuccessful attempts, and whether they may have sent the job.
 CREATE TABLE notification_attempts (
     id            uuid NOT NULL,

@@ -43,6 +43,8 @@ const (
 // With only a Publisher, RunDue publishes events and finishes tenants' purges, and neither delivers nor expires jobs. If jobs are
 // due and the schema has no event or purge, it returns an error for the missing provider.
 //
+// With package users, RunDue also applies the notices of the SQL function notify_json. One whose template is missing stays due for 5 s.
+//
 // With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints. After ten failures in one call, it stops
 // waiting for the endpoints at which one has failed.
 //
@@ -271,6 +273,17 @@ func countQueueWork(ctx context.Context, queue *store.Store, pool *pgxpool.Pool,
 func anythingDue(
 	ctx context.Context, queue *store.Store, pool *pgxpool.Pool, worker *notifyq.Worker, cfg *notifyq.WorkerConfig,
 ) (bool, error) {
+	// Requests come first, because they become jobs.
+	if core.Of(cfg).Users != nil && len(cfg.Providers) > 0 {
+		due, err := queue.NoticesDue(ctx, pool)
+		if err != nil {
+			return false, err
+		}
+		if due {
+			return true, nil
+		}
+	}
+
 	work, err := countQueueWork(ctx, queue, pool, cfg)
 	if err != nil {
 		return false, err

@@ -84,6 +84,11 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 
 	var ref string
 	err = c.atomically(ctx, "erase user", func(q store.Querier) (err error) {
+		// Requests come first, because a worker could store the user from one meanwhile.
+		if err := c.store.EraseRequestedUser(ctx, q, c.tenant, id, c.replayedAt); err != nil {
+			return err
+		}
+
 		ref, err = c.startErasure(ctx, q, id)
 		return err
 	})

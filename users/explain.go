@@ -97,6 +97,7 @@ const (
 	skipNoContent  skipReason = "no_content"
 	skipExpired    skipReason = notifyq.ReasonExpired
 	skipReplaced   skipReason = notifyq.ReasonReplaced
+	skipCancelled  skipReason = notifyq.ReasonGroupCancelled
 	skipSensitive  skipReason = "sensitive"
 	skipCap        skipReason = "cap_reached"
 
@@ -111,6 +112,7 @@ var skipTexts = map[skipReason]string{
 	skipNoContent:  "The notice's content for this channel was missing or too large, or its template failed for this user.",
 	skipExpired:    "The notice would have expired before it was due.",
 	skipReplaced:   "A newer notice had replaced this one.",
+	skipCancelled:  "The notice's group was cancelled before a worker applied it.",
 	skipSensitive:  "A sensitive notice creates no inbox item.",
 	skipCap:        "The item was not stored, because the tenant had reached its cap on inbox items.",
 

@@ -35,6 +35,7 @@ type fanOut struct {
 	sensitiveSum []byte      // an unkeyed hash of sensitive contents, which must not be stored
 	contended    bool        // an earlier attempt ended with errRaced
 	fullCaps     []store.Cap // the caps that refused earlier attempts
+	origin       origin
 
 	now        time.Time // by the database clock
 	category   Category
@@ -46,7 +47,7 @@ type fanOut struct {
 	blocked    []string     // the users for whom its key was retracted before they had it; they are not in knownUsers
 	keyReused  bool         // somebody had a different notice with the key
 	replaces   bool         // it is the first call of a notice with Replace
-	outdated   bool         // a newer notice has replaced it
+	outdated   skipReason   // its group was replaced or cancelled after it
 	retracted  bool         // cannot change until the transaction ends; see sharedLock
 	paused     bool         // its group is paused
 	raced      bool         // a concurrent call has notified one of the users
@@ -476,6 +477,10 @@ func (f *fanOut) checkTimes() error {
 		return invalid("ExpiresAt", "must be in the future")
 	}
 
+	if n.ExpiresAt.IsZero() && f.origin.expireAfter > 0 && f.transit() >= f.origin.expireAfter {
+		return invalid("Category", "has a policy whose expiry passed before a worker could apply the notice")
+	}
+
 	// A notice for the inbox may have no job that would refuse the time.
 	usesInbox := f.category.viaFor(Inbox) != nil && n.usesChannel(Inbox)
 	if usesInbox && n.SendAt.After(f.now.Add(notifyq.Horizon)) {
@@ -483,6 +488,19 @@ func (f *fanOut) checkTimes() error {
 	}
 
 	return nil
+}
+
+// transit returns how long a request was due before a worker applied it, if that counts towards an expiry.
+func (f *fanOut) transit() time.Duration {
+	if f.origin.expireAfter == 0 {
+		return 0
+	}
+
+	due := f.notice.SendAt
+	if f.notice.Local && !due.IsZero() { // it may be due later in a user's zone
+		due = due.Add(maxZoneDifference)
+	}
+	return max(f.now.Sub(latestTime(f.origin.writtenAt, due)), 0)
 }
 
 // planUser chooses a user's jobs and renders the inbox item.

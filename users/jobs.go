@@ -50,8 +50,8 @@ func jobsFor(user *addressee, via *Via, contacts, fallbacks []*contact) []planne
 
 // planJobs returns why via.Channel is skipped, if it is. It notes the same for a fallback that may be needed.
 func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
-	if f.outdated {
-		return skipReplaced
+	if f.outdated != notSkipped {
+		return f.outdated
 	}
 
 	due := cmp.Or(user.sendAt, f.now).Add(via.Delay)
@@ -109,7 +109,7 @@ const expiryMargin = 10 * time.Second
 const maxBatchBytes = 16 << 20
 
 func (f *fanOut) scheduleJobs(ctx context.Context) error {
-	notice := &core.Notice{Renders: f.payloads.canRender, Warn: f.payloads.noteMistake}
+	notice := &core.Notice{Renders: f.payloads.canRender, Warn: f.payloads.noteMistake, Transit: f.transit()}
 	queue := f.client.queueWith(core.Options{Notice: notice})
 
 	var waiting []plannedJob

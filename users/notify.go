@@ -146,7 +146,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		return Result{}, err
 	}
 
-	f, err := c.storeNotice(ctx, &n)
+	f, err := c.storeNotice(ctx, &n, origin{})
 	if err != nil {
 		return Result{}, err
 	}
@@ -154,12 +154,16 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if !c.inCallerTx() && len(f.jobIDs) > 0 {
 		c.core.Wake(ctx)
 	}
+	return c.resultOf(ctx, f), nil
+}
 
+// resultOf also logs the warnings.
+func (c *Client) resultOf(ctx context.Context, f *fanOut) Result {
 	// Result.Warning covers only this call, so its warnings are collected apart from the caller's.
 	warnCtx, warnings := c.queue.WithWarnings(ctx)
 	result := f.result(warnCtx)
 	if !f.retracted { // a retracted notice uses no entry of Extra
-		c.warnOfExtra(warnCtx, &n, &f.category)
+		c.warnOfExtra(warnCtx, f.notice, &f.category)
 	}
 	c.warnOfDevices(warnCtx, f)
 	if f.payloads.mistake != "" {
@@ -170,11 +174,18 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if result.Warning != "" {
 		core.WarningsOf(ctx).Add(result.Warning)
 	}
-	return result, nil
+	return result
+}
+
+// origin describes the request from which a notice comes. It is zero for a call of Notify.
+type origin struct {
+	writtenAt   time.Time
+	expireAfter time.Duration // of the category's policy
+	outdated    skipReason    // its group has been replaced or cancelled since
 }
 
 // storeNotice stores a valid notice, and returns the attempt that succeeded.
-func (c *Client) storeNotice(ctx context.Context, notice *Notice) (*fanOut, error) {
+func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (*fanOut, error) {
 	fingerprint := notice.fingerprint()
 
 	var secrets []byte
@@ -194,6 +205,8 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice) (*fanOut, erro
 			sensitiveSum: secrets,
 			contended:    f.contended,
 			fullCaps:     f.fullCaps,
+			origin:       from,
+			outdated:     from.outdated,
 		}
 		return f.run(ctx)
 	}

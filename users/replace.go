@@ -1,6 +1,7 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -17,6 +18,7 @@ import (
 //
 // A version is a row of user_notices, so retention and purges cover it. Its ref and key are hashes of the group and the
 // notice's key, because erasing a user does not delete it. Versions are ordered by due_at, so retention deletes the oldest first.
+// created_at is when the application wrote the notice, which for a request is before a worker applies it.
 const (
 	newestVersionSQL = `
 select n.key <> $3, n.due_at from (select n.key, n.due_at from @user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
@@ -24,7 +26,7 @@ select n.key <> $3, n.due_at from (select n.key, n.due_at from @user_notices n w
 
 	addVersionSQL = `
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-values ($1, $2::uuid, $3, $2::uuid, '', '', statement_timestamp(), $4::timestamptz)
+values ($1, $2::uuid, $3, $2::uuid, '', '', $5::timestamptz, $4::timestamptz)
 on conflict (tenant, ref, key) do nothing
 returning true`
 )
@@ -34,7 +36,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	c := f.client
 	n := f.notice
 	isRepeat := len(f.toNotify) == 0 && len(f.knownUsers) > 0
-	if !n.Replace || isRepeat {
+	if !n.Replace || isRepeat || f.outdated != notSkipped {
 		return nil
 	}
 
@@ -42,14 +44,15 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return err
 	}
 
-	group := sha256.Sum256([]byte(n.Group))
-	key := sha256.Sum256([]byte(n.Key))
-	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
-
+	ref, key := n.version()
+	var hasOther bool
 	var newest time.Time
-	err := c.queryRow(ctx, f.unit, newestVersionSQL, version...).Scan(&f.outdated, &newest)
+	err := c.queryRow(ctx, f.unit, newestVersionSQL, c.tenant, ref, key).Scan(&hasOther, &newest)
 	if err != nil {
 		return err
+	}
+	if hasOther {
+		f.outdated = skipReplaced
 	}
 
 	// Some users already have the notice, so this is not its first call, even if retention has deleted its version.
@@ -59,21 +62,28 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 
 	// Versions are ordered by due_at, so this one must be due after the newest.
 	due := latestTime(f.lastDue(), newest.Add(time.Microsecond))
-	err = c.queryRow(ctx, f.unit, addVersionSQL, append(version, due)...).Scan(&f.replaces)
+	err = c.queryRow(ctx, f.unit, addVersionSQL, c.tenant, ref, key, due, cmp.Or(f.origin.writtenAt, f.now)).Scan(&f.replaces)
 	if err != nil {
 		return err
 	}
 
 	if f.replaces {
-		f.outdated = false
+		f.outdated = notSkipped
 	}
 	return nil
 }
 
+// version returns the ref and the key of the notice's version.
+func (n *Notice) version() (ref, key string) {
+	groupHash := sha256.Sum256([]byte(n.Group))
+	keyHash := sha256.Sum256([]byte(n.Key))
+	return uuid.UUID(groupHash[:16]).String(), hex.EncodeToString(keyHash[:16])
+}
+
+const maxZoneDifference = 26 * time.Hour
+
 // lastDue returns when the notice's last job is due, whoever its users are.
 func (f *fanOut) lastDue() time.Time {
-	const maxZoneDifference = 26 * time.Hour
-
 	var wait time.Duration
 	for _, via := range f.category.Via {
 		wait = max(wait, via.Delay+via.Digest+via.FallbackAfter)

@@ -26,7 +26,8 @@ import (
 const unknownUser = "unknown_user"
 
 // Attach makes a worker apply users' current addresses, time zones, preferences and quiet hours, in all tenants. It also applies
-// Via.UnlessRead and renders Config.Templates. It sets cfg.Client if that is nil.
+// Via.UnlessRead and renders Config.Templates. It sets cfg.Client if that is nil. A worker with providers also applies the notices
+// of the SQL function notify_json, with this client's validators and templates.
 //
 // Call it once for a worker, before NewWorker. The application's hooks may be set before or after. Its Resolve hook runs after this
 // package's, and its Prepare hook runs before rendering.
@@ -45,6 +46,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 		NeedsPrepare:     h.needsPrepare,
 		PrepareOnly:      h.prepareOnly,
 		OffersQuietHours: h.offersQuietHours,
+		ApplyNotices:     worker.applyRequests,
 	}
 
 	attached := core.Of(cfg)

@@ -39,7 +39,7 @@ func (r Retraction) check() error {
 
 // Retracted is the result of [Client.Retract] and [Client.RetractForUser].
 type Retracted struct {
-	// Notices counts each notice once for each of its users, even if it was already retracted.
+	// Notices counts each notice once for each of its users, even if it was already retracted or still waits as a request from SQL.
 	Notices int `json:"notices"`
 
 	// Items counts the inbox items that were removed, including archived and scheduled ones.
@@ -248,6 +248,31 @@ with found as materialized (
 select true from @user_notices n where n.ref = $1::uuid and n.content is not null and num_nulls(n.group_name) = 1 limit 1`
 )
 
+// These statements find the requests of notify_json. Their keys get tombstones, so nothing waits for a worker that has locked one.
+// A request that brings users stays until they are stored.
+const (
+	keyRequestsSQL   = ` from @notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text`
+	groupRequestsSQL = ` from @notice_requests r where r.group_name = $2::text and r.tenant = $1`
+	byKeySQL         = ` order by r.tenant, r.idempotency_key`
+	byGroupSQL       = ` order by r.group_name, r.tenant`
+
+	deleteRequestsSQL = `, free as materialized (
+    select r.id from found f
+     cross join lateral (select r.id from @notice_requests r where r.id = f.id and num_nulls(r.new_users) = 1 for update skip locked) r
+), gone as (
+    delete from @notice_requests r using free where r.id = any(array[free.id])
+)
+select idempotency_key, cardinality(user_ids) from found`
+
+	retractKeyRequestsSQL = `
+with found as materialized (select r.id, r.idempotency_key, r.user_ids` + keyRequestsSQL + byKeySQL + `)` + deleteRequestsSQL
+	retractGroupRequestsSQL = `
+with found as materialized (select r.id, r.idempotency_key, r.user_ids` + groupRequestsSQL + byGroupSQL + `)` + deleteRequestsSQL
+
+	userKeyRequestsSQL   = `select r.idempotency_key, 1` + keyRequestsSQL + ` and $3::text = any(r.user_ids)` + byKeySQL
+	userGroupRequestsSQL = `select r.idempotency_key, 1` + groupRequestsSQL + ` and $3::text = any(r.user_ids)` + byGroupSQL
+)
+
 // A retractionTarget has the statements that find a retraction's rows, either for everybody or for one user.
 type retractionTarget struct {
 	Retraction
@@ -256,6 +281,9 @@ type retractionTarget struct {
 	lockedItem string
 	notices    string
 	clear      string
+
+	// requests takes args too. It returns the key and the number of users of each request that has yet to be applied.
+	requests string
 
 	// These take jobArgs.
 	jobs         string
@@ -272,6 +300,7 @@ func (c *Client) targetEverybody(r Retraction) *retractionTarget {
 			lockedItem: lockedItemOfKeySQL,
 			notices:    noticesOfKeySQL,
 			clear:      retractKeySQL,
+			requests:   retractKeyRequestsSQL,
 			jobs:       jobsOfKeySQL,
 		}
 	}
@@ -282,6 +311,7 @@ func (c *Client) targetEverybody(r Retraction) *retractionTarget {
 		lockedItem:   lockedItemOfGroupSQL,
 		notices:      noticesOfGroupSQL,
 		clear:        retractGroupSQL,
+		requests:     retractGroupRequestsSQL,
 		jobs:         jobsOfGroupSQL,
 		restoreGroup: restoreGroupSQL,
 	}
@@ -295,6 +325,7 @@ func (c *Client) targetUser(id string, r Retraction) *retractionTarget {
 			lockedItem: lockedItemOfUserKeySQL,
 			notices:    noticesOfUserKeySQL,
 			clear:      retractUserKeySQL,
+			requests:   userKeyRequestsSQL,
 			jobs:       jobsOfUserKeySQL,
 		}
 	}
@@ -305,6 +336,7 @@ func (c *Client) targetUser(id string, r Retraction) *retractionTarget {
 		lockedItem:   lockedItemOfUserGroupSQL,
 		notices:      noticesOfUserGroupSQL,
 		clear:        retractUserGroupSQL,
+		requests:     userGroupRequestsSQL,
 		jobs:         jobsOfUserGroupSQL,
 		restoreGroup: restoreUserGroupSQL,
 	}
@@ -498,6 +530,19 @@ func (c *Client) clearNotices(
 	if err != nil {
 		return nil, 0, err
 	}
+
+	// A worker that applies a request holds the shared lock, so the request is either found here or has become a notice.
+	err = c.query(ctx, q, target.requests, target.args, []any{&key, &notices}, func() error {
+		done.Notices += notices
+		changed += notices
+		addTombstone(&tombstones, store.TombstoneRef(key), now)
+		keys = append(keys, key)
+		return nil
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	keys = distinct(keys)
 
 	if done.Notices == 0 && target.Key != "" { // the notice may still arrive
 		addTombstone(&tombstones, store.TombstoneRef(target.Key), now)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -15,7 +17,8 @@ const (
 )
 
 // Run deletes notices and inbox items after Config.Retention, and removes dead devices, in all tenants. Any number of processes
-// may call it. It logs database errors and retries, and returns nil when ctx is done.
+// may call it. It logs database errors and retries, and returns nil when ctx is done. It also deletes the requests of the SQL function
+// notify_json 14 days after they were refused.
 //
 // It does both about once a minute, and deletes in batches of 1,000. At its start, it catches up on the last week's suppressions.
 //
@@ -79,13 +82,35 @@ with old as materialized (
 )
 select count(*) from old`
 
-// pruneNotices deletes one batch. Its count includes the held items that it keeps.
+// A request that workers have postponed for a week is refused, because a group forgets its cancellation after that time.
+const pruneRequestsSQL = `
+with overdue as materialized (
+    select r.id from @notice_requests r
+     where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
+     order by r.priority, r.tenant, r.next_attempt_at limit $1 for update skip locked
+), refused as (
+    update @notice_requests r set outcome = 'refused', ended_at = o.now
+      from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
+), old as materialized (
+    select r.id from @notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
+     order by r.ended_at limit $1 for update skip locked
+), gone as (
+    delete from @notice_requests r using old where r.id = any(array[old.id])
+)
+select greatest((select count(*) from overdue), (select count(*) from old))`
+
+// pruneNotices deletes one batch of notices and one of requests, and returns the larger count. That includes the rows that it keeps.
 func (c *Client) pruneNotices(ctx context.Context) (deleted int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maintainEvery)
 	defer cancel()
 
-	err = c.atomically(ctx, "delete old notices", func(q store.Querier) error {
-		return c.queryRow(ctx, q, pruneNoticesSQL, c.cfg.Retention.Microseconds(), pruneBatch).Scan(&deleted)
+	var requests int
+	err = c.inUnit(ctx, "delete old notices", nil, func(unit *store.Unit) error {
+		unit.Defer(c.qualify(pruneRequestsSQL), []any{pruneBatch}, func(rows pgx.Rows) (err error) {
+			requests, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[int])
+			return err
+		})
+		return c.queryRow(ctx, unit, pruneNoticesSQL, c.cfg.Retention.Microseconds(), pruneBatch).Scan(&deleted)
 	})
-	return deleted, err
+	return max(deleted, requests), err
 }

@@ -201,8 +201,8 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 		return skipSensitive, nil
 	case expired:
 		return skipExpired, nil
-	case waits && f.outdated:
-		return skipReplaced, nil
+	case waits && f.outdated != notSkipped:
+		return f.outdated, nil
 	case needsConsentNow && !f.allowsChannel(user, Inbox):
 		return f.whyOff(user, Inbox), nil
 	}

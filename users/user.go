@@ -120,10 +120,16 @@ func (c *Client) contactOf(channel notifyq.Channel, recipient string) (contact, 
 	return contact{channel: channel, address: address, canonical: c.core.Canonical(string(channel), address)}, nil
 }
 
-const putUsersSQL = `
+const insertUsersSQL = `
 insert into @users as u (tenant, id, name, locale, time_zone, ref, secret)
 select $1::text, x.id, x.name, x.locale, x.zone, x.ref::uuid, decode(x.secret, 'hex')
-  from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) x (id, name, locale, zone, ref, secret)
+  from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) x (id, name, locale, zone, ref, secret)`
+
+const addUsersSQL = insertUsersSQL + `
+on conflict (tenant, id) do nothing
+returning u.id, u.ref`
+
+const putUsersSQL = insertUsersSQL + `
 on conflict (tenant, id) do update set name = excluded.name, locale = excluded.locale, time_zone = excluded.time_zone where not u.erasing
 returning u.id, u.ref`
 
@@ -134,7 +140,12 @@ returning u.id, u.ref`
 // If several users are invalid, the error joins one [notifyq.InvalidError] for each, in their order; see [errors.Join].
 // It returns [notifyq.ErrCapReached] if new users do not fit into the tenant's cap.
 func (c *Client) Put(ctx context.Context, users ...User) error {
-	rows, err := c.checkUsers(users)
+	rows, err := c.checkUsers(users, func(i int) string {
+		if len(users) == 1 {
+			return ""
+		}
+		return fmt.Sprintf("Users[%d].", i)
+	})
 	if err != nil {
 		return cmp.Or(c.setupErr, err)
 	}
@@ -159,7 +170,7 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 	// Concurrent calls must lock the users in the same order.
 	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) })
 	err = c.write(ctx, "put users", func(q store.Querier) error {
-		return c.storeUsers(ctx, q, rows)
+		return c.storeUsers(ctx, q, rows, true)
 	})
 	if err != nil {
 		return err
@@ -172,6 +183,38 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 	}
 	c.warnOfRemovedFields(ctx, rows)
 
+	return nil
+}
+
+// addUsers is like Put, but never changes a stored user. Errors call the users NewUsers.
+func (c *Client) addUsers(ctx context.Context, users []User) error {
+	rows, err := c.checkUsers(users, func(i int) string { return fmt.Sprintf("NewUsers[%d].", i) })
+	if err != nil {
+		return err
+	}
+
+	var differs bool
+	err = c.atomically(ctx, "add users", func(q store.Querier) error {
+		if err := c.compareUsers(ctx, q, rows); err != nil {
+			return err
+		}
+		if err := rowErrors(rows); err != nil {
+			return err
+		}
+
+		differs = slices.ContainsFunc(rows, func(row *userRow) bool { return row.stored && !row.hasAddresses })
+		rows = slices.DeleteFunc(rows, func(row *userRow) bool { return row.stored })
+		slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) })
+		return c.storeUsers(ctx, q, rows, false)
+	})
+	if err != nil {
+		return err
+	}
+
+	if differs {
+		c.warn(ctx, "add users", "A request of notify_json has a new user who is already stored with other addresses. "+
+			"The stored addresses were used, because a request never changes a user. Change them with PUT /users or Put.")
+	}
 	return nil
 }
 
@@ -200,6 +243,9 @@ type userRow struct {
 	unchanged bool
 	emptied   bool // Addresses is nil, and the stored user has some
 	err       error
+
+	stored       bool
+	hasAddresses bool // the stored user has all of its addresses
 }
 
 func (r *userRow) erasingError() error {
@@ -235,7 +281,11 @@ func (r *userRow) matches(old *User, addresses []contact) bool {
 	if old.Name != r.Name || old.Locale != r.Locale || old.TimeZone != r.TimeZone {
 		return false
 	}
+	return r.hasAddresses && len(addresses) == len(r.addresses)
+}
 
+// isAmong reports whether all of r's addresses are in a list.
+func (r *userRow) isAmong(addresses []contact) bool {
 	for _, a := range r.addresses {
 		stored := slices.ContainsFunc(addresses, func(k contact) bool {
 			return k.channel == a.channel && k.address == a.address
@@ -245,11 +295,11 @@ func (r *userRow) matches(old *User, addresses []contact) bool {
 		}
 	}
 
-	return len(addresses) == len(r.addresses)
+	return true
 }
 
-// checkUsers returns an error only for the whole call. Each row has its own.
-func (c *Client) checkUsers(users []User) ([]*userRow, error) {
+// checkUsers returns an error only for the whole call. Each row has its own, whose field starts with the row's prefix.
+func (c *Client) checkUsers(users []User, prefix func(i int) string) ([]*userRow, error) {
 	if len(users) > maxUsers {
 		return nil, tooMany("Users", maxUsers)
 	}
@@ -258,11 +308,7 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	seen := make(map[string]bool, len(users))
 	imported := 0
 	for i := range users {
-		row := &userRow{User: &users[i]}
-		if len(users) > 1 {
-			row.field = fmt.Sprintf("Users[%d].", i)
-		}
-
+		row := &userRow{User: &users[i], field: prefix(i)}
 		row.addresses, row.err = c.checkUser(row.field, row.User)
 		if row.err == nil && seen[row.ID] {
 			row.err = invalid(row.field+"ID", "must not occur twice")
@@ -333,6 +379,8 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 		row.choices = slices.DeleteFunc(row.choices, parseChoices(chosen).unchangedBy)
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
 		row.emptied = row.Addresses == nil && len(stored) > 0
+		row.stored = true
+		row.hasAddresses = row.isAmong(stored)
 		row.noteRemoved(&storedUser, stored)
 		row.unchanged = len(row.choices) == 0 && row.matches(&storedUser, stored)
 		return nil
@@ -353,7 +401,17 @@ on conflict (tenant, ref, category, channel) do update
  where not excluded.enabled and (p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null)
 returning 1`
 
-func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
+// storeUsers writes rows. Without replace, it skips those that a concurrent transaction has stored.
+func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow, replace bool) error {
+	if len(rows) == 0 {
+		return nil
+	}
+
+	sql := addUsersSQL
+	if replace {
+		sql = putUsersSQL
+	}
+
 	var users columns
 	newRefs := make(map[string]bool, len(rows))
 	for _, row := range rows {
@@ -365,7 +423,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	var id, ref string
 	var created bool
 	refByID := make(map[string]string, len(rows))
-	err := c.query(ctx, q, putUsersSQL, users.args(c.tenant), []any{&id, &ref}, func() error {
+	err := c.query(ctx, q, sql, users.args(c.tenant), []any{&id, &ref}, func() error {
 		refByID[id] = ref
 		if newRefs[ref] { // an existing user keeps its ref
 			created = true
@@ -374,6 +432,10 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	})
 	if err != nil {
 		return err
+	}
+
+	if !replace {
+		rows = slices.DeleteFunc(slices.Clone(rows), func(row *userRow) bool { return refByID[row.ID] == "" })
 	}
 
 	refs := make([]string, len(rows))

@@ -38,6 +38,7 @@ select tenant from (
     union select tenant from outbox_events
     union select tenant from users
     union select tenant from user_notices
+    union select tenant from notice_requests
     union select tenant from tenant_limits
     union select tenant from tenant_senders
     union select tenant from tenant_endpoints
@@ -197,6 +198,7 @@ delete from holds where tenant <> '' and (:gone);
 delete from redrives where tenant is not null and (:gone);
 delete from webhook_deliveries where endpoint_id in (select id from tenant_endpoints where :gone);
 delete from tenant_endpoints where :gone;
+delete from notice_requests where :gone;
 delete from user_notices where :gone;
 delete from user_preferences where :gone;
 delete from user_timings where :gone;

@@ -43,6 +43,9 @@ type Options struct {
 type Notice struct {
 	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
 	Warn    func(text string)                         // gets a likely mistake in a template
+
+	// Transit is how long the notice was due before it was applied. It counts towards the expiry of its category's policy.
+	Transit time.Duration
 }
 
 // Forwarded is what package forward knows about one notification of a batch.

@@ -3,7 +3,10 @@ package core
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -61,8 +64,22 @@ type UserStages[Queue, Target, Delivery any] struct {
 	// NeedsPrepare reports whether Prepare has anything to do. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
 
+	// ApplyNotices applies the requests of the SQL function notify_json until ctx ends.
+	ApplyNotices func(context.Context, NoticeWorker)
+
 	// PrepareOnly is the hook that Attach sets if the application has none. It is a method value, so that it can be recognized.
 	PrepareOnly func(context.Context, *Delivery) error
+}
+
+// NoticeWorker is what a worker gives to UserStages.ApplyNotices.
+type NoticeWorker struct {
+	Concurrency int
+	Pool        *pgxpool.Pool // has a connection for each request, which it opens on first use
+	Logger      *slog.Logger
+	Channels    []string // those of its providers
+
+	Due       <-chan struct{} // a claim has seen a due request
+	Unchecked <-chan struct{} // a poll has not looked for one
 }
 
 // Begin returns the context for the application's hook, in which the hooks that Attach has set run no stage again.

@@ -253,6 +253,7 @@ func (c *claimer) claimDue(ctx context.Context) error {
 	now := time.Now()
 	fullScan := c.fullScan.Due(now, c.cameBackShort) || c.scansEarly(now)
 	plans := c.engine.jobs.plan(now, fullScan)
+	c.planNotices(plans, fullScan)
 	if len(plans) == 0 {
 		return nil
 	}
@@ -264,6 +265,10 @@ func (c *claimer) claimDue(ctx context.Context) error {
 		return err
 	}
 	c.noteSuccess()
+
+	if lock.NoticesDue {
+		c.engine.cfg.Notices(true)
+	}
 
 	c.checking.Wait() // the jobs of the previous claim go first
 
@@ -291,6 +296,18 @@ func (c *claimer) claimDue(ctx context.Context) error {
 	c.engine.releaseSurplus(surplus)
 	c.engine.jobs.wakeClaimer()
 	return nil
+}
+
+// planNotices makes a full scan look for notice requests too, so that an idle worker needs no further round trip. Other claims do
+// not, because the look can be as slow as a full scan. A poll that begins without one leaves the look to Config.Notices.
+func (c *claimer) planNotices(plans []channelPlan, fullScan bool) {
+	switch {
+	case c.engine.cfg.Notices == nil:
+	case fullScan && len(plans) > 0:
+		plans[0].Notices = true
+	case c.poll.rounds == 0:
+		c.engine.cfg.Notices(false)
+	}
 }
 
 func (c *claimer) scanPartitions(ctx context.Context, scan partitionScan) error {

@@ -96,6 +96,9 @@ type Config struct {
 	// Recorded, if set, is called after events are written to the outbox.
 	Recorded func()
 
+	// Notices, if set, is called when a notice request is due, or with false if the worker was too busy to look. It must not block.
+	Notices func(due bool)
+
 	// Written, if set, is called after each batch of outcomes is written.
 	Written func()
 

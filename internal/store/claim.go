@@ -46,6 +46,7 @@ type Lane struct {
 	Limit   int
 	Ranges  []Range
 	Signals bool // also read the channel's Signals
+	Notices bool // also read ClaimLock.NoticesDue
 }
 
 // Range requests up to Limit due jobs of one priority after a cursor.
@@ -348,6 +349,7 @@ type ClaimLock struct {
 	Waited      time.Duration
 	Signals     []Signals
 	MetDangling bool // see Claim
+	NoticesDue  bool // see Store.NoticesDue
 }
 
 // ClaimWithLock is like Claim, but is serialized with other claims on the same channels. If the wait times out, the error
@@ -356,6 +358,10 @@ func (s *Store) ClaimWithLock(
 	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes ...Lane,
 ) (jobs []Claimed, locked ClaimLock, err error) {
 	jobs, locked.MetDangling, err = s.claim(ctx, pool, claimant, lanes, func(b *pgx.Batch) {
+		if slices.ContainsFunc(lanes, func(lane Lane) bool { return lane.Notices }) {
+			s.queueNoticesDue(b, &locked.NoticesDue)
+		}
+
 		s.queueClaimLocks(ctx, b, lanes, &locked)
 		s.queueSignals(b, lanes, &locked)
 	})

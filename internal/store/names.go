@@ -22,7 +22,7 @@ const (
 	HasGroups
 	hasContents
 	hasRedrives
-	hasOther // keys, senders, usage or a purge
+	hasOther // keys, senders, notice requests, usage or a purge
 	hasUsers
 )
 
@@ -41,6 +41,7 @@ select t.name,
      + coalesce((select 512 from @users x where x.tenant = t.name limit 1), 0)
      + coalesce({keys}
                 (select 256 from @tenant_senders x where x.tenant = t.name),
+                (select 256 from @notice_requests x where x.tenant = t.name limit 1),
                 (select 256 from @tenant_usage x where x.tenant = t.name limit 1),
                 (select 256 from @tenant_usage_log x where x.tenant = t.name limit 1),
                 (select 256 from @tenant_purges x where x.tenant = t.name), 0)
@@ -114,14 +115,12 @@ var servedChannelsSQL = register(`
 select distinct c.name from (select w.channels from @workers w order by w.id limit $1) w, unnest(w.channels) as c(name)`)
 
 // ServedChannels returns the channels of the registered workers, including offline ones.
-func (s *Store) ServedChannels(ctx context.Context, pool *pgxpool.Pool) ([]string, error) {
-	return s.readNames(ctx, pool, servedChannelsSQL, 10*MaxWorkers)
+func (s *Store) ServedChannels(ctx context.Context, q Querier) ([]string, error) {
+	return s.readNames(ctx, q, servedChannelsSQL, 10*MaxWorkers)
 }
 
-func (s *Store) readNames(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) ([]string, error) {
+func (s *Store) readNames(ctx context.Context, q Querier, st statement, args ...any) ([]string, error) {
 	var names []string
-	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), args...).Query(collectInto(&names, pgx.RowTo[string]))
-	})
+	err := s.Query(ctx, q, s.sql(st), args, collectInto(&names, pgx.RowTo[string]))
 	return names, err
 }

@@ -559,6 +559,8 @@ with reservations as (
     delete from @tenant_senders x where x.tenant = $1
 ), rejections as (
     delete from @report_rejections x where x.tenant = $1
+), requests as (
+    delete from @notice_requests x where x.tenant = $1
 )
 update @tenant_purges set finished_at = $2 where tenant = $1`)
 

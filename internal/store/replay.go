@@ -461,6 +461,9 @@ with pairs as (
     union all select e.recipient_key, e.user_id, e.tenant, e.created_at from @outbox_events e
     union all select e.recipient_key, e.user_id, (select w.tenant from @tenant_endpoints w where w.id = e.endpoint_id), e.created_at
                 from @webhook_deliveries e
+    union all select null, u.id, r.tenant, r.created_at from @notice_requests r, unnest(r.user_ids) u (id)
+    union all select a.address #>> '{}', u.value ->> 'id', r.tenant, r.created_at
+                from @notice_requests r cross join jsonb_array_elements(r.new_users) u left join jsonb_path_query(u.value, '$.addresses.*') a (address) on true
 )
 select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since)
   from pairs p, lateral (values ('` + NameAddress + `', p.address), ('` + NameUser + `', p.user_id)) x (kind, name)

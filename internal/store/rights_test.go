@@ -119,6 +119,7 @@ func textsOf(s *Store) map[string]string {
 		texts["add_"+table] = s.expand(`insert into @{table} ({column}) values ($1)`, "{table}", table, "{column}", column)
 		texts["change_"+table] = s.expand(`update @{table} set {column} = {column}`, "{table}", table, "{column}", column)
 	}
+	texts["addNoticeRequest"] = s.expand(`insert into @notice_requests (id) values ($1)`) // for notify_json()
 	texts["deleteCategory"] = s.expand(`delete from @user_categories`)
 	texts["movedUser"] = s.expand(`select tenant from @moved_users`)
 	return texts

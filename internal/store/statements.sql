@@ -1644,6 +1644,26 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
           coalesce(e.reason, ''), e.headers, e.order_key, f.own;
 
+-- name: store.claimNoticeSQL
+select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
+       n.new_users::text, n.options::text, n.failures, n.created_at, n.next_attempt_at, statement_timestamp(),
+       coalesce(case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
+       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+  from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
+         cross join lateral (
+             select * from "notifyq".notice_requests r
+              where r.ended_at is null and r.priority = x.priority and r.tenant >= x.from_tenant and r.next_attempt_at <= statement_timestamp()
+                and (r.template <> all($3::text[]) or r.next_attempt_at < statement_timestamp() - $4::bigint * interval '1 microsecond')
+              order by r.priority, r.tenant, r.next_attempt_at limit 1
+                for update skip locked) r
+         limit 1) n;
+
 -- name: store.claimPartitionsByIDSQL
 with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
@@ -2525,6 +2545,9 @@ delete from "notifyq".outbox_events e
  using unnest($1::uuid[], $2::uuid[]) as p(id, token)
  where e.id = any(array[p.id]) and e.claim_token = p.token
 returning e.id;
+
+-- name: store.deleteNoticeSQL
+delete from "notifyq".notice_requests where id = $1;
 
 -- name: store.deleteOldSQL
 with mine as materialized (
@@ -3527,6 +3550,31 @@ with x as materialized (
 )
 delete from "notifyq".delivery_reports r using x where r.job_id = any(array[x.job_id]) and r.key = any(array[x.key]);
 
+-- name: store.eraseRequestedAddressSQL
+update "notifyq".notice_requests r
+   set new_users = (select jsonb_agg(case when u.value #>> array['addresses', $2::text] = $3::text
+                                          then u.value #- array['addresses', $2::text] else u.value end order by u.n)
+                      from jsonb_array_elements(r.new_users) with ordinality u (value, n)),
+       last_error = replace(r.last_error, $3::text, '[erased]')
+ where r.id = $1;
+
+-- name: store.eraseRequestedUserSQL
+with mine as materialized (
+    select r.id, array_remove(r.user_ids, $2::text) as user_ids,
+           (select jsonb_agg(u.value order by u.n) from jsonb_array_elements(r.new_users) with ordinality u (value, n)
+             where u.value ->> 'id' <> $2::text) as new_users
+      from "notifyq".notice_requests r
+     where r.tenant = $1 and coalesce(r.created_at < $3::timestamptz, true)
+       and ($2::text = any(r.user_ids) or exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = $2::text))
+     order by r.tenant, r.idempotency_key
+       for update
+), gone as (
+    delete from "notifyq".notice_requests r using mine m where r.id = any(array[m.id]) and m.user_ids = '{}' and m.new_users is null
+)
+update "notifyq".notice_requests r
+   set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end
+  from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null);
+
 -- name: store.eraseSuppressionEventsSQL
 delete from "notifyq".outbox_events e where e.recipient_key = any($1::text[]) and ($2::text is null or e.tenant = $2);
 
@@ -4309,6 +4357,8 @@ with reservations as (
     delete from "notifyq".tenant_senders x where x.tenant = $1
 ), rejections as (
     delete from "notifyq".report_rejections x where x.tenant = $1
+), requests as (
+    delete from "notifyq".notice_requests x where x.tenant = $1
 )
 update "notifyq".tenant_purges set finished_at = $2 where tenant = $1;
 
@@ -5803,6 +5853,17 @@ select set_config('notifyq.datestyle', current_setting('datestyle'), true),
        set_config('notifyq.bytea_output', current_setting('bytea_output'), true),
        set_config('notifyq.array_nulls', current_setting('array_nulls'), true);
 
+-- name: store.keepNoticeSQL
+update "notifyq".notice_requests r
+   set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, last_error = $4,
+       failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end
+  from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
+               case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
+          from "notifyq".notice_requests r
+         where r.id = $1 and r.next_attempt_at + interval '0' = $2 and r.outcome is null
+           for update skip locked) k
+ where r.id = any(array[k.id]);
+
 -- name: store.keepOptOutsSQL
 with kept as materialized (
     select u.tenant, u.ref, x.category, x.channel, x.at
@@ -6331,6 +6392,9 @@ with pairs as (
     union all select e.recipient_key, e.user_id, e.tenant, e.created_at from "notifyq".outbox_events e
     union all select e.recipient_key, e.user_id, (select w.tenant from "notifyq".tenant_endpoints w where w.id = e.endpoint_id), e.created_at
                 from "notifyq".webhook_deliveries e
+    union all select null, u.id, r.tenant, r.created_at from "notifyq".notice_requests r, unnest(r.user_ids) u (id)
+    union all select a.address #>> '{}', u.value ->> 'id', r.tenant, r.created_at
+                from "notifyq".notice_requests r cross join jsonb_array_elements(r.new_users) u left join jsonb_path_query(u.value, '$.addresses.*') a (address) on true
 )
 select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since)
   from pairs p, lateral (values ('address', p.address), ('user', p.user_id)) x (kind, name)
@@ -6360,6 +6424,13 @@ on conflict (tenant, name) do update set changed_at = excluded.changed_at, cance
 -- name: store.notePurgeSQL
 insert into "notifyq".tenant_purges (tenant, actor, started_at, finished_at) values ($1, $2, $3, $3)
 on conflict (tenant) do update set started_at = excluded.started_at, finished_at = excluded.finished_at;
+
+-- name: store.noticeTimeoutsSQL
+select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true);
+
+-- name: store.noticesDueSQL
+select (select true from "notifyq".notice_requests r where r.ended_at is null and r.next_attempt_at <= statement_timestamp()
+         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null;
 
 -- name: store.notifyManySQL
 select pg_notify($1, p.payload) from unnest(string_to_array($2, chr(10))) as p(payload);
@@ -9064,6 +9135,12 @@ select exists (select from "notifyq".worker_options w where w.name = 'request_ev
 select exists (select from "notifyq".worker_options w where w.name = 'request_events') and not exists (select from "notifyq".worker_options w where starts_with(w.name, 'request_events overdue ')),
        (array(select f.job_id from "notifyq".finished_jobs f order by f.job_id limit $1))[1];
 
+-- name: store.requestedAddressesSQL
+select r.id, a.key, a.value
+  from (select r.id, r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r where r.new_users is not null order by r.tenant, r.id offset 0) r,
+       jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+ where a.value <> '' and coalesce(r.tenant = $1::text, true) and coalesce(r.created_at < $2::timestamptz, true);
+
 -- name: store.requestsSQL
 select r.id, r.ended, r.outcome, r.decided_by, r.reason, r.private_reason, r.finished_at, x.id from unnest($1::uuid[]) x (id)
  cross join lateral (
@@ -10595,6 +10672,7 @@ select t.name,
      + coalesce((select 512 from "notifyq".users x where x.tenant = t.name limit 1), 0)
      + coalesce((select 256 from "notifyq".api_keys x where x.tenant = t.name and x.tenant <> '*' limit 1),
                 (select 256 from "notifyq".tenant_senders x where x.tenant = t.name),
+                (select 256 from "notifyq".notice_requests x where x.tenant = t.name limit 1),
                 (select 256 from "notifyq".tenant_usage x where x.tenant = t.name limit 1),
                 (select 256 from "notifyq".tenant_usage_log x where x.tenant = t.name limit 1),
                 (select 256 from "notifyq".tenant_purges x where x.tenant = t.name), 0)
@@ -10615,6 +10693,7 @@ select t.name,
      + coalesce((select 512 from "notifyq".users x where x.tenant = t.name limit 1), 0)
      + coalesce(
                 (select 256 from "notifyq".tenant_senders x where x.tenant = t.name),
+                (select 256 from "notifyq".notice_requests x where x.tenant = t.name limit 1),
                 (select 256 from "notifyq".tenant_usage x where x.tenant = t.name limit 1),
                 (select 256 from "notifyq".tenant_usage_log x where x.tenant = t.name limit 1),
                 (select 256 from "notifyq".tenant_purges x where x.tenant = t.name), 0)
@@ -11076,9 +11155,16 @@ select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at:
   from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
 on conflict (tenant, ref, key) do nothing;
 
+-- name: users.addUsersSQL
+insert into "notifyq".users as u (tenant, id, name, locale, time_zone, ref, secret)
+select $1::text, x.id, x.name, x.locale, x.zone, x.ref::uuid, decode(x.secret, 'hex')
+  from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[]) x (id, name, locale, zone, ref, secret)
+on conflict (tenant, id) do nothing
+returning u.id, u.ref;
+
 -- name: users.addVersionSQL
 insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-values ($1, $2::uuid, $3, $2::uuid, '', '', statement_timestamp(), $4::timestamptz)
+values ($1, $2::uuid, $3, $2::uuid, '', '', $5::timestamptz, $4::timestamptz)
 on conflict (tenant, ref, key) do nothing
 returning true;
 
@@ -11107,6 +11193,10 @@ select c.address from "notifyq".user_contacts c where c.tenant = $1 and c.ref = 
 
 -- name: users.allUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where (u.tenant, u.id) > ($1::text, $2::text) order by u.tenant, u.id limit $3;
+
+-- name: users.anyUserSQL
+select true from unnest($2::text[]) x (id)
+ cross join lateral (select from "notifyq".users u where u.tenant = $1 and u.id = x.id and not u.erasing offset 0) u limit 1;
 
 -- name: users.audienceSQL
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
@@ -11289,6 +11379,17 @@ select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet
   from unnest($4::text[]) u (ref)
  cross join lateral (select * from "notifyq".user_timings t where t.tenant = $1 and t.ref = u.ref::uuid offset 0) t
  where t.category in ('', $5::text);
+
+-- name: users.groupSavepointSQL
+savepoint notifyq_group;
+
+-- name: users.groupSinceSQL
+select exists (select from "notifyq".groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
+       exists (select from (select n.key, n.created_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
+                where n.key <> $5::text and n.created_at > $3),
+       (select true from "notifyq".notice_requests r
+         where r.group_name = $2 and r.tenant = $1 and r.replaces and r.created_at < $3 and r.outcome is null
+         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null;
 
 -- name: users.hasManyNoticesSQL
 select true from "notifyq".user_notices n where n.tenant = $1 order by n.ref, n.key offset 200 limit 1;
@@ -11612,6 +11713,22 @@ with old as materialized (
 )
 select count(*) from old;
 
+-- name: users.pruneRequestsSQL
+with overdue as materialized (
+    select r.id from "notifyq".notice_requests r
+     where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
+     order by r.priority, r.tenant, r.next_attempt_at limit $1 for update skip locked
+), refused as (
+    update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now
+      from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
+), old as materialized (
+    select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
+     order by r.ended_at limit $1 for update skip locked
+), gone as (
+    delete from "notifyq".notice_requests r using old where r.id = any(array[old.id])
+)
+select greatest((select count(*) from overdue), (select count(*) from old));
+
 -- name: users.putUsersSQL
 insert into "notifyq".users as u (tenant, id, name, locale, time_zone, ref, secret)
 select $1::text, x.id, x.name, x.locale, x.zone, x.ref::uuid, decode(x.secret, 'hex')
@@ -11751,6 +11868,14 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
        greatest(max(due_at) filter (where named), $4::timestamptz)
   from found;
 
+-- name: users.requestedUsersSQL
+select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text
+  from (select r.id, r.new_users from "notifyq".notice_requests r
+         where r.tenant = $1 and r.new_users is not null and r.id <> $3::uuid
+           and exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = any($2::text[]))
+         order by r.tenant, r.id for share) r, jsonb_array_elements(r.new_users) u
+ where u.value ->> 'id' = any($2::text[]) order by u.value ->> 'id', r.id desc;
+
 -- name: users.resolveSQL
 select case when t.declared <> '' then (select c.definition::text from "notifyq".user_categories c where c.name = t.declared) end,
        t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
@@ -11803,6 +11928,15 @@ with found as materialized (
 update "notifyq".user_notices n set group_name = $2::text from found f
  where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null;
 
+-- name: users.retractGroupRequestsSQL
+with found as materialized (select r.id, r.idempotency_key, r.user_ids from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 order by r.group_name, r.tenant), free as materialized (
+    select r.id from found f
+     cross join lateral (select r.id from "notifyq".notice_requests r where r.id = f.id and num_nulls(r.new_users) = 1 for update skip locked) r
+), gone as (
+    delete from "notifyq".notice_requests r using free where r.id = any(array[free.id])
+)
+select idempotency_key, cardinality(user_ids) from found;
+
 -- name: users.retractGroupSQL
 with found as materialized (
     select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item from "notifyq".user_notices n where n.group_name = any(array[$2::text]) and n.tenant = $1 and n.group_name <> '' order by n.group_name for update
@@ -11813,6 +11947,15 @@ with found as materialized (
 )
 select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
   from found group by key;
+
+-- name: users.retractKeyRequestsSQL
+with found as materialized (select r.id, r.idempotency_key, r.user_ids from "notifyq".notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text order by r.tenant, r.idempotency_key), free as materialized (
+    select r.id from found f
+     cross join lateral (select r.id from "notifyq".notice_requests r where r.id = f.id and num_nulls(r.new_users) = 1 for update skip locked) r
+), gone as (
+    delete from "notifyq".notice_requests r using free where r.id = any(array[free.id])
+)
+select idempotency_key, cardinality(user_ids) from found;
 
 -- name: users.retractKeySQL
 with found as materialized (
@@ -11999,6 +12142,9 @@ returning true;
 -- name: users.turnChannelOnSQL
 delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.');
 
+-- name: users.undoGroupSavepointSQL
+rollback to savepoint notifyq_group;
+
 -- name: users.undoProbeSavepointSQL
 rollback to savepoint notifyq_marks;
 
@@ -12021,6 +12167,12 @@ select x.n, c.channel, c.address, c.device, c.dead, c.registered_at, c.removed_a
  cross join lateral (select c.*, (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0)) as dead from "notifyq".user_contacts c where c.tenant = x.tenant and c.ref = x.ref::uuid offset 0) c
  where c.removed_at is null or $3::boolean order by c.device, c.channel, c.registered_at desc;
+
+-- name: users.userGroupRequestsSQL
+select r.idempotency_key, 1 from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 and $3::text = any(r.user_ids) order by r.group_name, r.tenant;
+
+-- name: users.userKeyRequestsSQL
+select r.idempotency_key, 1 from "notifyq".notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text and $3::text = any(r.user_ids) order by r.tenant, r.idempotency_key;
 
 -- name: users.userSQL
 select u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))

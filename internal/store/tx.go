@@ -275,7 +275,10 @@ func requireUTF8(server, client string) error {
 // queueBegin queues the statements that begin a transaction.
 func queueBegin(b *pgx.Batch, conn *pgx.Conn, begin string, txPrelude prelude) {
 	b.Queue(begin)
+	queueSettings(b, conn, txPrelude)
+}
 
+func queueSettings(b *pgx.Batch, conn *pgx.Conn, txPrelude prelude) {
 	traits := traitsOf(conn)
 	if traits.usesTextFormat {
 		b.Queue(formatsSQL)

@@ -15,9 +15,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -25,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/route"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -133,21 +132,6 @@ func convertAll[From, To any](list []From, convert func(From) To) []To {
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
 
-var (
-	// fieldPart matches a field's name or a map's key in a path such as Users[0].Addresses[EMAIL].
-	fieldPart = regexp.MustCompile(`\[[A-Za-z][^\]]*\]|\b[A-Z][A-Za-z]*`)
-	jsonNames = map[string]string{
-		"ID":            "id",
-		"IDs":           "ids",
-		"Key":           "idempotencyKey",
-		"Search":        "query",
-		"Lifetime":      "lifetimeSeconds",
-		"Delay":         "delaySeconds",
-		"Digest":        "digestSeconds",
-		"FallbackAfter": "fallbackAfterSeconds",
-	}
-)
-
 // withJSONNames makes the library's validation errors name the request's members.
 func withJSONNames(serve route.Serve) route.Serve {
 	return func(ctx context.Context, call *route.Call) (route.Reply, error) {
@@ -159,20 +143,9 @@ func withJSONNames(serve route.Serve) route.Serve {
 
 		var renamed []error
 		for _, refusal := range refusals {
-			field := fieldPart.ReplaceAllStringFunc(refusal.Field, jsonName)
-			renamed = append(renamed, invalid(field, refusal.Rule))
+			renamed = append(renamed, invalid(wire.UserMember(refusal.Field), refusal.Rule))
 		}
 
 		return route.Reply{}, errors.Join(renamed...)
 	}
-}
-
-func jsonName(part string) string {
-	switch {
-	case part[0] == '[':
-		return "." + strings.Trim(part, "[]")
-	case jsonNames[part] != "":
-		return jsonNames[part]
-	}
-	return strings.ToLower(part[:1]) + part[1:]
 }

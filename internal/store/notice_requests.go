@@ -1,0 +1,305 @@
+package store
+
+// A notice request is a row that the SQL function notify_json has stored. users/requests.go applies it.
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// The outcomes with which a request stays in the table.
+const (
+	NoticeRefused   = "refused"
+	NoticeUnreached = "unreached"
+)
+
+var noticesDueSQL = register(`
+select (select true from @notice_requests r where r.ended_at is null and r.next_attempt_at <= statement_timestamp()
+         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null`)
+
+// NoticesDue reports whether a request is due or is being applied.
+func (s *Store) NoticesDue(ctx context.Context, pool *pgxpool.Pool) (due bool, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) { s.queueNoticesDue(b, &due) })
+	return due, err
+}
+
+func (s *Store) queueNoticesDue(b *pgx.Batch, due *bool) {
+	b.Queue(s.sql(noticesDueSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(due) })
+}
+
+// NoticeRequest is a request that a transaction has locked.
+type NoticeRequest struct {
+	ID       uuid.UUID
+	Tenant   string
+	Key      string
+	Category string
+	Template string
+	Group    string
+	Priority int16
+	Replaces bool
+	To       []string
+	NewUsers []byte // a JSON array, or nil
+	Options  []byte // a JSON object
+	Failures int
+
+	CreatedAt   time.Time
+	DueAt       time.Time
+	Now         time.Time     // by the database's clock
+	ExpireAfter time.Duration // of the category's policy
+	Purged      bool          // a purge of its tenant has started since it was stored
+}
+
+// NoticeRange has the due requests of one priority, from a tenant on.
+type NoticeRange struct {
+	Priority   int16
+	FromTenant string
+}
+
+// NoticeClaim selects the first request of the first range that has one.
+type NoticeClaim struct {
+	Ranges []NoticeRange
+
+	// A request with one of SkipTemplates is taken only after it has been due for SkipFor.
+	SkipTemplates []string
+	SkipFor       time.Duration
+}
+
+// The nested loop stops at its first row, so the later ranges lock nothing.
+var claimNoticeSQL = register(`
+select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
+       n.new_users::text, n.options::text, n.failures, n.created_at, n.next_attempt_at, statement_timestamp(),
+       coalesce(` + expireAfterSQL + `, 0),
+       exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+  from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
+         cross join lateral (
+             select * from @notice_requests r
+              where r.ended_at is null and r.priority = x.priority and r.tenant >= x.from_tenant and r.next_attempt_at <= statement_timestamp()
+                and (r.template <> all($3::text[]) or r.next_attempt_at < statement_timestamp() - $4::bigint * interval '1 microsecond')
+              order by r.priority, r.tenant, r.next_attempt_at limit 1
+                for update skip locked) r
+         limit 1) n`)
+
+// A request gives way to every other transaction. A frozen worker loses its session, and with it the request's lock.
+const noticeTimeoutsSQL = `select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true)`
+
+const (
+	noticeLockTimeout = 100 * time.Millisecond
+	noticeIdleTimeout = 20 * time.Second
+)
+
+// NoticeResult says what becomes of a request. The zero value deletes it.
+type NoticeResult struct {
+	Outcome string        // NoticeRefused or NoticeUnreached, or else empty
+	Error   string        // why the request stays
+	Retry   time.Duration // when a request without an outcome is due again; zero keeps its due time
+	Failed  bool          // the attempt counts as a failure
+
+	UsersStored bool // its new users are no longer needed
+}
+
+var deleteNoticeSQL = register(`delete from @notice_requests where id = $1`)
+
+// After a lost transaction, another worker may have taken the request. $2 and the lock leave it to that one.
+var keepNoticeSQL = register(`
+update @notice_requests r
+   set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, last_error = $4,
+       failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end
+  from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
+               case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
+          from @notice_requests r
+         where r.id = $1 and r.next_attempt_at + interval '0' = $2 and r.outcome is null
+           for update skip locked) k
+ where r.id = any(array[k.id])`)
+
+func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result NoticeResult) {
+	if result.Error == "" {
+		b.Queue(s.sql(deleteNoticeSQL), pgUUID(request.ID))
+		return
+	}
+
+	b.Queue(s.sql(keepNoticeSQL),
+		pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored)
+}
+
+// KeepNotice stores the result of a request whose own transaction was lost. result must have an Error.
+func (s *Store) KeepNotice(ctx context.Context, pool *pgxpool.Pool, request *NoticeRequest, result NoticeResult) error {
+	return poolRecord(ctx, pool, func(b *pgx.Batch) { s.queueNoticeResult(b, request, result) })
+}
+
+// ApplyNotice locks one due request, calls apply, and commits its writes together with its result. It returns nil if no request is
+// free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain.
+func (s *Store) ApplyNotice(
+	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(pgx.Tx, *NoticeRequest) NoticeResult,
+) (request *NoticeRequest, err error) {
+	if err := s.Detect(ctx, pool); err != nil {
+		return nil, err
+	}
+
+	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
+		if err := checkEncoding(conn); err != nil {
+			return err
+		}
+
+		tx, err := conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: beginSQL})
+		if err != nil {
+			return rollBack(ctx, conn, err)
+		}
+
+		request, err = s.claimNotice(ctx, conn, claim)
+		if err != nil {
+			return rollBack(ctx, conn, err)
+		}
+
+		last := &pgx.Batch{}
+		if request != nil {
+			s.queueNoticeResult(last, request, apply(tx, request))
+		}
+
+		last.Queue(commitSQL)
+		if err := conn.SendBatch(ctx, last).Close(); err != nil {
+			return rollBack(ctx, conn, err)
+		}
+		return confirmCommit(ctx, conn)
+	})
+	return request, err
+}
+
+func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeClaim) (*NoticeRequest, error) {
+	b := &pgx.Batch{}
+	queueSettings(b, conn, writePrelude)
+	b.Queue(noticeTimeoutsSQL, millisText(noticeLockTimeout+s.Margin), millisText(noticeIdleTimeout+s.Margin))
+
+	var found []*NoticeRequest
+	b.Queue(s.sql(claimNoticeSQL),
+		column(claim.Ranges, func(r *NoticeRange) pgtype.Int2 { return pgtype.Int2{Int16: r.Priority, Valid: true} }),
+		column(claim.Ranges, func(r *NoticeRange) pgtype.Text { return text(r.FromTenant) }),
+		append([]string{}, claim.SkipTemplates...),
+		micros(claim.SkipFor),
+	).Query(collectInto(&found, scanNoticeRequest))
+
+	if err := conn.SendBatch(ctx, b).Close(); err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, nil
+	}
+	return found[0], nil
+}
+
+func millisText(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
+func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
+	var r NoticeRequest
+	var expireSeconds int64
+	err := row.Scan(
+		(*[16]byte)(&r.ID),
+		&r.Tenant,
+		&r.Key,
+		&r.Category,
+		&r.Template,
+		&r.Group,
+		&r.Priority,
+		&r.Replaces,
+		&r.To,
+		&r.NewUsers,
+		&r.Options,
+		&r.Failures,
+		timeScanner{&r.CreatedAt},
+		timeScanner{&r.DueAt},
+		&r.Now,
+		&expireSeconds,
+		&r.Purged,
+	)
+	r.ExpireAfter = time.Duration(expireSeconds) * time.Second
+	return &r, err
+}
+
+// The statements of an erasure wait for a worker that is applying the request. What that stores is then erased like other data.
+//
+// A request that has nobody left is deleted, because its data may be about the user. One that only brings other users loses its data.
+var (
+	eraseRequestedUserSQL = register(`
+with mine as materialized (
+    select r.id, array_remove(r.user_ids, $2::text) as user_ids,
+           (select jsonb_agg(u.value order by u.n) from jsonb_array_elements(r.new_users) with ordinality u (value, n)
+             where u.value ->> 'id' <> $2::text) as new_users
+      from @notice_requests r
+     where r.tenant = $1 and coalesce(r.created_at < $3::timestamptz, true)
+       and ($2::text = any(r.user_ids) or exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = $2::text))
+     order by r.tenant, r.idempotency_key
+       for update
+), gone as (
+    delete from @notice_requests r using mine m where r.id = any(array[m.id]) and m.user_ids = '{}' and m.new_users is null
+)
+update @notice_requests r
+   set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end
+  from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null)`)
+
+	requestedAddressesSQL = register(`
+select r.id, a.key, a.value
+  from (select r.id, r.tenant, r.created_at, r.new_users from @notice_requests r where r.new_users is not null order by r.tenant, r.id offset 0) r,
+       jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+ where a.value <> '' and coalesce(r.tenant = $1::text, true) and coalesce(r.created_at < $2::timestamptz, true)`)
+
+	// The rule of a refusal may quote the address.
+	eraseRequestedAddressSQL = register(`
+update @notice_requests r
+   set new_users = (select jsonb_agg(case when u.value #>> array['addresses', $2::text] = $3::text
+                                          then u.value #- array['addresses', $2::text] else u.value end order by u.n)
+                      from jsonb_array_elements(r.new_users) with ordinality u (value, n)),
+       last_error = replace(r.last_error, $3::text, '[erased]')
+ where r.id = $1`)
+)
+
+// EraseRequestedUser removes a user from a tenant's requests. Unless before is zero, newer ones remain.
+func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user string, before time.Time) error {
+	_, err := tx.Exec(ctx, s.sql(eraseRequestedUserSQL), tenant, user, optionalTime(before))
+	return err
+}
+
+// EraseRequestedAddresses removes the addresses that match from the new users of requests. A nil tenant selects all.
+func (s *Store) EraseRequestedAddresses(
+	ctx context.Context, tx Querier, tenant *string, before time.Time, matches func(address string) bool,
+) error {
+	type requested struct {
+		id      pgtype.UUID
+		channel string
+		address string
+	}
+
+	var next requested
+	var found []requested
+	err := s.Query(ctx, tx, s.sql(requestedAddressesSQL), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, []any{&next.id, &next.channel, &next.address}, func() error {
+			if matches(next.address) {
+				found = append(found, next)
+			}
+			return nil
+		})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, r := range found {
+		if _, err := tx.Exec(ctx, s.sql(eraseRequestedAddressSQL), r.id, r.channel, r.address); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// LockCancellations waits for a running cancellation of the group, in its tenant or in all. A later one waits for tx.
+func (s *Store) LockCancellations(ctx context.Context, tx Querier, group GroupKey) error {
+	if err := s.LockGroup(ctx, tx, GroupKey{Tenant: AllTenants, Name: group.Name}); err != nil {
+		return err
+	}
+	return s.LockGroup(ctx, tx, group)
+}

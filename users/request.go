@@ -1,0 +1,480 @@
+package users
+
+// This file applies one request; see requests.go.
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
+)
+
+// These texts are stored with a request, so they name its members.
+var (
+	errNoTemplate    = errors.New("template: is missing from the last worker that tried the request")
+	errBehindReplace = errors.New("group: has an earlier request with replace, which must be applied first")
+	errUnreached     = errors.New("to: has only users who are unknown in this tenant, or have no contact on the category's channels")
+)
+
+// An application is one attempt to apply a request.
+type application struct {
+	client   *Client // for the request's tenant
+	request  *store.NoticeRequest
+	channels []string // of the worker's providers
+
+	known       []notifyq.Channel // see channel
+	usersStored bool
+	hasJobs     bool
+	err         error
+}
+
+// run leaves tx usable after a refusal. The new users then stay, as after a PUT /users whose notice is refused.
+func (a *application) run(ctx context.Context, tx pgx.Tx) error {
+	if a.request.Purged {
+		return nil
+	}
+
+	if a.request.NewUsers != nil {
+		if err := a.addUsers(ctx, tx, a.request.NewUsers); err != nil {
+			return err
+		}
+		a.usersStored = true
+	}
+	if len(a.request.To) == 0 {
+		return nil
+	}
+
+	notice, err := a.decodeNotice(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if a.client.lacksTemplate(notice) {
+		return errNoTemplate
+	}
+	if err := a.client.checkNotice(notice); err != nil {
+		return err
+	}
+
+	from := origin{writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
+	var f *fanOut
+	if notice.Group == "" {
+		f, err = a.notify(ctx, tx, notice, from)
+	} else {
+		f, err = a.notifyInGroup(ctx, tx, notice, from)
+	}
+	if err != nil {
+		return err
+	}
+
+	a.client.In(tx).resultOf(ctx, f)
+	if f.missedEverybody() {
+		return errUnreached
+	}
+	return nil
+}
+
+// lacksTemplate reports whether another process may be able to render a notice that this one cannot.
+func (c *Client) lacksTemplate(n *Notice) bool {
+	if set := c.templatesFor(n.Category, ""); set != nil {
+		return len(set.Files()[n.Template]) == 0
+	}
+	return len(n.Extra) == 0
+}
+
+// notify stores the notice. A sign-up and the user's next notice can be applied in either order, so an unknown user is looked up
+// in the other requests.
+func (a *application) notify(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
+	c := a.client.In(tx)
+	f, err := c.storeNotice(ctx, notice, from)
+	if err != nil {
+		return nil, err
+	}
+	a.hasJobs = len(f.jobIDs) > 0
+
+	unknown := f.unknownUsers()
+	if len(unknown) == 0 || f.retracted {
+		return f, nil
+	}
+
+	if err := a.addRequestedUsers(ctx, tx, unknown); err != nil {
+		return nil, err
+	}
+
+	// Another worker may have stored them just before the lookup, so this follows even if that has found nobody.
+	var stored bool
+	err = c.read(ctx, "notify", func(q store.Querier) error {
+		return c.queryRow(ctx, q, anyUserSQL, c.tenant, unknown).Scan(&stored)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !stored {
+		return f, nil
+	}
+
+	f, err = c.storeNotice(ctx, notice, from)
+	if err != nil {
+		return nil, err
+	}
+	a.hasJobs = a.hasJobs || len(f.jobIDs) > 0
+	return f, nil
+}
+
+const (
+	// It returns an array for each user, from the latest request. The lock makes an erasure of the user wait.
+	requestedUsersSQL = `
+select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text
+  from (select r.id, r.new_users from @notice_requests r
+         where r.tenant = $1 and r.new_users is not null and r.id <> $3::uuid
+           and exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = any($2::text[]))
+         order by r.tenant, r.id for share) r, jsonb_array_elements(r.new_users) u
+ where u.value ->> 'id' = any($2::text[]) order by u.value ->> 'id', r.id desc`
+
+	anyUserSQL = `
+select true from unnest($2::text[]) x (id)
+ cross join lateral (select from @users u where u.tenant = $1 and u.id = x.id and not u.erasing offset 0) u limit 1`
+)
+
+// addRequestedUsers stores those of the users that other requests bring. It leaves an invalid one for its own request to report.
+func (a *application) addRequestedUsers(ctx context.Context, tx pgx.Tx, ids []string) error {
+	c := a.client.In(tx)
+
+	var list string
+	var lists []string
+	err := c.atomically(ctx, "add users", func(q store.Querier) error {
+		return c.query(ctx, q, requestedUsersSQL, []any{c.tenant, ids, a.request.ID.String()}, []any{&list}, func() error {
+			lists = append(lists, list)
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, list := range lists {
+		if err := a.addUsers(ctx, tx, []byte(list)); err != nil && !errors.Is(err, notifyq.ErrInvalid) {
+			return err
+		}
+	}
+	return nil
+}
+
+// $4 and $5 are the ref and the key of the notice's version; see replace.go.
+const groupSinceSQL = `
+select exists (select from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
+       exists (select from (select n.key, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
+                where n.key <> $5::text and n.created_at > $3),
+       (select true from @notice_requests r
+         where r.group_name = $2 and r.tenant = $1 and r.replaces and r.created_at < $3 and r.outcome is null
+         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null`
+
+// outdated returns what has ended the notice's group since the request was written, if anything has.
+func (a *application) outdated(ctx context.Context, tx pgx.Tx, notice *Notice) (skipReason, error) {
+	c := a.client
+	ref, key := notice.version()
+
+	var cancelled, replaced, behindReplace bool
+	err := c.queryRow(ctx, tx, groupSinceSQL, c.tenant, notice.Group, a.request.CreatedAt, ref, key).Scan(&cancelled, &replaced, &behindReplace)
+
+	switch {
+	case err != nil:
+		return notSkipped, err
+	case cancelled:
+		return skipCancelled, nil
+	case replaced:
+		return skipReplaced, nil
+	case behindReplace && !notice.Replace: // the earlier request would cancel this one's jobs
+		return notSkipped, errBehindReplace
+	}
+	return notSkipped, nil
+}
+
+const (
+	groupSavepointSQL     = `savepoint notifyq_group`
+	undoGroupSavepointSQL = `rollback to ` + groupSavepointSQL
+)
+
+var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile")
+
+// notifyInGroup is notify for a notice whose group can be cancelled or replaced while the request waits. The result is as if the
+// notice had been stored first. The group is locked last, so that the requests of one campaign can be applied side by side.
+func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
+	if _, err := tx.Exec(ctx, groupSavepointSQL); err != nil {
+		return nil, err
+	}
+
+	for {
+		f, tryErr := a.tryInGroup(ctx, tx, notice, from)
+		if tryErr == nil {
+			return f, nil
+		}
+
+		if _, err := tx.Exec(ctx, undoGroupSavepointSQL); err != nil {
+			return nil, err
+		}
+		if !errors.Is(tryErr, errGroupChanged) {
+			return nil, tryErr
+		}
+	}
+}
+
+func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (f *fanOut, err error) {
+	from.outdated, err = a.outdated(ctx, tx, notice)
+	if err != nil {
+		return nil, err
+	}
+
+	f, err = a.notify(ctx, tx, notice, from)
+	if err != nil {
+		return nil, err
+	}
+	if from.outdated != notSkipped {
+		return f, nil
+	}
+
+	if err := a.client.store.LockCancellations(ctx, tx, f.groupKey()); err != nil {
+		return nil, err
+	}
+
+	outdated, err := a.outdated(ctx, tx, notice)
+	if err != nil {
+		return nil, err
+	}
+	if outdated != notSkipped {
+		return nil, errGroupChanged
+	}
+	return f, nil
+}
+
+func (f *fanOut) unknownUsers() []string {
+	return slices.DeleteFunc(distinct(f.notice.To), func(id string) bool {
+		return f.knownUsers[id] != nil || slices.Contains(f.blocked, id)
+	})
+}
+
+// missedEverybody reports whether the notice has reached nobody, and that points to a mistake. A user's choice, a retraction or a
+// cancellation is none.
+func (f *fanOut) missedEverybody() bool {
+	if f.retracted || f.outdated != notSkipped || f.reachesAnybody() {
+		return false
+	}
+
+	for _, user := range f.knownUsers {
+		reasons := slices.Collect(maps.Values(user.channels))
+		if !slices.Contains(reasons, skipPreference) && !slices.Contains(reasons, skipOptIn) {
+			return true
+		}
+	}
+	return len(f.unknownUsers()) > 0
+}
+
+// requestOptions is the column options. notify_json has checked its form.
+type requestOptions struct {
+	Data      json.RawMessage            `json:"data"`
+	Extra     map[string]json.RawMessage `json:"extra"`
+	Channels  []string                   `json:"channels"`
+	DigestKey string                     `json:"digestKey"`
+	SendAt    string                     `json:"sendAt"`
+	ExpiresAt string                     `json:"expiresAt"`
+	Local     bool                       `json:"local"`
+}
+
+// requestedUser is an element of the column new_users.
+type requestedUser struct {
+	ID          string             `json:"id"`
+	Name        string             `json:"name"`
+	Locale      string             `json:"locale"`
+	TimeZone    string             `json:"timeZone"`
+	Addresses   map[string]*string `json:"addresses"`
+	Preferences []struct {
+		Category string `json:"category"`
+		Channel  string `json:"channel"`
+		Enabled  bool   `json:"enabled"`
+	} `json:"preferences"`
+}
+
+// decodeColumn refuses unknown members, because a newer release may have stored them. It removes the blanks that jsonb adds.
+func decodeColumn[T requestOptions | []requestedUser](field string, column []byte) (value T, err error) {
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, column); err != nil {
+		return value, invalid(field, "must be valid JSON")
+	}
+
+	decoder := json.NewDecoder(&compact)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&value); err != nil {
+		return value, invalid(field, "must have only the members and types that this release's notify_json accepts")
+	}
+	return value, nil
+}
+
+func (a *application) decodeNotice(ctx context.Context, tx pgx.Tx) (*Notice, error) {
+	r := a.request
+	options, err := decodeColumn[requestOptions]("Request", r.Options)
+	if err != nil {
+		return nil, err
+	}
+
+	notice := &Notice{
+		Key:       r.Key,
+		Category:  r.Category,
+		To:        r.To,
+		Template:  r.Template,
+		Data:      options.Data,
+		DigestKey: options.DigestKey,
+		Local:     options.Local,
+		Priority:  notifyq.Priority(r.Priority),
+		Group:     r.Group,
+		Replace:   r.Replaces,
+	}
+
+	notice.SendAt, err = requestedTime("SendAt", options.SendAt)
+	if err != nil {
+		return nil, err
+	}
+	notice.ExpiresAt, err = requestedTime("ExpiresAt", options.ExpiresAt)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, name := range options.Channels {
+		channel, err := a.channel(ctx, tx, fmt.Sprintf("Channels[%d]", i), name)
+		if err != nil {
+			return nil, err
+		}
+		notice.Channels = append(notice.Channels, channel)
+	}
+
+	maps.DeleteFunc(options.Extra, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
+	notice.Extra, err = byChannel(ctx, tx, a, "Extra", options.Extra)
+	return notice, err
+}
+
+func requestedTime(field, text string) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+
+	t, ok := spelling.Time(text)
+	if !ok {
+		return time.Time{}, invalid(field, spelling.TimeRule)
+	}
+	return t, nil
+}
+
+// addUsers stores those users of a JSON array that do not exist.
+func (a *application) addUsers(ctx context.Context, tx pgx.Tx, list []byte) error {
+	requested, err := decodeColumn[[]requestedUser]("NewUsers", list)
+	if err != nil {
+		return err
+	}
+
+	all := make([]User, len(requested))
+	for i := range requested {
+		all[i], err = a.decodeUser(ctx, tx, fmt.Sprintf("NewUsers[%d].", i), &requested[i])
+		if err != nil {
+			return err
+		}
+	}
+	return a.client.In(tx).addUsers(ctx, all)
+}
+
+func (a *application) decodeUser(ctx context.Context, tx pgx.Tx, prefix string, requested *requestedUser) (user User, err error) {
+	user = User{ID: requested.ID, Name: requested.Name, Locale: requested.Locale, TimeZone: requested.TimeZone}
+
+	addresses := map[string]string{}
+	for name, address := range requested.Addresses {
+		if address != nil {
+			addresses[name] = *address
+		}
+	}
+
+	user.Addresses, err = byChannel(ctx, tx, a, prefix+"Addresses", addresses)
+	if err != nil {
+		return User{}, err
+	}
+
+	for i, choice := range requested.Preferences {
+		channel := AllChannels
+		if choice.Channel != string(AllChannels) {
+			channel, err = a.channel(ctx, tx, fmt.Sprintf("%sPreferences[%d].Channel", prefix, i), choice.Channel)
+			if err != nil {
+				return User{}, err
+			}
+		}
+		user.Preferences = append(user.Preferences, Preference{Category: choice.Category, Channel: channel, Enabled: choice.Enabled})
+	}
+	return user, nil
+}
+
+// byChannel replaces a map's names with their channels.
+func byChannel[V string | json.RawMessage](
+	ctx context.Context, tx pgx.Tx, a *application, field string, given map[string]V,
+) (map[notifyq.Channel]V, error) {
+	all := make(map[notifyq.Channel]V, len(given))
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		channel, err := a.channel(ctx, tx, field, name)
+		if err != nil {
+			return nil, err
+		}
+		if _, repeated := all[channel]; repeated {
+			return nil, invalid(fmt.Sprintf("%s[%s]", field, channel), "must not be repeated in another spelling")
+		}
+		all[channel] = given[name]
+	}
+	return all, nil
+}
+
+// channel reads a channel's name as the HTTP API does. It refuses an unknown one, because that would silently reach nobody.
+func (a *application) channel(ctx context.Context, tx pgx.Tx, field, name string) (notifyq.Channel, error) {
+	if slices.Contains(standardChannels, notifyq.Channel(name)) {
+		return notifyq.Channel(name), nil
+	}
+
+	if a.known == nil {
+		if err := a.loadChannels(ctx, tx); err != nil {
+			return "", err
+		}
+	}
+
+	channel := spelling.Word(name, a.known)
+	if len(coveredChannels(channel, a.known)) == 0 {
+		return "", invalid(field, fmt.Sprintf("must name only the channels of workers and categories: %v", a.known))
+	}
+	return channel, nil
+}
+
+// loadChannels includes the categories' channels, because their workers may be restarting.
+func (a *application) loadChannels(ctx context.Context, tx pgx.Tx) error {
+	c := a.client
+	categories, err := c.loadCategories(ctx, tx)
+	if err != nil {
+		return err
+	}
+
+	served, err := c.store.ServedChannels(ctx, tx)
+	if err != nil {
+		return err
+	}
+
+	known := slices.Concat(standardChannels, c.channels)
+	for _, name := range slices.Concat(served, a.channels) {
+		known = append(known, notifyq.Channel(name))
+	}
+	for _, category := range categories {
+		known = append(known, category.channelNames()...)
+	}
+
+	a.known = distinct(known)
+	return nil
+}
