@@ -31,6 +31,8 @@ const (
 // Config configures the handler. Client and Authenticate are required. A zero limit selects the default, and a negative
 // limit is an error.
 type Config struct {
+	corePort
+
 	// Client accesses the queue. The handler restricts it to the caller's tenant for each request.
 	Client *notifyq.Client
 

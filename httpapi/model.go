@@ -27,6 +27,7 @@ type decoder struct {
 	channels    []notifyq.Channel
 	response    reflect.Type // if set, the resource's GET response, whose other members are ignored
 	unknownLast bool         // an unknown member is reported after the invalid ones, instead of in its place
+	exhaustive  bool         // every unknown member and invalid element is reported, for input that an operator has written
 	fieldErrors []httpserver.FieldError
 }
 
@@ -152,6 +153,10 @@ func (d *decoder) decodeObject(field, prefix string, object []byte, into reflect
 		}
 
 		i := slices.Index(known.names, name)
+		if i < 0 && d.exhaustive {
+			d.addError(prefix+name, "is unknown"+didYouMean(name, known.names))
+			continue
+		}
 		if i < 0 {
 			if unknown == "" && !d.ignores(prefix+name) {
 				unknown = unknownRule("field", name, known.names)
@@ -358,7 +363,7 @@ func (d *decoder) decodeArray(field string, array []byte, spec *member, into ref
 	for i, value := range strictjson.Elements(array) {
 		into.Set(reflect.Append(into, reflect.Zero(into.Type().Elem())))
 		d.decodeValue(fmt.Sprintf("%s[%d]", field, i), value, spec, into.Index(i))
-		if len(d.fieldErrors) > errorsBefore {
+		if len(d.fieldErrors) > errorsBefore && !d.exhaustive {
 			return
 		}
 	}

@@ -384,6 +384,12 @@ func decodePolicy(call *route.Call, policy *notifyq.Policy, stored ...notifyq.Ch
 		return "", err
 	}
 
+	applyPolicy(&req, policy)
+	return req.Reason, nil
+}
+
+// applyPolicy overwrites policy with a request that the decoder has checked.
+func applyPolicy(req *api.Policy, policy *notifyq.Policy) {
 	policy.Essential = req.Essential
 	policy.Unsubscribe = req.Unsubscribe
 	policy.TimeZone = req.TimeZone
@@ -408,7 +414,6 @@ func decodePolicy(call *route.Call, policy *notifyq.Policy, stored ...notifyq.Ch
 		}
 		policy.QuietHours = append(policy.QuietHours, hours)
 	}
-	return req.Reason, nil
 }
 
 // ruleChannel reports whether a policy or limit may name a channel, because a misspelled one would silently disable its rule.

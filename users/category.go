@@ -120,44 +120,44 @@ func overlaps(channel notifyq.Channel, others []notifyq.Channel) bool {
 	})
 }
 
-func (c *Client) checkCategory(name string, cat *Category) error {
-	err := cmp.Or(
+func checkCategory(name string, cat *Category) error { return cmp.Or(categoryErrors(name, cat)...) }
+
+// categoryErrors checks each field and each entry of Via. The result is nil for those that are valid.
+func categoryErrors(name string, cat *Category) []error {
+	errs := []error{
 		checkCategoryName("Name", name),
 		checkText("Title", cat.Title, maxTitleBytes),
 		checkText("Description", cat.Description, maxDescriptionBytes),
-	)
-	if err != nil {
-		return err
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
-		return invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia))
+		return append(errs, invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia)))
 	}
 
-	const overlapRule = "must not overlap another channel or fallback of the category"
 	hasInbox := cat.viaFor(Inbox) != nil
 
 	var used []notifyq.Channel
 	for i, via := range cat.Via {
 		field := fmt.Sprintf("Via[%d].", i)
-		if err := c.checkVia(field, via, hasInbox); err != nil {
-			return err
-		}
-
-		if overlaps(via.Channel, used) {
-			return invalid(field+"Channel", overlapRule)
-		}
-		used = append(used, via.Channel)
-
-		if overlaps(via.Fallback, used) {
-			return invalid(field+"Fallback", overlapRule)
-		}
-		used = append(used, via.Fallback)
+		errs = append(errs, cmp.Or(checkVia(field, via, hasInbox), checkOverlap(field, via, used)))
+		used = append(used, via.Channel, via.Fallback)
 	}
 
+	return errs
+}
+
+// checkOverlap compares an entry with the channels and fallbacks of those before it.
+func checkOverlap(field string, via Via, used []notifyq.Channel) error {
+	const rule = "must not overlap another channel or fallback of the category"
+	if overlaps(via.Channel, used) {
+		return invalid(field+"Channel", rule)
+	}
+	if overlaps(via.Fallback, append(slices.Clip(used), via.Channel)) {
+		return invalid(field+"Fallback", rule)
+	}
 	return nil
 }
 
-func (c *Client) checkVia(field string, via Via, hasInbox bool) error {
+func checkVia(field string, via Via, hasInbox bool) error {
 	if err := checkChannel(field+"Channel", string(via.Channel)); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on 
 // the syntax of a channel name, and there can be 200. Waiting jobs keep their channels and times. A change is recorded
 // in the audit log, and a warning names the removed values.
 func (c *Client) SetCategory(ctx context.Context, name string, cat Category) error {
-	if err := cmp.Or(c.checkUnscoped(), c.checkCategory(name, &cat)); err != nil {
+	if err := cmp.Or(c.checkUnscoped(), checkCategory(name, &cat)); err != nil {
 		return err
 	}
 

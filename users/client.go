@@ -83,6 +83,8 @@ type Config struct {
 // Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound]. A user is not found
 // until [Client.Put] has stored it in the client's tenant, so call Put first.
 type Client struct {
+	corePort
+
 	pool         *pgxpool.Pool
 	root         *notifyq.Client // for all tenants
 	queue        *notifyq.Client // scoped to tenant
@@ -147,21 +149,9 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
 
-	c := &Client{
-		pool:         pool,
-		root:         queue,
-		queue:        queue.ForTenant(""),
-		core:         internals,
-		store:        internals.Store(),
-		log:          internals.Log(),
-		cfg:          cfg,
-		schemaPrefix: schema.Quote(internals.Store().Schema()) + ".",
-		sweptAt:      new(atomic.Pointer[time.Time]),
-		tokenKeys:    tokenKeys,
-		logged:       new(loggedWarnings),
-		streams:      newHub(),
-		inboxCaps:    new(inboxCaps),
-	}
+	c := newClient(pool, queue)
+	c.cfg = cfg
+	c.tokenKeys = tokenKeys
 
 	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
 	if cfg.Templates != nil {
@@ -173,6 +163,24 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	internals.SetUsers(added)
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
+}
+
+// newClient returns a client without a Config, and adds nothing to queue.
+func newClient(pool *pgxpool.Pool, queue *notifyq.Client) *Client {
+	internals := core.InterfaceOf(queue)
+	return &Client{
+		pool:         pool,
+		root:         queue,
+		queue:        queue.ForTenant(""),
+		core:         internals,
+		store:        internals.Store(),
+		log:          internals.Log(),
+		schemaPrefix: schema.Quote(internals.Store().Schema()) + ".",
+		sweptAt:      new(atomic.Pointer[time.Time]),
+		logged:       new(loggedWarnings),
+		streams:      newHub(),
+		inboxCaps:    new(inboxCaps),
+	}
 }
 
 // queueWith returns the tenant's queue with options. It adds the time of a replay.

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
 // The audit log is the history of declarations, because it outlives a category or policy that an operator deletes. The index
@@ -33,6 +34,10 @@ func declarationOf[T Category | policy.Rules](value T) string {
 
 // declare stores valid declarations, all or none.
 func (c *Client) declare(ctx context.Context, all map[string]Declaration) error {
+	if _, err := schema.Check(ctx, c.pool, c.store.Schema()); err != nil {
+		return c.mapError("open", err)
+	}
+
 	var warnings []string
 	err := c.write(ctx, "declare categories", func(q store.Querier) error {
 		warnings = nil
@@ -100,23 +105,10 @@ func (c *Client) declareOne(
 		return nil, err
 	}
 
-	old, exists := stored[name]
-	cat := declarationChange[Category]{
-		subject: fmt.Sprintf("category %q", name),
-		old:     old,
-		next:    declaration.category(),
-		exists:  exists,
-		history: history["set_category"],
+	categoryWarning, err := c.declareCategory(ctx, q, stored, name, declaration.category(), history["set_category"])
+	if err != nil {
+		return nil, err
 	}
-	if cat.supersedes() {
-		if err := c.storeCategory(ctx, q, stored, name, cat.next, cat.by()); err != nil {
-			return nil, err
-		}
-	}
-
-	categoryWarning := cat.warning(func(next Category, kind settingdiff.Kind) []string {
-		return settingdiff.Of(old, next, kind)
-	})
 
 	policyWarning, err := c.declarePolicy(ctx, q, name, storedPolicy, rules, history["set_policy"])
 	if err != nil {
@@ -124,6 +116,37 @@ func (c *Client) declareOne(
 	}
 
 	return []string{categoryWarning, policyWarning}, nil
+}
+
+// declareCategory stores cat if it supersedes the stored category. It returns a warning, which may be empty.
+func (c *Client) declareCategory(
+	ctx context.Context,
+	q store.Querier,
+	stored map[string]Category,
+	name string,
+	cat Category,
+	history []string,
+) (string, error) {
+	if cat.Via == nil { // a file may declare only a policy
+		return "", nil
+	}
+
+	old, exists := stored[name]
+	change := declarationChange[Category]{
+		subject: fmt.Sprintf("category %q", name),
+		old:     old,
+		next:    cat,
+		exists:  exists,
+		history: history,
+	}
+	if change.supersedes() {
+		if err := c.storeCategory(ctx, q, stored, name, cat, change.by()); err != nil {
+			return "", err
+		}
+	}
+
+	lost := func(next Category, kind settingdiff.Kind) []string { return settingdiff.Of(old, next, kind) }
+	return change.warning(lost), nil
 }
 
 // declarePolicy stores rules if they supersede the stored policy. It returns a warning, which may be empty.

@@ -19,7 +19,6 @@ import (
 	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/core"
-	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
 
@@ -116,22 +115,24 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	client := app.Users
 	client.channels = channels
 
+	check := declarationCheck{
+		Deployment: core.Deployment{Templates: client.templates, HasURL: client.cfg.URL != "", Terms: setupTerms},
+		channels:   channels,
+	}
+
 	errs := []error{app.configureWorker()}
 	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
 		errs = append(errs, checkChannel("Remote", string(channel)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
 		prefix := fmt.Sprintf("Categories[%s].", name)
-		err := client.checkDeclaration(name, s.Categories[name])
+		err := cmp.Or(check.errors(name, s.Categories[name])...)
 		errs = append(errs, withFieldPrefix(prefix, err))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 
-	if _, err := schema.Check(ctx, pool, client.store.Schema()); err != nil {
-		return nil, client.mapError("open", err)
-	}
 	if err := client.declare(ctx, s.Categories); err != nil {
 		return nil, err
 	}
@@ -178,7 +179,7 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 func forSubchannels[F any](field string, given map[notifyq.Channel]F, channels []notifyq.Channel) (map[notifyq.Channel]F, error) {
 	all := map[notifyq.Channel]F{}
 	for _, general := range slices.Sorted(maps.Keys(given)) { // a channel sorts before its subchannels
-		if err := checkServed(field, general, channels); err != nil {
+		if err := checkServed(field, general, channels, setupTerms); err != nil {
 			return nil, err
 		}
 
@@ -231,113 +232,6 @@ func (a *App) configureWorker() error {
 }
 
 func (a *App) runsWorker() bool { return len(a.worker.Providers) > 0 || a.worker.MaintenanceOnly }
-
-func (c *Client) checkDeclaration(name string, declaration Declaration) error {
-	if err := c.checkCategory(name, new(declaration.category())); err != nil {
-		return err
-	}
-
-	var used []notifyq.Channel
-	for i, via := range declaration.Via {
-		if via.Channel == Inbox {
-			used = append(used, Inbox)
-			continue
-		}
-
-		field := fmt.Sprintf("Via[%d].", i)
-		if err := checkServed(field+"Channel", via.Channel, c.channels); err != nil {
-			return err
-		}
-		if err := checkServed(field+"Fallback", via.Fallback, c.channels); err != nil {
-			return err
-		}
-
-		if p := declaration.Policy; p != nil && p.ExpireAfter > 0 && via.Digest >= p.ExpireAfter {
-			return invalid(field+"Digest", "must be shorter than Policy.ExpireAfter, or its items expire before they are sent")
-		}
-		if declaration.Policy != nil && declaration.Policy.Essential && via.offersTiming() {
-			return invalid("Policy.Essential", "cannot be combined with OfferDigestAt or OfferQuietHours, because essential messages never wait")
-		}
-
-		used = slices.Concat(used, coveredChannels(via.Channel, c.channels), coveredChannels(via.Fallback, c.channels))
-	}
-
-	return cmp.Or(c.checkPolicy(declaration.Policy), c.checkFiles(name, declaration.Templates, used))
-}
-
-func (c *Client) checkPolicy(p *notifyq.Policy) error {
-	switch {
-	case p == nil:
-		return invalid("Policy", "is required; set Essential if users must not opt out, Unsubscribe to add a link, or neither in an empty policy")
-	case p.Unsubscribe && c.cfg.URL == "":
-		return invalid("Policy.Unsubscribe", "requires Config.URL, to which the links lead")
-	}
-
-	if _, err := core.Rules[*notifyq.Client](p); err != nil {
-		return withFieldPrefix("Policy.", err)
-	}
-
-	for i, limit := range p.Limits {
-		field := fmt.Sprintf("Policy.Limits[%d].Channel", i)
-		if err := checkServed(field, limit.Channel, c.channels); err != nil {
-			return err
-		}
-	}
-
-	for i, quiet := range p.QuietHours {
-		field := fmt.Sprintf("Policy.QuietHours[%d].Channel", i)
-		if err := checkServed(field, quiet.Channel, c.channels); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// checkFiles requires each template to have a file for each channel.
-func (c *Client) checkFiles(category string, names []string, channels []notifyq.Channel) error {
-	switch {
-	case c.cfg.Templates == nil && len(names) > 0:
-		return invalid("Templates", "requires Config.Templates")
-	case c.cfg.Templates == nil:
-		return nil
-	}
-
-	advice := ""
-	if len(names) == 0 {
-		names = []string{category}
-		advice = "; if the category's notices set Notice.Template, list those names here"
-	}
-
-	files := c.templates.Files()
-	for _, name := range names {
-		for _, channel := range channels {
-			own := core.Stem(string(channel))
-			found := slices.ContainsFunc(files[name], func(stem string) bool {
-				return covers(notifyq.Channel(stem), notifyq.Channel(own))
-			})
-			if !found {
-				hint := core.PrefixHint(files, name)
-				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s%s%s", name, own, channel, hint, advice))
-			}
-		}
-	}
-	return nil
-}
-
-// checkServed requires general to be empty, or to cover one of channels.
-func checkServed(field string, general notifyq.Channel, channels []notifyq.Channel) error {
-	if general == "" || len(coveredChannels(general, channels)) > 0 {
-		return nil
-	}
-
-	rule := fmt.Sprintf("names the channel %q, which is in neither Worker.Providers nor Remote", general)
-	if meant := closestChannel(general, channels); meant != "" {
-		rule += fmt.Sprintf("; did you mean %q?", meant)
-	}
-
-	return invalid(field, rule)
-}
 
 // coveredChannels returns the channels that general covers.
 func coveredChannels(general notifyq.Channel, channels []notifyq.Channel) []notifyq.Channel {

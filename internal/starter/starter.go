@@ -1,4 +1,4 @@
-// Package starter has the files that "notifyq templates init" writes: a layout, a brand and three templates.
+// Package starter has the files that "notifyq templates init" writes: a layout, a brand, three templates and their categories.
 //
 // Applications own their copies, so a change here reaches only new ones.
 package starter

@@ -131,6 +131,7 @@ func TestOtherTenantsNeitherSeeNorChangeAUser(t *testing.T) {
 func TestExamplesAndResponsesMatchTheDocument(t *testing.T) {
 	t.Parallel()
 	s := serve(t)
+	s.ok(root, "PUT /policies/mention", `{}`) // otherwise, its category gets a warning
 	token, registry := s.token(acme, ann), s.document().Components.Schemas
 	fits := func(schema *huma.Schema, text string) {
 		result := &huma.ValidateResult{}

@@ -26,3 +26,19 @@ func TestAnUnusedExtraGetsAWarning(t *testing.T) {
 	body := `{"idempotencyKey": "a", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"}, "extra": {"SMS": {}}}`
 	require.Contains(t, parse[struct{ Warning string }](t, s.ok(acme, "POST /notices", body)).Warning, "Extra[SMS] is ignored")
 }
+
+func TestACategoryWithoutAPolicyGetsAWarning(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := serve(t)
+	warning := func() string {
+		return parse[struct{ Warning string }](t, s.ok(root, "PUT /categories/login-code", `{"via": [{"channel": "EMAIL"}]}`)).Warning
+	}
+	require.Contains(t, warning(), "PUT /policies/login-code")
+
+	s.ok(acme, "PUT /policies/login-code", `{}`)
+	require.Contains(t, warning(), "has no policy", "an override serves only one tenant")
+
+	s.ok(root, "PUT /policies/login-code", `{}`)
+	require.Empty(t, warning())
+}

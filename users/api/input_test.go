@@ -15,6 +15,8 @@ func TestAResponseIsAValidRequest(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := serve(t)
+	s.ok(root, "PUT /policies/auth", `{}`) // otherwise, the categories get warnings
+	s.ok(root, "PUT /policies/mention", `{}`)
 	s.ok(root, "PUT /users/bare", `{}`)
 	s.ok(root, "PUT /users/org%2F7", `{"name": "Zoë <z>", "locale": "de-CH", "timeZone": "Europe/Zurich",
 		"addresses": {"email": "zoe@example.com", "SMS": "+41791234567", "PUSH": null}}`)

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/categoryjson"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
@@ -59,11 +61,12 @@ func (s server) categoryRoutes() []route.Route {
 	const path = "/categories/{name}"
 	return []route.Route{{
 		Op: newOperation("set-category", http.MethodPut, path, "Declare or replace a category",
-			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
+			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times. "+
+				"If the category has no policy, the response has a warning."),
 		Scope:      auth.ScopeOperate,
 		AllTenants: true,
 		Serve:      s.setCategory,
-		Body: route.JSON[category](`{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true, ` +
+		Body: route.JSON[categoryjson.Category](`{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true, ` +
 			`"offerDigestAt": "08:00", "offerQuietHours": true}]}`),
 		Successes: route.OK[storedCategory]("The category"),
 	}, {
@@ -223,34 +226,12 @@ func (s server) retractForUser(ctx context.Context, call *route.Call) (route.Rep
 	return route.Reply{Body: retracted{Retracted: done}}, nil
 }
 
-type category struct {
-	Name        string `json:"name,omitempty" doc:"Must match the path"`
-	Title       string `json:"title,omitempty" maxLength:"255" doc:"Shown on the preference page. Defaults to the name"`
-	Description string `json:"description,omitempty" maxLength:"500" doc:"Shown below the title"`
-	Via         []via  `json:"via" minItems:"1" maxItems:"8" nullable:"false"`
-	Warning     string `json:"warning,omitempty" readOnly:"true"`
-}
-
-type via struct {
-	_                    struct{}        `additionalProperties:"true"` // it is also in responses
-	Channel              notifyq.Channel `json:"channel" doc:"A channel or INBOX. PUSH also covers PUSH.ios"`
-	Fallback             notifyq.Channel `json:"fallback,omitempty" doc:"Used if the user has no contact on the channel, or if the job fails"`
-	FallbackAfterSeconds route.Seconds   `json:"fallbackAfterSeconds,omitempty" minimum:"0" doc:"Also starts the fallback if the job is still pending after this long"`
-	DelaySeconds         route.Seconds   `json:"delaySeconds,omitempty" minimum:"0" maximum:"7776000"`
-	DigestSeconds        route.Seconds   `json:"digestSeconds,omitempty" minimum:"0" maximum:"7776000" doc:"Collects notices for this long, and sends them as one"`
-	OptIn                bool            `json:"optIn,omitempty" doc:"The channel is off until the user turns it on"`
-	UnlessRead           bool            `json:"unlessRead,omitempty" doc:"Cancels the job if the user has read the inbox item"`
-	Expire               bool            `json:"expire,omitempty" doc:"Only for INBOX. Removes the item at the notice's expiresAt, or else after the policy's expireAfterSeconds"`
-	OfferDigestAt        string          `json:"offerDigestAt,omitempty" doc:"Lets users choose a daily or weekly digest at this time on their clock, such as 08:00 or Friday 17:00. The default day is Monday"`
-	OfferQuietHours      bool            `json:"offerQuietHours,omitempty" doc:"Applies each user's own quiet hours"`
-}
-
 type storedCategory struct {
-	_           struct{}  `additionalProperties:"true"`
-	Name        string    `json:"name"`
-	Title       wire.Text `json:"title"`
-	Description string    `json:"description,omitempty"`
-	Via         []via     `json:"via" nullable:"false"`
+	_           struct{}           `additionalProperties:"true"`
+	Name        string             `json:"name"`
+	Title       wire.Text          `json:"title"`
+	Description string             `json:"description,omitempty"`
+	Via         []categoryjson.Via `json:"via" nullable:"false"`
 }
 
 type categories struct {
@@ -259,7 +240,7 @@ type categories struct {
 }
 
 func (s server) setCategory(ctx context.Context, call *route.Call) (route.Reply, error) {
-	var body category
+	var body categoryjson.Category
 	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
@@ -272,13 +253,24 @@ func (s server) setCategory(ctx context.Context, call *route.Call) (route.Reply,
 	cat := users.Category{
 		Title:       body.Title,
 		Description: body.Description,
-		Via:         convertAll(body.Via, decodeVia),
+		Via:         categoryjson.DecodeVias(body.Via),
 	}
 	if err := s.users.SetCategory(core.WithActor(ctx, call.Actor), name, cat); err != nil {
 		return route.Reply{}, err
 	}
 
-	return route.Reply{Body: encodeCategory(name, cat)}, nil
+	return route.Reply{Body: encodeCategory(name, cat), Warning: policyWarning(ctx, call.Client, name)}, nil
+}
+
+// policyWarning returns "" if the category has a default policy. It ignores a failed read, because the category is already stored.
+func policyWarning(ctx context.Context, client *notifyq.Client, name string) string {
+	_, err := client.Policies().Get(ctx, name)
+	if !errors.Is(err, notifyq.ErrNotFound) {
+		return ""
+	}
+
+	return "The category has no policy, so opt-outs stop its messages, and they have no unsubscribe link. " +
+		"Set essential, unsubscribe or neither with PUT /policies/" + name + "."
 }
 
 func (s server) getCategory(ctx context.Context, call *route.Call) (route.Reply, error) {
@@ -326,36 +318,6 @@ func encodeCategory(name string, cat users.Category) storedCategory {
 		Name:        name,
 		Title:       wire.Text(cat.Title),
 		Description: cat.Description,
-		Via:         convertAll(cat.Via, encodeVia),
-	}
-}
-
-func encodeVia(v users.Via) via {
-	return via{
-		Channel:              v.Channel,
-		Fallback:             v.Fallback,
-		FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
-		DelaySeconds:         route.InSeconds(v.Delay),
-		DigestSeconds:        route.InSeconds(v.Digest),
-		OptIn:                v.OptIn,
-		UnlessRead:           v.UnlessRead,
-		Expire:               v.Expire,
-		OfferDigestAt:        v.OfferDigestAt,
-		OfferQuietHours:      v.OfferQuietHours,
-	}
-}
-
-func decodeVia(v via) users.Via {
-	return users.Via{
-		Channel:         v.Channel,
-		Fallback:        v.Fallback,
-		FallbackAfter:   v.FallbackAfterSeconds.Duration(),
-		Delay:           v.DelaySeconds.Duration(),
-		Digest:          v.DigestSeconds.Duration(),
-		OptIn:           v.OptIn,
-		UnlessRead:      v.UnlessRead,
-		Expire:          v.Expire,
-		OfferDigestAt:   v.OfferDigestAt,
-		OfferQuietHours: v.OfferQuietHours,
+		Via:         convertAll(cat.Via, categoryjson.EncodeVia),
 	}
 }

@@ -140,12 +140,17 @@ func (p Process) loadSettings(o settings.Options) (settings.Settings, bool) {
 	o.Role = p.Role
 	s, err := settings.Load(p.Environ, o)
 	if err != nil {
-		for line := range strings.SplitSeq(err.Error(), "\n") {
-			_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), line)
-		}
+		p.printLines(err)
 		return settings.Settings{}, false
 	}
 	return s, true
+}
+
+// printLines prints each line of err after the binary's name.
+func (p Process) printLines(err error) {
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), line)
+	}
 }
 
 // run runs the service until it receives a signal.
@@ -159,6 +164,11 @@ func (p Process) run(ctx context.Context, dev bool) int {
 		log := NewLogger(p.Stderr, s.LogLevel)
 		redirectStandardLog(log)
 		warnUnknown(ctx, log, s)
+
+		if err := checkCategoriesForDev(s); err != nil {
+			p.printLines(err)
+			return exitSettings
+		}
 
 		err := p.Dev(ctx, Development{Settings: s, Stdout: p.Stdout, Stderr: p.Stderr})
 		return p.finish(err)
@@ -179,7 +189,7 @@ func (p Process) run(ctx context.Context, dev bool) int {
 		OpenBroker: p.OpenBroker,
 	})
 	if err != nil {
-		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
+		p.printLines(err)
 		return exitSettings
 	}
 

@@ -87,6 +87,8 @@ type Node struct {
 
 	templates *templates.Set // nil without TEMPLATES_DIR
 	users     *users.Client  // nil without USERS
+
+	declarer *declarer // nil without the API or CATEGORIES_FILE
 }
 
 // NewNode creates a node without connecting to the database. Call Close if Run is never called.
@@ -119,6 +121,14 @@ func (n *Node) assemble(ctx context.Context) error {
 	checks, err := n.healthConfig(ctx, replica)
 	if err != nil {
 		return err
+	}
+
+	n.declarer, err = n.newDeclarer()
+	if err != nil {
+		return err
+	}
+	if n.declarer != nil {
+		checks.Declared = n.declarer.stored.Load
 	}
 
 	n.metrics, err = scrape.New(metrics.Config{Client: n.client, Pool: n.pool, Binary: n.cfg.Name, Logger: n.log})
@@ -180,7 +190,7 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 		return err
 	}
 
-	n.templates, err = n.loadTemplates()
+	n.templates, err = loadTemplates(s, n.cfg.Inbox, n.log)
 	if err != nil {
 		return err
 	}
@@ -370,6 +380,12 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 		return err
 	}
 
+	// Connections wait in the listener's backlog meanwhile, so the first request finds the categories.
+	if err := n.declarer.try(ctx, firstDeclareTimeout+n.cfg.Margins.Timeout); err != nil {
+		closeListeners(ln, metricsLn)
+		return err
+	}
+
 	debug.FreeOSMemory() // startup leaves garbage, which an idle process would keep for minutes
 	n.log.InfoContext(ctx, "process.started",
 		"name", n.cfg.Name,
@@ -413,7 +429,13 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	}
 
 	// If the worker or a server fails, the others stop too.
-	var serveErr, metricsErr error
+	var serveErr, metricsErr, declareErr error
+	wg.Go(func() {
+		declareErr = n.declarer.retry(workCtx)
+		if declareErr != nil {
+			stopWork()
+		}
+	})
 	if metricsLn != nil {
 		wg.Go(func() {
 			metricsErr = n.serveMetrics(serveCtx, metricsLn)
@@ -430,7 +452,16 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	stopWork()
 	stopServing()
 	wg.Wait()
-	return errors.Join(workErr, serveErr, metricsErr)
+	return errors.Join(workErr, serveErr, metricsErr, declareErr)
+}
+
+// closeListeners skips those that are nil.
+func closeListeners(listeners ...net.Listener) {
+	for _, ln := range listeners {
+		if ln != nil {
+			_ = ln.Close()
+		}
+	}
 }
 
 // register lets the health report compare the API's settings with the workers', until ctx ends.

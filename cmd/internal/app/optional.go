@@ -3,11 +3,13 @@ package app
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"os"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
+	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/templates"
@@ -45,8 +47,8 @@ func (n *Node) attachHooks(cfg *notifyq.WorkerConfig) {
 }
 
 // loadTemplates returns nil without TEMPLATES_DIR.
-func (n *Node) loadTemplates() (*templates.Set, error) {
-	dir := n.cfg.Settings.TemplatesDir
+func loadTemplates(s settings.Settings, reload bool, log *slog.Logger) (*templates.Set, error) {
+	dir := s.TemplatesDir
 	if dir == "" {
 		return nil, nil
 	}
@@ -55,9 +57,9 @@ func (n *Node) loadTemplates() (*templates.Set, error) {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %s is not a readable directory", dir)
 	}
 
-	cfg := n.cfg.Settings.Templates()
-	cfg.Reload = n.cfg.Inbox
-	cfg.Logger = n.log
+	cfg := s.Templates()
+	cfg.Reload = reload
+	cfg.Logger = log
 	set, err := templates.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %w", err)

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/categoryjson"
 	"github.com/notifyq/notifyq/internal/starter"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
@@ -27,12 +28,16 @@ func templatesCommand() command {
 		local:   true,
 		details: "It needs no API and no database.\n" +
 			"\n" +
-			"init writes a layout, a brand file and the templates welcome, login-code and mention. It creates DIR if necessary. It\n" +
-			"writes nothing if DIR has templates or one of these files. -o json prints an object with the members directory and files.\n" +
+			"init writes a layout, a brand file and the templates welcome, login-code and mention. It also writes categories.json,\n" +
+			"which declares their categories for CATEGORIES_FILE. It creates DIR if necessary. It writes nothing if DIR has templates\n" +
+			"or one of these files. -o json prints an object with the members directory and files.\n" +
 			"\n" +
 			"check renders each file with the sample.json in its directory: with and without an unsubscribe link, and as a digest.\n" +
 			"DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the server.\n" +
 			"In the branches that the sample does not select, only calls, fields and layouts are checked.\n" +
+			"\n" +
+			"With -categories or CATEGORIES_FILE, check also reads that file as notifyq-api does. Set CHANNELS as on the server.\n" +
+			"It assumes that the server has USERS=true and a PUBLIC_URL. Without a directory, it checks only the file.\n" +
 			"\n" +
 			"An ERROR makes the exit code 1. These are errors:\n" +
 			"  - a directory that does not load or has no templates, or a broken sample\n" +
@@ -40,6 +45,7 @@ func templatesCommand() command {
 			"  - a call that can never work, such as money \"EURO\"\n" +
 			"  - an email, SMS or push payload that every built-in provider would refuse\n" +
 			"  - an action that an editor has encoded, such as %7B%7B.Data.url%7D%7D\n" +
+			"  - a mistake in the file of categories, or a category's channel that has no template\n" +
 			"WARN marks these findings:\n" +
 			"  - an unused file\n" +
 			"  - a wrong date layout such as DD.MM.YYYY, with the one that was meant\n" +
@@ -56,9 +62,10 @@ func templatesCommand() command {
 		access:  "none",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			strict := flags.Bool("strict", false, "with check, also exit with 1 if there is a warning")
+			categories := flags.String("categories", "", "with check, also check this `file` of categories (default CATEGORIES_FILE)")
 			return func(s *session, _ context.Context, args []string) error {
 				if len(args) > 0 && args[0] == "init" {
-					return s.initTemplates(args[1:], *strict)
+					return s.initTemplates(args[1:], *strict, *categories)
 				}
 				if len(args) == 0 || args[0] != "check" || len(args) > 2 {
 					return usageError("expected check or init, and at most one directory")
@@ -69,23 +76,21 @@ func templatesCommand() command {
 					dir = args[1]
 				}
 
-				findings, err := s.checkTemplates(dir)
-				if err != nil {
-					return err
-				}
-
-				return s.printFindings(dir, findings, *strict)
+				return s.checkFiles(dir, cmp.Or(*categories, s.env("CATEGORIES_FILE")), *strict)
 			}
 		},
 	}
 }
 
-func (s *session) initTemplates(args []string, strict bool) error {
+func (s *session) initTemplates(args []string, strict bool, categories string) error {
 	if len(args) != 1 || args[0] == "" {
 		return usageError("init needs one directory, as in: notifyq templates init templates")
 	}
 	if strict {
 		return usageError("-strict applies only to check")
+	}
+	if categories != "" {
+		return usageError("-categories applies only to check; init writes categories.json to the directory")
 	}
 
 	dir := args[0]
@@ -112,6 +117,7 @@ func (s *session) initTemplates(args []string, strict bool) error {
 
 	s.println("")
 	s.println("Next, put your name, logo and color into " + filepath.Join(dir, "notifyq-brand.json") + ".")
+	s.println("For notifyq-api, set CATEGORIES_FILE to " + filepath.Join(dir, "categories.json") + ". Go programs do not read that file.")
 	if quoted, ok := shellQuote(dir); ok {
 		s.println("To preview the emails at http://localhost:3000/inbox?template, run:")
 		s.println("  TEMPLATES_DIR=" + quoted + " go run github.com/notifyq/notifyq/cmd/notifyq-api@latest -dev")
@@ -124,12 +130,63 @@ var (
 	leadingFile      = regexp.MustCompile(`^(?i:[^:]*?\.tmpl\b)`)
 )
 
-func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
-	if dir == "" {
-		return nil, usageError("pass the directory, or set TEMPLATES_DIR")
+// checkFiles prints the findings for a directory of templates and a file of categories. Either may be "".
+func (s *session) checkFiles(dir, categories string, strict bool) error {
+	if dir == "" && categories == "" {
+		return usageError("pass the directory, or set TEMPLATES_DIR")
 	}
+	if dir == "" {
+		skipped := templates.Finding{
+			File:     categories,
+			Severity: slog.LevelInfo,
+			Message:  categories + ": is not compared with templates; pass their directory, or set TEMPLATES_DIR",
+		}
+		return s.printFindings(categories, append(s.checkCategories(categories, nil), skipped), strict)
+	}
+
+	set, findings, err := s.checkTemplates(dir)
+	if err != nil {
+		return err
+	}
+	if categories == "" {
+		return s.printFindings(dir, findings, strict)
+	}
+
+	findings = append(findings, s.checkCategories(categories, set)...)
+	return s.printFindings(dir+" with "+categories, findings, strict)
+}
+
+// checkCategories reads a file of categories as the API does. set may be nil.
+func (s *session) checkCategories(path string, set *templates.Set) []templates.Finding {
+	server := categoryjson.Server{
+		Channels:  []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
+		Templates: set,
+		HasUsers:  true,
+		HasURL:    true,
+	}
+	if names := s.env("CHANNELS"); names != "" {
+		server.Channels = nil
+		for name := range strings.SplitSeq(names, ",") {
+			server.Channels = append(server.Channels, notifyq.Channel(strings.TrimSpace(name)))
+		}
+	}
+
+	_, err := categoryjson.ReadFile(path, server)
+	if err == nil {
+		return nil
+	}
+
+	var findings []templates.Finding
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		findings = append(findings, templates.Finding{File: path, Severity: slog.LevelError, Message: line})
+	}
+	return findings
+}
+
+// checkTemplates returns no set if the templates do not load.
+func (s *session) checkTemplates(dir string) (*templates.Set, []templates.Finding, error) {
 	if !isDir(dir) {
-		return nil, fmt.Errorf("%s is not a readable directory", dir)
+		return nil, nil, fmt.Errorf("%s is not a readable directory", dir)
 	}
 
 	set, err := templates.New(templates.Config{
@@ -140,7 +197,7 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 	})
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		field, _, _ := strings.Cut(invalid.Field, "[")
-		return nil, usageError("%s %s", cmp.Or(templateSettings[field], field), invalid.Rule)
+		return nil, nil, usageError("%s %s", cmp.Or(templateSettings[field], field), invalid.Rule)
 	}
 	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "templates: ")
@@ -148,10 +205,10 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 		if !errors.Is(err, content.ErrNoTemplates) { // every other error starts with its file
 			finding.File = leadingFile.FindString(text)
 		}
-		return []templates.Finding{finding}, nil
+		return nil, []templates.Finding{finding}, nil
 	}
 
-	return set.Check(), nil
+	return set, set.Check(), nil
 }
 
 func isDir(path string) bool {
@@ -174,7 +231,7 @@ func (s *session) printFinding(f templates.Finding) error {
 	return s.printJSON(raw)
 }
 
-func (s *session) printFindings(dir string, findings []templates.Finding, strict bool) error {
+func (s *session) printFindings(subject string, findings []templates.Finding, strict bool) error {
 	counts := map[slog.Level]int{}
 	for _, f := range findings {
 		counts[f.Severity]++
@@ -183,7 +240,7 @@ func (s *session) printFindings(dir string, findings []templates.Finding, strict
 		}
 	}
 
-	summary := fmt.Sprintf("%s has %s and %s", dir, countNoun(counts[slog.LevelError], "error"), countNoun(counts[slog.LevelWarn], "warning"))
+	summary := fmt.Sprintf("%s has %s and %s", subject, countNoun(counts[slog.LevelError], "error"), countNoun(counts[slog.LevelWarn], "warning"))
 	if counts[slog.LevelError] > 0 || (strict && counts[slog.LevelWarn] > 0) {
 		return errors.New(summary)
 	}

@@ -23,6 +23,8 @@ func TestTemplatesCheck(t *testing.T) {
 		"broken/a/push.tmpl":   {Data: []byte("\n{{")},
 		"link/a/email.tmpl":    {Data: []byte(`{{define "subject"}}Hi{{end}}{{define "html"}}<a href="{{.Data.url}}">Open</a>{{end}}`)},
 		"link/a/sample.json":   {Data: []byte(`{"url":"shop://orders/7"}`)},
+		"sms.json":             {Data: []byte(`{"a": {"via": [{"channel": "SMS"}], "policy": {"unsubscribe": true}}}`)},
+		"push.json":            {Data: []byte(`{"a": {"via": [{"channel": "PUSH"}]}}`)},
 		"empty/README.md":      {},
 	}))
 	for _, c := range []struct {
@@ -44,6 +46,11 @@ func TestTemplatesCheck(t *testing.T) {
 		{"TEMPLATES_URL_SCHEMES=javascript", "check DIR/good", `TEMPLATES_URL_SCHEMES must`, exitUsage},
 		{"TEMPLATES_LOCALE=de.UTF-8", "check DIR/good", `TEMPLATES_LOCALE must`, exitUsage},
 		{"", "check", `set TEMPLATES_DIR`, exitUsage},
+		{"", "check DIR/good -categories DIR/sms.json", `OK: .*good with .*sms.json has 0 errors`, exitDone},
+		{"CATEGORIES_FILE=DIR/push.json", "check DIR/good", `ERROR .*push.json:1:2: a.policy is required.*\nERROR .* a/push.tmpl`, exitFailed},
+		{"CHANNELS=EMAIL", "check -categories DIR/sms.json", `ERROR .*sms.json:1:17: a.via\[0\].channel .*: EMAIL\n`, exitFailed},
+		{"", "check -categories DIR/sms.json", `INFO .*not compared with templates.*\nOK`, exitDone},
+		{"", "check DIR/good -categories DIR/none.json -o json", `"file":".*none.json","severity":"ERROR"`, exitFailed},
 		{"", "DIR/good", `expected check`, exitUsage},
 	} {
 		args := strings.Fields("templates " + c.args)
@@ -62,7 +69,7 @@ func TestTemplatesInitPassesTheStrictCheck(t *testing.T) {
 	api := newFake(t, nil)
 	dir := filepath.Join(t.TempDir(), "my app", "templates")
 
-	for _, args := range [][]string{{}, {""}, {dir, dir}, {dir, "-strict"}} {
+	for _, args := range [][]string{{}, {""}, {dir, dir}, {dir, "-strict"}, {dir, "-categories", "a.json"}} {
 		got := api.run(t, append([]string{"templates", "init"}, args...)...)
 		require.Equal(t, exitUsage, got.code, args)
 		require.NoDirExists(t, dir)
@@ -76,11 +83,14 @@ func TestTemplatesInitPassesTheStrictCheck(t *testing.T) {
 	got = api.run(t, "templates", "check", "-strict", dir)
 	require.Equal(t, "OK: "+dir+" has 0 errors and 0 warnings.\n", got.out+got.err)
 
+	got = api.run(t, "templates", "check", "-strict", dir, "-categories", filepath.Join(dir, "categories.json"))
+	require.Equal(t, exitDone, got.code, got.out+got.err)
+
 	got = api.run(t, "templates", "init", dir)
 	require.Equal(t, exitFailed, got.code)
 	require.Contains(t, got.err, "already has templates")
 
 	got = api.run(t, "templates", "init", t.TempDir(), "-o", "json")
-	require.Regexp(t, `^{"directory":".+","files":\["layout.tmpl",.+\]}\n$`, got.out)
+	require.Regexp(t, `^{"directory":".+","files":\["categories.json","layout.tmpl",.+\]}\n$`, got.out)
 	require.Empty(t, api.requests())
 }

@@ -17,6 +17,7 @@ var commonSettings = map[Role][]struct{ name, meaning string }{
 		{"CHANNELS", "channels that the API accepts"},
 		{"PUBLIC_URL", "the API's public URL, for unsubscribe links"},
 		{"TEMPLATES_DIR", "directory of templates"},
+		{"CATEGORIES_FILE", "JSON file of categories and their policies"},
 		{"USERS", "store users, preferences and inboxes"},
 	},
 	RoleWorker: {

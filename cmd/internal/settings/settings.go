@@ -73,6 +73,8 @@ type Settings struct {
 	TemplatesLocale     string
 	TemplatesURLSchemes []string
 
+	CategoriesFile string
+
 	WorkerConcurrency     int
 	WorkerPayloadMemoryMB int
 	WorkerBatchSize       int

@@ -186,7 +186,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 100)
+	require.Len(t, names, 101)
 }
 
 func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {

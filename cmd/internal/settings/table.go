@@ -109,6 +109,8 @@ func jobRows(s *Settings) []setting {
 			"default language of templates, which is also the language of files that name none"),
 		row("TEMPLATES_URL_SCHEMES", "", urlSchemes(&s.TemplatesURLSchemes),
 			"URL schemes that a template's variable may give a link, in addition to http, https, mailto, tel, sms, cid and webcal"),
+		row("CATEGORIES_FILE", "", directory(&s.CategoriesFile),
+			"JSON file of up to 200 categories with their policies, and at most 1 MiB; the API stores them at startup").readBy(RoleAPI),
 	)
 }
 

@@ -63,10 +63,27 @@ func Object(name string, file []byte) ([]byte, error) {
 	return text, nil
 }
 
-// At returns an error that names the line of an offset in text.
+// Error is a mistake at a place in a file.
+type Error struct {
+	Name   string
+	Line   int
+	Column int
+	Rule   string
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("%s:%d: %s", e.Name, e.Line, e.Rule) }
+
+// At returns an [*Error] for an offset in text.
 func At(name string, text []byte, offset int, rule string) error {
-	line := bytes.Count(text[:offset], []byte("\n")) + 1
-	return fmt.Errorf("%s:%d: %s", name, line, rule)
+	line, column := Position(text, offset)
+	return &Error{Name: name, Line: line, Column: column, Rule: rule}
+}
+
+// Position returns the line and column of a byte offset. Both start at 1, and the column counts characters.
+func Position(text []byte, offset int) (line, column int) {
+	before := text[:offset]
+	lineStart := bytes.LastIndexByte(before, '\n') + 1
+	return bytes.Count(before, []byte("\n")) + 1, utf8.RuneCount(before[lineStart:]) + 1
 }
 
 // Members yields the members of a valid JSON object in their order, also those whose name is repeated.

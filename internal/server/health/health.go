@@ -1,9 +1,9 @@
 // Package health serves the health checks of both binaries.
 //
 //	/livez    200 while the process responds; restart it otherwise
-//	/readyz   200 if the database is writable, the schema is compatible, the loops are running and the process is not
-//	          shutting down; otherwise 503 with the failed checks. With a replica, 200 while either server responds,
-//	          with the degraded checks in the body
+//	/readyz   200 if the database is writable, the schema is compatible, the loops are running, the categories are
+//	          stored and the process is not shutting down; otherwise 503 with the failed checks. With a replica, 200 while
+//	          either server responds, with the degraded checks in the body
 //	/health   the database check only, in the Terminus format
 //
 // Failed checks recover automatically. Concurrent requests share one database query, at most once per second. A request
@@ -37,6 +37,8 @@ const (
 	CheckReplica  = "replica"
 	CheckLoops    = "loops"
 	CheckDraining = "draining"
+
+	CheckCategories = "categories"
 )
 
 // Config requires Database.
@@ -51,6 +53,9 @@ type Config struct {
 
 	// Beating reports whether the process's background loops are alive. Nil if it has none.
 	Beating func() bool
+
+	// Declared reports whether the categories of the process's file are stored. Nil if it has none.
+	Declared func() bool
 
 	// MigrateCommand is the command that the log suggests for a missing or outdated schema.
 	MigrateCommand string
@@ -140,6 +145,9 @@ func (c *Checker) runChecks(ctx context.Context) state {
 	}
 	if c.cfg.Beating != nil && !c.cfg.Beating() {
 		result.fail(CheckLoops, "the worker has not polled for jobs recently")
+	}
+	if c.cfg.Declared != nil && !c.cfg.Declared() {
+		result.fail(CheckCategories, "the entries of CATEGORIES_FILE are not stored yet")
 	}
 	if c.draining.Load() {
 		result.fail(CheckDraining, "the process is shutting down")

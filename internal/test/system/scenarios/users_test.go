@@ -3,6 +3,7 @@ package scenarios
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/categoryjson"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -61,7 +63,43 @@ func (r *runner) declare(ctx context.Context, s step) error {
 	if s.has("inbox") {
 		via = append(via, users.Via{Channel: users.Inbox})
 	}
+	if r.suitsFile(s) {
+		return cmp.Or(r.declareInFile(ctx, s.text("category"), via), r.set(ctx, s))
+	}
 	return cmp.Or(r.users.SetCategory(ctx, s.text("category"), users.Category{Via: via}), r.set(ctx, s))
+}
+
+// suitsFile selects the first category if its only policy is a plain one, which an entry of a file can repeat.
+func (r *runner) suitsFile(s step) bool {
+	name := s.text("category")
+	policies := filter(r.current().all("policy"), func(p step) bool { return p.text("category") == name })
+	return name == categories[0] && len(policies) == 1 && len(policies[0].args) == 1
+}
+
+// declareInFile stores a category and its policy as CATEGORIES_FILE does.
+func (r *runner) declareInFile(ctx context.Context, name string, via []users.Via) error {
+	var encoded []categoryjson.Via
+	for _, v := range via {
+		encoded = append(encoded, categoryjson.EncodeVia(v))
+	}
+	list, err := json.Marshal(encoded)
+	if err != nil {
+		return err
+	}
+
+	server := categoryjson.Server{HasUsers: true, HasURL: true}
+	for _, channel := range channels {
+		server.Channels = append(server.Channels, notifyq.Channel(channel))
+	}
+
+	text := fmt.Appendf(nil, `{%q: {"via": %s, "policy": {"timeZone": "UTC", "unsubscribe": %t}}}`, name, list, r.setup.has("links"))
+	file, err := categoryjson.Parse("categories.json", text, server)
+	if err != nil {
+		return err
+	}
+
+	r.reach("a file declares a category")
+	return file.Store(ctx, r.app)
 }
 
 // putUser gives a user the addresses of the people that the arguments EMAIL and SMS name.

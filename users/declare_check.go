@@ -1,0 +1,183 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+)
+
+type corePort = core.Port[coreDeclarer]
+
+// coreDeclarer implements core.CheckDeclaration and core.Declare.
+type coreDeclarer struct{}
+
+func (coreDeclarer) Check(name string, declaration Declaration, channels []notifyq.Channel, d core.Deployment) []error {
+	check := declarationCheck{Deployment: d, channels: channels}
+	if declaration.Via != nil {
+		return check.errors(name, declaration)
+	}
+
+	errs := append([]error{checkCategoryName("Name", name)}, check.policyErrors(declaration.Policy)...)
+	return withoutNil(errs)
+}
+
+func (coreDeclarer) Declare(ctx context.Context, queue *notifyq.Client, all map[string]Declaration) error {
+	return newClient(core.InterfaceOf(queue).Pool(), queue).declare(ctx, all)
+}
+
+// setupTerms names the fields of a Setup.
+var setupTerms = core.Terms{
+	URL:           "Config.URL",
+	Templates:     "Config.Templates",
+	NoticeField:   "Notice.Template",
+	ExpireAfter:   "Policy.ExpireAfter",
+	NotInChannels: "in neither Worker.Providers nor Remote",
+}
+
+// declarationCheck finds the declarations that cannot work. It needs no database.
+type declarationCheck struct {
+	core.Deployment
+	channels []notifyq.Channel // those that some process serves
+}
+
+// errors returns the mistakes in a declaration. It may repeat one.
+func (c declarationCheck) errors(name string, declaration Declaration) []error {
+	errs := categoryErrors(name, new(declaration.category()))
+
+	var used []notifyq.Channel
+	for i, via := range declaration.Via {
+		if via.Channel == Inbox {
+			used = append(used, Inbox)
+			continue
+		}
+
+		errs = append(errs, c.checkVia(fmt.Sprintf("Via[%d].", i), via, declaration.Policy))
+		used = slices.Concat(used, coveredChannels(via.Channel, c.channels), coveredChannels(via.Fallback, c.channels))
+	}
+
+	errs = append(errs, c.policyErrors(declaration.Policy)...)
+	errs = append(errs, c.fileErrors(name, declaration.Templates, used)...)
+	return withoutNil(errs)
+}
+
+func withoutNil(errs []error) []error {
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+}
+
+// checkVia compares an entry with the channels and with its policy, which may be nil.
+func (c declarationCheck) checkVia(field string, via Via, p *notifyq.Policy) error {
+	err := cmp.Or(c.checkServed(field+"Channel", via.Channel), c.checkServed(field+"Fallback", via.Fallback))
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case p == nil:
+		return nil
+	case p.ExpireAfter > 0 && via.Digest >= p.ExpireAfter:
+		return invalid(field+"Digest", "must be shorter than "+c.Terms.ExpireAfter+", or its items expire before they are sent")
+	case p.Essential && via.offersTiming():
+		return invalid("Policy.Essential", "cannot be combined with OfferDigestAt or OfferQuietHours, because essential messages never wait")
+	}
+	return nil
+}
+
+// policyErrors has a nil for each check that passes.
+func (c declarationCheck) policyErrors(p *notifyq.Policy) []error {
+	if p == nil {
+		const rule = "is required; set Essential if users must not opt out, Unsubscribe to add a link, or neither in an empty policy"
+		return []error{invalid("Policy", rule)}
+	}
+
+	var errs []error
+	if p.Unsubscribe && !c.HasURL {
+		errs = append(errs, invalid("Policy.Unsubscribe", "requires "+c.Terms.URL+", to which the links lead"))
+	}
+
+	errs = append(errs, checkRules(p, 0))
+
+	// The check of a whole policy stops at its first mistake, so each entry is also checked alone.
+	for i, limit := range p.Limits {
+		alone := notifyq.Policy{Limits: p.Limits[i : i+1]}
+		field := fmt.Sprintf("Policy.Limits[%d].Channel", i)
+		errs = append(errs, checkRules(&alone, i), c.checkServed(field, limit.Channel))
+	}
+	for i, quiet := range p.QuietHours {
+		alone := notifyq.Policy{QuietHours: p.QuietHours[i : i+1], TimeZone: "UTC"}
+		field := fmt.Sprintf("Policy.QuietHours[%d].Channel", i)
+		errs = append(errs, checkRules(&alone, i), c.checkServed(field, quiet.Channel))
+	}
+
+	return errs
+}
+
+// checkRules returns the first mistake in p. Its first entry has the given index in the declaration.
+func checkRules(p *notifyq.Policy, index int) error {
+	_, err := core.Rules[*notifyq.Client](p)
+	broken, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok {
+		return err
+	}
+
+	field := strings.Replace(broken.Field, "[0]", fmt.Sprintf("[%d]", index), 1)
+	return invalid("Policy."+field, broken.Rule)
+}
+
+// fileErrors requires each template to have a file for each channel.
+func (c declarationCheck) fileErrors(category string, names []string, channels []notifyq.Channel) []error {
+	switch {
+	case c.Templates == nil && len(names) > 0:
+		return []error{invalid("Templates", "requires "+c.Terms.Templates)}
+	case c.Templates == nil:
+		return nil
+	}
+
+	advice := ""
+	if len(names) == 0 {
+		names = []string{category}
+		advice = "; if the category's notices set " + c.Terms.NoticeField + ", list those names here"
+	}
+
+	var errs []error
+	files := c.Templates.Files()
+	for _, name := range names {
+		for _, channel := range channels {
+			own := core.Stem(string(channel))
+			found := slices.ContainsFunc(files[name], func(stem string) bool {
+				return covers(notifyq.Channel(stem), notifyq.Channel(own))
+			})
+			if found {
+				continue
+			}
+
+			hint := core.PrefixHint(files, name)
+			rule := fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s%s%s", name, own, channel, hint, advice)
+			errs = append(errs, invalid("Templates", rule))
+		}
+	}
+	return errs
+}
+
+func (c declarationCheck) checkServed(field string, general notifyq.Channel) error {
+	return checkServed(field, general, c.channels, c.Terms)
+}
+
+// checkServed requires general to be empty, or to cover one of channels.
+func checkServed(field string, general notifyq.Channel, channels []notifyq.Channel, terms core.Terms) error {
+	if general == "" || len(coveredChannels(general, channels)) > 0 {
+		return nil
+	}
+
+	rule := fmt.Sprintf("names the channel %q, which is %s", general, terms.NotInChannels)
+	if meant := closestChannel(general, channels); meant != "" {
+		rule += fmt.Sprintf("; did you mean %q?", meant)
+	}
+
+	return invalid(field, rule)
+}
