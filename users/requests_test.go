@@ -225,8 +225,8 @@ func TestRequestFindsItsUserInAnotherRequest(t *testing.T) {
 }
 
 func TestRequestKeepsTheOffsetOfALocalTime(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 
 	day := time.Now().AddDate(0, 0, 3).Format(time.DateOnly)
@@ -237,8 +237,8 @@ func TestRequestKeepsTheOffsetOfALocalTime(t *testing.T) {
 }
 
 func TestRequestsFollowTheirGroup(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	const group, replace, first = `"group": "g"`, `"replace": true`, `"priority": "HIGH"`
 
 	direct := news("direct", "ann")
@@ -289,8 +289,8 @@ func TestRequestsFollowTheirGroup(t *testing.T) {
 }
 
 func TestCancellationThatCommitsDuringARequestCoversIt(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.request("old", "ann", newAnn, `"group": "g"`)
 
@@ -307,8 +307,8 @@ func TestCancellationThatCommitsDuringARequestCoversIt(t *testing.T) {
 }
 
 func TestRetractionCoversRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 	a.put(person("cy", "cy@example.com"), person("di", "di@example.com"))
 
@@ -334,8 +334,8 @@ func TestRetractionCoversRequests(t *testing.T) {
 }
 
 func TestErasureRemovesOnlyItsUserFromRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 
 	a.request("alone", "ann", newAnn)
@@ -357,8 +357,8 @@ func TestErasureRemovesOnlyItsUserFromRequests(t *testing.T) {
 }
 
 func TestPurgeCoversRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 	const acme = `"tenant": "acme"`
 
@@ -378,8 +378,8 @@ func TestPurgeCoversRequests(t *testing.T) {
 }
 
 func TestRequestExpiresByItsPolicy(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: time.Hour}, op))
 
@@ -392,8 +392,8 @@ func TestRequestExpiresByItsPolicy(t *testing.T) {
 }
 
 func TestRequestWaitsForRoomWithoutAFailure(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
 	const acme = `"tenant": "acme"`
 	require.NoError(t, a.queue.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 1}, op))
@@ -412,8 +412,8 @@ func TestRequestWaitsForRoomWithoutAFailure(t *testing.T) {
 }
 
 func TestTenFailuresRefuseARequest(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox})
 	a.put(person("ann"))
 	a.sql(`alter table @@user_notices add constraint broken check (key <> 'fails')`)
@@ -438,8 +438,8 @@ func TestTenFailuresRefuseARequest(t *testing.T) {
 }
 
 func TestOpenTransactionDelaysOnlyItsOwnRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 	a = a.withWorker(a.templates)
 	a.put(person("ann", "ann@example.com"))
@@ -458,8 +458,8 @@ func TestOpenTransactionDelaysOnlyItsOwnRequests(t *testing.T) {
 }
 
 func TestWorkerWithoutTheTemplateLeavesTheRequest(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox})
 	old, err := templates.New(templates.Config{FS: fstest.MapFS{"other/sms.tmpl": {Data: []byte("text")}}})
 	require.NoError(t, err)
@@ -474,8 +474,8 @@ func TestWorkerWithoutTheTemplateLeavesTheRequest(t *testing.T) {
 }
 
 func TestWakeReachesRequestsEvenInAFullWorker(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 	a.put(person("ann", "ann@example.com"))
 
@@ -500,8 +500,8 @@ func TestWakeReachesRequestsEvenInAFullWorker(t *testing.T) {
 }
 
 func TestTenantsAndPrioritiesTakeTurns(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, users.Via{Channel: users.Inbox})
 
 	for i := range 20 {
@@ -519,8 +519,8 @@ func TestTenantsAndPrioritiesTakeTurns(t *testing.T) {
 }
 
 func TestRetentionCoversRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 
 	for _, key := range []string{"old", "recent", "stuck", "untried"} {
