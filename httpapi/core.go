@@ -10,8 +10,10 @@ import (
 
 type corePort = core.Port[coreDecoder]
 
-// coreDecoder implements core.Decode and core.PolicyOf.
+// coreDecoder implements core.Decoder.
 type coreDecoder struct{}
+
+var _ core.Decoder[*Config, notifyq.Channel, *api.Policy, *notifyq.Policy] = coreDecoder{}
 
 func (coreDecoder) Decode(cfg *Config, object []byte, into any, further []notifyq.Channel) []error {
 	d := decoder{api: &apiHandler{cfg: *cfg}, channels: further, exhaustive: true}

@@ -14,8 +14,10 @@ import (
 
 type corePort = core.Port[coreDeclarer]
 
-// coreDeclarer implements core.CheckDeclaration and core.Declare.
+// coreDeclarer implements core.Declarer.
 type coreDeclarer struct{}
+
+var _ core.Declarer[*notifyq.Client, Declaration, notifyq.Channel] = coreDeclarer{}
 
 func (coreDeclarer) Check(name string, declaration Declaration, channels []notifyq.Channel, d core.Deployment) []error {
 	check := declarationCheck{Deployment: d, channels: channels}
