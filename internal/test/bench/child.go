@@ -55,6 +55,11 @@ type task struct {
 	SMTP         bool `json:",omitempty"` // the task needs the SMTP sink
 	SMTPPort     int  `json:",omitempty"`
 
+	// Settings of notices from SQL.
+	NewUsers bool   `json:",omitempty"` // each notice brings its user
+	OneGroup bool   `json:",omitempty"` // all notices have the same group
+	Behind   string `json:",omitempty"` // what the timed notices have to pass
+
 	Feature string `json:",omitempty"` // the name of one that the mailing turns on
 
 	// Settings of replicas. For them, Jobs is the size of a burst.
@@ -106,6 +111,9 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq schedule":    scheduleNotifyq,
 		"notifyq latency":     latencyNotifyq,
 		"notifyq idle":        idleNotifyq,
+		"notifyq users idle":  idleWithUsers,
+		"sql notices":         drainSQLNotices,
+		"sql notice delays":   measureSQLNoticeDelays,
 		"binaries idle":       idleBinaries,
 		"river idle":          idleRiver,
 		"notifyq smtp":        smtpNotifyq,

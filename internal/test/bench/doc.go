@@ -63,6 +63,15 @@
 //   - webhooks-work runs workers for 10 s on a vacuumed backlog, and on a tenth of it. Autovacuum is off. It divides the work in the
 //     tables and their indexes by both tenants' deliveries. That includes the other tenant's inserts.
 //
+// # Notices from SQL
+//
+// Each notice has one user, an inbox item and a mail for a no-op provider. One worker with default settings applies three at a time.
+//
+//   - In sql-notices, the requests are stored before the worker starts. Direct calls of Notify run beside the same worker. For a new
+//     user, the caller has one transaction with Put and Notify.
+//   - In sql-notices-delay, one tenant has 10,000 requests in the way. They succeed, violate a constraint, or wait for an open transaction
+//     that has notified their key or cancelled their group. A delay starts before notify_json, and the inbox is polled every 2 ms.
+//
 // # What limits the results
 //
 //   - For mail, the worker's time goes to rendering, the SMTP exchange, MIME encoding and garbage collection. A notice's jobs share

@@ -26,6 +26,7 @@ func idleCosts(o options) measurement {
 		atMost: 1,
 		contenders: []contender{
 			{"embedded worker", idle("notifyq idle")},
+			{"the same with users", idle("notifyq users idle")},
 			{"river", idle("river idle")},
 			{"API and worker", idle("binaries idle")},
 			{"the same, scraped every 15 s", scraped},

@@ -76,7 +76,7 @@ func names(all []measurement) []string {
 func measurements(o options) []measurement {
 	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), accountDrains(o), schedules(o), lives(o),
 		replicaCosts(o), smtpCampaigns(o), []measurement{realisticDrain(o), relayDrains(o), lists(o), inboxes(o)},
-		[]measurement{webhookDrains(o), webhookBursts(o), webhookWork(o)})
+		[]measurement{webhookDrains(o), webhookBursts(o), webhookWork(o), sqlNoticeRates(o), sqlNoticeDelays(o)})
 }
 
 // drainer returns a constructor for contenders that drain the given number of jobs.

@@ -78,12 +78,7 @@ func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel
 func (a *audience) putUsers(ctx context.Context, size int, fallback notifyq.Channel) error {
 	all := make([]users.User, size)
 	for i := range all {
-		all[i] = users.User{
-			ID:        userID(i),
-			Name:      userName(i),
-			Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: userAddress(i)},
-		}
-
+		all[i] = newUser(i)
 		if fallback != "" {
 			all[i].Addresses[fallback] = fmt.Sprintf("+1202%07d", i)
 		}
