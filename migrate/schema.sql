@@ -245,6 +245,7 @@ CREATE TABLE notice_requests (
     priority        smallint NOT NULL,
     failures        smallint NOT NULL DEFAULT 0,
     replaces        boolean NOT NULL,
+    postponed       boolean NOT NULL DEFAULT false,
     tenant          text COLLATE "C" NOT NULL,
     idempotency_key text COLLATE "C" NOT NULL,
     category        text COLLATE "C" NOT NULL,
@@ -260,11 +261,14 @@ CREATE TABLE notice_requests (
     CONSTRAINT notice_requests_end CHECK ((outcome IS NULL) = (ended_at IS NULL)),
     CONSTRAINT notice_requests_outcome CHECK (outcome = ANY (ARRAY['refused'::text, 'unreached'::text]))
 ) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000);
-CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL;
+CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL AND NOT postponed;
 CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, replaces, created_at) WHERE group_name IS NOT NULL;
 CREATE INDEX notice_requests_key ON notice_requests (tenant, idempotency_key);
-CREATE INDEX notice_requests_new_users ON notice_requests (tenant, id) WHERE new_users IS NOT NULL;
+CREATE INDEX notice_requests_new_ids ON notice_requests USING gin ((ARRAY[tenant]), jsonb_path_query_array(new_users, '$[*]."id"'::jsonpath)) WITH (fastupdate=off) WHERE new_users IS NOT NULL;
+CREATE INDEX notice_requests_new_users ON notice_requests (tenant, id) WHERE num_nulls(new_users) = 0;
+CREATE INDEX notice_requests_postponed ON notice_requests (next_attempt_at) WHERE ended_at IS NULL AND postponed;
+CREATE INDEX notice_requests_tried ON notice_requests (created_at) WHERE ended_at IS NULL AND last_error IS NOT NULL;
 
 -- Unsuccessful attempts, and whether they may have sent the job.
 CREATE TABLE notification_attempts (

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
@@ -131,13 +132,17 @@ func (a *application) notify(ctx context.Context, tx pgx.Tx, notice *Notice, fro
 }
 
 const (
+	// A GIN index needs a bitmap scan. The end of the unit restores the setting.
+	allowBitmapsSQL = `select set_config('enable_bitmapscan', 'on', true)`
+
 	// It returns an array for each user, from the latest request. The lock makes an erasure of the user wait.
 	requestedUsersSQL = `
-select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text
-  from (select r.id, r.new_users from @notice_requests r
-         where r.tenant = $1 and r.new_users is not null and r.id <> $3::uuid
-           and exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = any($2::text[]))
-         order by r.tenant, r.id for share) r, jsonb_array_elements(r.new_users) u
+with found as materialized (
+    select r.id, r.new_users from @notice_requests r
+     where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and r.id <> $3::uuid
+       for share
+)
+select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text from found r, jsonb_array_elements(r.new_users) u
  where u.value ->> 'id' = any($2::text[]) order by u.value ->> 'id', r.id desc`
 
 	anyUserSQL = `
@@ -147,16 +152,7 @@ select true from unnest($2::text[]) x (id)
 
 // addRequestedUsers stores those of the users that other requests bring. It leaves an invalid one for its own request to report.
 func (a *application) addRequestedUsers(ctx context.Context, tx pgx.Tx, ids []string) error {
-	c := a.client.In(tx)
-
-	var list string
-	var lists []string
-	err := c.atomically(ctx, "add users", func(q store.Querier) error {
-		return c.query(ctx, q, requestedUsersSQL, []any{c.tenant, ids, a.request.ID.String()}, []any{&list}, func() error {
-			lists = append(lists, list)
-			return nil
-		})
-	})
+	lists, err := a.client.In(tx).requestedUsers(ctx, ids, a.request.ID)
 	if err != nil {
 		return err
 	}
@@ -169,6 +165,19 @@ func (a *application) addRequestedUsers(ctx context.Context, tx pgx.Tx, ids []st
 	return nil
 }
 
+func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.UUID) (lists []string, err error) {
+	err = c.inUnit(ctx, "add users", nil, func(unit *store.Unit) error {
+		unit.Defer(allowBitmapsSQL, nil, nil)
+
+		var list string
+		return c.query(ctx, unit, requestedUsersSQL, []any{c.tenant, ids, except.String()}, []any{&list}, func() error {
+			lists = append(lists, list)
+			return nil
+		})
+	})
+	return lists, err
+}
+
 // $4 and $5 are the ref and the key of the notice's version; see replace.go.
 const groupSinceSQL = `
 select exists (select from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
@@ -178,14 +187,18 @@ select exists (select from @groups g where g.tenant = any(array[$1::text, chr(10
          where r.group_name = $2 and r.tenant = $1 and r.replaces and r.created_at < $3 and r.outcome is null
          order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null`
 
-// outdated returns what has ended the notice's group since the request was written, if anything has.
-func (a *application) outdated(ctx context.Context, tx pgx.Tx, notice *Notice) (skipReason, error) {
+// outdated returns what has ended the notice's group since the request was written, if anything has. The statements of
+// b run first, in the same round trip. tx must have forced plans.
+func (a *application) outdated(ctx context.Context, tx pgx.Tx, b *pgx.Batch, notice *Notice) (skipReason, error) {
 	c := a.client
 	ref, key := notice.version()
 
 	var cancelled, replaced, behindReplace bool
-	err := c.queryRow(ctx, tx, groupSinceSQL, c.tenant, notice.Group, a.request.CreatedAt, ref, key).Scan(&cancelled, &replaced, &behindReplace)
+	b.Queue(c.qualify(groupSinceSQL), c.tenant, notice.Group, a.request.CreatedAt, ref, key).QueryRow(func(row pgx.Row) error {
+		return row.Scan(&cancelled, &replaced, &behindReplace)
+	})
 
+	err := tx.SendBatch(ctx, b).Close()
 	switch {
 	case err != nil:
 		return notSkipped, err
@@ -209,11 +222,16 @@ var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile"
 // notifyInGroup is notify for a notice whose group can be cancelled or replaced while the request waits. The result is as if the
 // notice had been stored first. The group is locked last, so that the requests of one campaign can be applied side by side.
 func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
-	if _, err := tx.Exec(ctx, groupSavepointSQL); err != nil {
-		return nil, err
-	}
-
 	for {
+		b := &pgx.Batch{}
+		b.Queue(groupSavepointSQL)
+
+		var err error
+		from.outdated, err = a.outdated(ctx, tx, b, notice)
+		if err != nil {
+			return nil, err
+		}
+
 		f, tryErr := a.tryInGroup(ctx, tx, notice, from)
 		if tryErr == nil {
 			return f, nil
@@ -228,13 +246,8 @@ func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Noti
 	}
 }
 
-func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (f *fanOut, err error) {
-	from.outdated, err = a.outdated(ctx, tx, notice)
-	if err != nil {
-		return nil, err
-	}
-
-	f, err = a.notify(ctx, tx, notice, from)
+func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
+	f, err := a.notify(ctx, tx, notice, from)
 	if err != nil {
 		return nil, err
 	}
@@ -242,11 +255,10 @@ func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice,
 		return f, nil
 	}
 
-	if err := a.client.store.LockCancellations(ctx, tx, f.groupKey()); err != nil {
-		return nil, err
-	}
+	b := &pgx.Batch{}
+	a.client.store.QueueCancellationLocks(b, f.groupKey())
 
-	outdated, err := a.outdated(ctx, tx, notice)
+	outdated, err := a.outdated(ctx, tx, b, notice)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ package users
 //   - Requests have no order, and no cursor, because a transaction can commit late.
 //   - Tenants take turns within a priority. The lower priorities get some turns too, because the higher ones may be another
 //     tenant's backlog.
-//   - A request that cannot be applied gets a later due time, and the others pass it.
+//   - A request that cannot be applied is postponed, and the others pass it. Claims do not read it until it is resumed.
 
 import (
 	"context"
@@ -222,7 +222,11 @@ func (l *requestLoop) nextClaim() store.NoticeClaim {
 		priorities = []int16{normal, high, low}
 	}
 
-	claim := store.NoticeClaim{SkipTemplates: slices.Collect(maps.Keys(l.lacking)), SkipFor: othersFirstFor}
+	claim := store.NoticeClaim{
+		SkipTemplates: slices.Collect(maps.Keys(l.lacking)),
+		SkipFor:       othersFirstFor,
+		Resume:        l.turns%8 == 1,
+	}
 	for _, priority := range priorities {
 		if last, ok := l.lastTenant[priority]; ok { // a name has no control characters, so this is the next one
 			claim.Ranges = append(claim.Ranges, store.NoticeRange{Priority: priority, FromTenant: last + "\x01"})

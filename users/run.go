@@ -87,7 +87,7 @@ const pruneRequestsSQL = `
 with overdue as materialized (
     select r.id from @notice_requests r
      where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
-     order by r.priority, r.tenant, r.next_attempt_at limit $1 for update skip locked
+     order by r.created_at limit $1 for update skip locked
 ), refused as (
     update @notice_requests r set outcome = 'refused', ended_at = o.now
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
@@ -20,8 +21,10 @@ const (
 )
 
 var noticesDueSQL = register(`
-select (select true from @notice_requests r where r.ended_at is null and r.next_attempt_at <= statement_timestamp()
-         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null`)
+select (select true from @notice_requests r where r.ended_at is null and not r.postponed and r.next_attempt_at <= statement_timestamp()
+         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null
+    or (select true from @notice_requests r where r.ended_at is null and r.postponed and r.next_attempt_at <= statement_timestamp()
+         order by r.next_attempt_at limit 1) is not null`)
 
 // NoticesDue reports whether a request is due or is being applied.
 func (s *Store) NoticesDue(ctx context.Context, pool *pgxpool.Pool) (due bool, err error) {
@@ -68,6 +71,9 @@ type NoticeClaim struct {
 	// A request with one of SkipTemplates is taken only after it has been due for SkipFor.
 	SkipTemplates []string
 	SkipFor       time.Duration
+
+	// Resume lets later claims take the postponed requests that are due. A claim that finds nothing always does that.
+	Resume bool
 }
 
 // The nested loop stops at its first row, so the later ranges lock nothing.
@@ -79,11 +85,18 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
          cross join lateral (
              select * from @notice_requests r
-              where r.ended_at is null and r.priority = x.priority and r.tenant >= x.from_tenant and r.next_attempt_at <= statement_timestamp()
+              where r.ended_at is null and not r.postponed and r.priority = x.priority and r.tenant >= x.from_tenant
+                and r.next_attempt_at <= statement_timestamp()
                 and (r.template <> all($3::text[]) or r.next_attempt_at < statement_timestamp() - $4::bigint * interval '1 microsecond')
               order by r.priority, r.tenant, r.next_attempt_at limit 1
                 for update skip locked) r
          limit 1) n`)
+
+var resumeNoticesSQL = register(`
+update @notice_requests r set postponed = false
+  from (select r.id from @notice_requests r where r.ended_at is null and r.postponed and r.next_attempt_at <= statement_timestamp()
+         order by r.next_attempt_at limit 100 for update skip locked) due
+ where r.id = any(array[due.id])`)
 
 // A request gives way to every other transaction. A frozen worker loses its session, and with it the request's lock.
 const noticeTimeoutsSQL = `select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true)`
@@ -108,7 +121,7 @@ var deleteNoticeSQL = register(`delete from @notice_requests where id = $1`)
 // After a lost transaction, another worker may have taken the request. $2 and the lock leave it to that one.
 var keepNoticeSQL = register(`
 update @notice_requests r
-   set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, last_error = $4,
+   set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
@@ -136,11 +149,22 @@ func (s *Store) KeepNotice(ctx context.Context, pool *pgxpool.Pool, request *Not
 // free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain.
 func (s *Store) ApplyNotice(
 	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(pgx.Tx, *NoticeRequest) NoticeResult,
-) (request *NoticeRequest, err error) {
+) (*NoticeRequest, error) {
 	if err := s.Detect(ctx, pool); err != nil {
 		return nil, err
 	}
 
+	for {
+		request, resumed, err := s.applyNotice(ctx, pool, claim, apply)
+		if err != nil || request != nil || !resumed {
+			return request, err
+		}
+	}
+}
+
+func (s *Store) applyNotice(
+	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(pgx.Tx, *NoticeRequest) NoticeResult,
+) (request *NoticeRequest, resumed bool, err error) {
 	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
 		if err := checkEncoding(conn); err != nil {
 			return err
@@ -161,13 +185,21 @@ func (s *Store) ApplyNotice(
 			s.queueNoticeResult(last, request, apply(tx, request))
 		}
 
+		// This comes last, so that its rows are locked only until the commit.
+		if request == nil || claim.Resume {
+			last.Queue(s.sql(resumeNoticesSQL)).Exec(func(tag pgconn.CommandTag) error {
+				resumed = tag.RowsAffected() > 0
+				return nil
+			})
+		}
+
 		last.Queue(commitSQL)
 		if err := conn.SendBatch(ctx, last).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}
 		return confirmCommit(ctx, conn)
 	})
-	return request, err
+	return request, resumed, err
 }
 
 func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeClaim) (*NoticeRequest, error) {
@@ -241,11 +273,8 @@ update @notice_requests r
    set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end
   from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null)`)
 
-	requestedAddressesSQL = register(`
-select r.id, a.key, a.value
-  from (select r.id, r.tenant, r.created_at, r.new_users from @notice_requests r where r.new_users is not null order by r.tenant, r.id offset 0) r,
-       jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
- where a.value <> '' and coalesce(r.tenant = $1::text, true) and coalesce(r.created_at < $2::timestamptz, true)`)
+	requestedAddressesSQL       = registerRequestedAddresses(`$1::text is null`)
+	tenantRequestedAddressesSQL = registerRequestedAddresses(`r.tenant = $1`)
 
 	// The rule of a refusal may quote the address.
 	eraseRequestedAddressSQL = register(`
@@ -256,6 +285,15 @@ update @notice_requests r
        last_error = replace(r.last_error, $3::text, '[erased]')
  where r.id = $1`)
 )
+
+func registerRequestedAddresses(inTenant string) statement {
+	return register(`
+select r.id, a.key, a.value
+  from (select r.id, r.created_at, r.new_users from @notice_requests r
+         where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
+       jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+ where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true)`)
+}
 
 // EraseRequestedUser removes a user from a tenant's requests. Unless before is zero, newer ones remain.
 func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user string, before time.Time) error {
@@ -273,9 +311,14 @@ func (s *Store) EraseRequestedAddresses(
 		address string
 	}
 
+	find := requestedAddressesSQL
+	if tenant != nil {
+		find = tenantRequestedAddressesSQL
+	}
+
 	var next requested
 	var found []requested
-	err := s.Query(ctx, tx, s.sql(requestedAddressesSQL), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
+	err := s.Query(ctx, tx, s.sql(find), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{&next.id, &next.channel, &next.address}, func() error {
 			if matches(next.address) {
 				found = append(found, next)
@@ -296,10 +339,9 @@ func (s *Store) EraseRequestedAddresses(
 	return nil
 }
 
-// LockCancellations waits for a running cancellation of the group, in its tenant or in all. A later one waits for tx.
-func (s *Store) LockCancellations(ctx context.Context, tx Querier, group GroupKey) error {
-	if err := s.LockGroup(ctx, tx, GroupKey{Tenant: AllTenants, Name: group.Name}); err != nil {
-		return err
-	}
-	return s.LockGroup(ctx, tx, group)
+// QueueCancellationLocks waits for a running cancellation of the group, in its tenant or in all. A later one waits for the transaction.
+// The locks are exclusive, because a campaign's shared ones could starve its cancellation.
+func (s *Store) QueueCancellationLocks(b *pgx.Batch, group GroupKey) {
+	b.Queue(s.sql(lockGroupSQL), AllTenants, group.Name)
+	b.Queue(s.sql(lockGroupSQL), group.Tenant, group.Name)
 }

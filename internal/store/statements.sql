@@ -1658,7 +1658,8 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
          cross join lateral (
              select * from "notifyq".notice_requests r
-              where r.ended_at is null and r.priority = x.priority and r.tenant >= x.from_tenant and r.next_attempt_at <= statement_timestamp()
+              where r.ended_at is null and not r.postponed and r.priority = x.priority and r.tenant >= x.from_tenant
+                and r.next_attempt_at <= statement_timestamp()
                 and (r.template <> all($3::text[]) or r.next_attempt_at < statement_timestamp() - $4::bigint * interval '1 microsecond')
               order by r.priority, r.tenant, r.next_attempt_at limit 1
                 for update skip locked) r
@@ -5855,7 +5856,7 @@ select set_config('notifyq.datestyle', current_setting('datestyle'), true),
 
 -- name: store.keepNoticeSQL
 update "notifyq".notice_requests r
-   set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, last_error = $4,
+   set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
@@ -6429,8 +6430,10 @@ on conflict (tenant) do update set started_at = excluded.started_at, finished_at
 select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true);
 
 -- name: store.noticesDueSQL
-select (select true from "notifyq".notice_requests r where r.ended_at is null and r.next_attempt_at <= statement_timestamp()
-         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null;
+select (select true from "notifyq".notice_requests r where r.ended_at is null and not r.postponed and r.next_attempt_at <= statement_timestamp()
+         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null
+    or (select true from "notifyq".notice_requests r where r.ended_at is null and r.postponed and r.next_attempt_at <= statement_timestamp()
+         order by r.next_attempt_at limit 1) is not null;
 
 -- name: store.notifyManySQL
 select pg_notify($1, p.payload) from unnest(string_to_array($2, chr(10))) as p(payload);
@@ -9137,9 +9140,10 @@ select exists (select from "notifyq".worker_options w where w.name = 'request_ev
 
 -- name: store.requestedAddressesSQL
 select r.id, a.key, a.value
-  from (select r.id, r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r where r.new_users is not null order by r.tenant, r.id offset 0) r,
+  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
+         where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
- where a.value <> '' and coalesce(r.tenant = $1::text, true) and coalesce(r.created_at < $2::timestamptz, true);
+ where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
 
 -- name: store.requestsSQL
 select r.id, r.ended, r.outcome, r.decided_by, r.reason, r.private_reason, r.finished_at, x.id from unnest($1::uuid[]) x (id)
@@ -9500,6 +9504,12 @@ select held.tenant, $2::text, '00000000-0000-0000-0000-000000000000'::uuid
        order by q.next_attempt_at offset 0) held
  group by held.tenant
 on conflict (tenant, name) do update set sweep_after = excluded.sweep_after where g.paused_at is null and g.sweep_after is null;
+
+-- name: store.resumeNoticesSQL
+update "notifyq".notice_requests r set postponed = false
+  from (select r.id from "notifyq".notice_requests r where r.ended_at is null and r.postponed and r.next_attempt_at <= statement_timestamp()
+         order by r.next_attempt_at limit 100 for update skip locked) due
+ where r.id = any(array[due.id]);
 
 -- name: store.resumeProbeEventSQL
 with chosen as materialized (
@@ -10797,6 +10807,13 @@ select j.provider
  where x.tenant = $1 and x.channel = $2 and j.provider <> ''
  limit $4;
 
+-- name: store.tenantRequestedAddressesSQL
+select r.id, a.key, a.value
+  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
+         where r.tenant = $1 and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
+       jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+ where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
+
 -- name: store.tenantStatsSQL
 with live as (
     select count(*) filter (where tenant = $1 and status = 0) as pending,
@@ -11193,6 +11210,9 @@ select c.address from "notifyq".user_contacts c where c.tenant = $1 and c.ref = 
 
 -- name: users.allUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where (u.tenant, u.id) > ($1::text, $2::text) order by u.tenant, u.id limit $3;
+
+-- name: users.allowBitmapsSQL
+select set_config('enable_bitmapscan', 'on', true);
 
 -- name: users.anyUserSQL
 select true from unnest($2::text[]) x (id)
@@ -11717,7 +11737,7 @@ select count(*) from old;
 with overdue as materialized (
     select r.id from "notifyq".notice_requests r
      where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
-     order by r.priority, r.tenant, r.next_attempt_at limit $1 for update skip locked
+     order by r.created_at limit $1 for update skip locked
 ), refused as (
     update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
@@ -11869,11 +11889,12 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
   from found;
 
 -- name: users.requestedUsersSQL
-select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text
-  from (select r.id, r.new_users from "notifyq".notice_requests r
-         where r.tenant = $1 and r.new_users is not null and r.id <> $3::uuid
-           and exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = any($2::text[]))
-         order by r.tenant, r.id for share) r, jsonb_array_elements(r.new_users) u
+with found as materialized (
+    select r.id, r.new_users from "notifyq".notice_requests r
+     where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and r.id <> $3::uuid
+       for share
+)
+select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text from found r, jsonb_array_elements(r.new_users) u
  where u.value ->> 'id' = any($2::text[]) order by u.value ->> 'id', r.id desc;
 
 -- name: users.resolveSQL
@@ -11929,7 +11950,7 @@ update "notifyq".user_notices n set group_name = $2::text from found f
  where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null;
 
 -- name: users.retractGroupRequestsSQL
-with found as materialized (select r.id, r.idempotency_key, r.user_ids from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 order by r.group_name, r.tenant), free as materialized (
+with found as materialized (select r.id, r.idempotency_key, r.user_ids from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 order by r.group_name, r.tenant, r.replaces, r.created_at), free as materialized (
     select r.id from found f
      cross join lateral (select r.id from "notifyq".notice_requests r where r.id = f.id and num_nulls(r.new_users) = 1 for update skip locked) r
 ), gone as (
@@ -12169,7 +12190,7 @@ select x.n, c.channel, c.address, c.device, c.dead, c.registered_at, c.removed_a
  where c.removed_at is null or $3::boolean order by c.device, c.channel, c.registered_at desc;
 
 -- name: users.userGroupRequestsSQL
-select r.idempotency_key, 1 from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 and $3::text = any(r.user_ids) order by r.group_name, r.tenant;
+select r.idempotency_key, 1 from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 and $3::text = any(r.user_ids) order by r.group_name, r.tenant, r.replaces, r.created_at;
 
 -- name: users.userKeyRequestsSQL
 select r.idempotency_key, 1 from "notifyq".notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text and $3::text = any(r.user_ids) order by r.tenant, r.idempotency_key;

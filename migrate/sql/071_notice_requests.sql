@@ -3,6 +3,7 @@
 ---- step: create notice_requests ----
 -- A request waits until a worker applies and deletes it. One that was refused, or that reached nobody, stays with its outcome.
 -- options has the members of the request that have no column. new_users is null once those users are stored.
+-- A postponed request is kept out of notice_requests_due, so that claims need not read past it.
 create table if not exists {{.Schema}}.notice_requests (
     id              uuid        primary key,
     created_at      timestamptz not null,
@@ -11,6 +12,7 @@ create table if not exists {{.Schema}}.notice_requests (
     priority        smallint    not null,
     failures        smallint    not null default 0,
     replaces        boolean     not null,
+    postponed       boolean     not null default false,
     tenant          text collate "C" not null,
     idempotency_key text collate "C" not null,
     category        text collate "C" not null,
@@ -24,10 +26,14 @@ create table if not exists {{.Schema}}.notice_requests (
     constraint notice_requests_outcome check (outcome in ('refused', 'unreached')),
     constraint notice_requests_end check ((outcome is null) = (ended_at is null))
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000);
-create index if not exists notice_requests_due on {{.Schema}}.notice_requests (priority, tenant, next_attempt_at) where ended_at is null;
+create index if not exists notice_requests_due on {{.Schema}}.notice_requests (priority, tenant, next_attempt_at) where ended_at is null and not postponed;
+create index if not exists notice_requests_postponed on {{.Schema}}.notice_requests (next_attempt_at) where ended_at is null and postponed;
+create index if not exists notice_requests_tried on {{.Schema}}.notice_requests (created_at) where ended_at is null and last_error is not null;
 create index if not exists notice_requests_key on {{.Schema}}.notice_requests (tenant, idempotency_key);
 create index if not exists notice_requests_group on {{.Schema}}.notice_requests (group_name, tenant, replaces, created_at) where group_name is not null;
-create index if not exists notice_requests_new_users on {{.Schema}}.notice_requests (tenant, id) where new_users is not null;
+create index if not exists notice_requests_new_users on {{.Schema}}.notice_requests (tenant, id) where num_nulls(new_users) = 0;
+create index if not exists notice_requests_new_ids on {{.Schema}}.notice_requests
+    using gin ((array[tenant]), jsonb_path_query_array(new_users, '$[*].id')) with (fastupdate = off) where new_users is not null;
 create index if not exists notice_requests_ended on {{.Schema}}.notice_requests (ended_at) where ended_at is not null;
 
 ---- step: grant notice_requests ----

@@ -1,0 +1,52 @@
+package store
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
+)
+
+// users/requests_growth_test.go has the statements of that package.
+func TestSystemPlansOfNoticeRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	p := newPlanTables(t)
+	p.analyze(t)
+
+	// Ten requests each in many tenants, which are postponed or refused.
+	p.exec(t, `
+insert into @notice_requests (id, created_at, next_attempt_at, postponed, last_error, outcome, ended_at, priority, replaces, tenant,
+                              idempotency_key, category, template, user_ids, new_users, options)
+select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 4 = 0 then 'refused' end, case when i % 4 = 0 then now() end,
+       2, false, 't' || i / 10, 'k' || i, 'c', 'c', '{ann}', '[{"id": "bob", "addresses": {"EMAIL": "b"}}]', '{}'
+  from generate_series(1, $1::int) i`, level.Size(20_000, 100_000))
+
+	const due, postponed, byID = "notice_requests_due", "notice_requests_postponed", "notice_requests_pkey"
+	sql := p.store.sql
+	plans := map[string]planned{
+		"due":    {sql: sql(noticesDueSQL), reads: []string{due, postponed}, pages: 10},
+		"resume": {sql: sql(resumeNoticesSQL), reads: []string{postponed, byID}, pages: 10},
+		"claim": {
+			sql:   sql(claimNoticeSQL),
+			args:  []any{[]int16{1, 2, 2, 3}, []string{"", "t5", "", ""}, []string{"lacking"}, 1},
+			reads: []string{due, policyByKey, policyExpiry, "tenant_purges_pkey"},
+			pages: 20,
+		},
+		"delete":        {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
+		"keep":          {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true}, reads: []string{byID}, pages: 10},
+		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{"notice_requests_key", byID}, most: 100},
+		"addresses":     {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
+		"erase address": {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
+	}
+	p.check(t, "analyzed empty", plans)
+
+	p.analyze(t)
+	p.check(t, "analyzed", plans)
+
+	p.exec(t, `update @notice_requests set postponed = false, next_attempt_at = now() where postponed`)
+	for _, name := range []string{"due", "claim"} {
+		require.Less(t, p.pages(t, plans[name], "force_generic_plan"), 20, "%s with a backlog", name)
+	}
+}

@@ -1,0 +1,97 @@
+package users
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
+)
+
+// unrelatedRequestsSQL stores $1 requests, of which acme has half. A third each are due, postponed and refused. Other tenants use the
+// key, the group and the user that the test looks for.
+const unrelatedRequestsSQL = `
+insert into @notice_requests (id, created_at, next_attempt_at, postponed, last_error, outcome, ended_at, priority, replaces, tenant,
+                              idempotency_key, category, template, group_name, user_ids, new_users, options)
+select gen_random_uuid(), now() - interval '1 h', now() + i % 3 * interval '1 h', i % 3 = 1, case when i % 3 > 0 then 'x' end,
+       case when i % 3 = 2 then 'refused' end, case when i % 3 = 2 then now() end, 2, true,
+       case when i % 2 = 0 then 'acme' else 't' || i % 20000 end, name, 'news', 'news', name, array[name],
+       jsonb_build_array(jsonb_build_object('id', name)), '{}'
+  from generate_series(1, $1::int) i, concat(case when i % 2 = 0 then i::text else 'ann' end) name`
+
+func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newGrowingSite(t, Via{Channel: Inbox})
+	exec := func(sql string, args ...any) {
+		_, err := s.db.Fixture(s.ctx, s.qualify(sql), args...)
+		require.NoError(t, err)
+	}
+
+	exec(`select @notify_json('{"tenant": "acme", "idempotencyKey": "ann", "category": "news", "to": ["ann"], "group": "ann",
+		"replace": true, "newUsers": [{"id": "ann"}]}')`)
+
+	retract := func(r Retraction, user string) func(*Client) {
+		return func(c *Client) {
+			var done Retracted
+			var err error
+			if user == "" {
+				done, err = c.Retract(s.ctx, r)
+			} else {
+				done, err = c.RetractForUser(s.ctx, user, r, byTest)
+			}
+			require.NoError(t, err)
+			require.Equal(t, 1, done.Notices)
+		}
+	}
+
+	calls := map[string]func(*Client){
+		"retract key":            retract(Retraction{Key: "ann"}, ""),
+		"retract group":          retract(Retraction{Group: "ann"}, ""),
+		"retract key for user":   retract(Retraction{Key: "ann"}, "ann"),
+		"retract group for user": retract(Retraction{Group: "ann"}, "ann"),
+		"requested users": func(c *Client) {
+			lists, err := c.requestedUsers(s.ctx, []string{"ann", "nobody"}, uuid.Nil)
+			require.NoError(t, err)
+			require.Len(t, lists, 1)
+		},
+		"group check": func(c *Client) {
+			var cancelled, replaced, behindReplace bool
+			row := c.queryRow(s.ctx, c.tx, groupSinceSQL, "acme", "ann", time.Now().Add(time.Hour), uuid.Nil.String(), "")
+			require.NoError(t, row.Scan(&cancelled, &replaced, &behindReplace))
+			require.True(t, behindReplace)
+		},
+		"retention": func(c *Client) {
+			deleted, err := c.pruneNotices(s.ctx)
+			require.NoError(t, err)
+			require.Zero(t, deleted)
+		},
+	}
+
+	// The connections then cache the plans for a table that is nearly empty.
+	exec(`analyze @notice_requests`)
+	dbtest.CountPages(t, s.db.Pool, func(tx pgx.Tx) int {
+		for _, call := range calls {
+			call(s.In(tx))
+		}
+		return 0
+	})
+
+	check := func(stage string) {
+		for name, call := range calls {
+			pages := s.pagesRead("@notice_requests", call)
+			assert.Less(t, pages, 25, "%s, %s", name, stage)
+		}
+	}
+
+	exec(unrelatedRequestsSQL, level.Size(12_000, 100_000))
+	check("analyzed when empty")
+
+	exec(`analyze @notice_requests`)
+	check("analyzed")
+}
