@@ -87,7 +87,7 @@ type Problem struct {
 	// Since is the earliest known time of the problem, or zero.
 	Since time.Time
 
-	// Count is the number of affected jobs, events, workers, accounts or holds, or zero if they were not counted.
+	// Count is the number of affected jobs, notices, events, workers, accounts or holds, or zero if they were not counted.
 	Count int
 
 	// The remaining fields identify what is affected, where they apply.
@@ -210,6 +210,17 @@ const (
 // ProblemTemplateMissing means that a category of package users has a Channel for which its template has no file. Only a
 // client that was given to users.New with templates reports it.
 const ProblemTemplateMissing ProblemCode = "template_missing"
+
+// Problems with notices from the SQL function notify_json. Each names a Tenant, a Category and the requests' Error, whose numbers and
+// addresses are masked. Up to 20 of each code are listed, oldest first.
+//
+// Count is a lower bound. The check samples 2,000 due requests, 2,000 postponed ones and the latest 2,000 that have ended. It is part
+// of the check "leases", and is left out if the role cannot read the table notice_requests.
+const (
+	ProblemNoticesWaiting   ProblemCode = "notices_waiting"   // a request is older than LagWarning, or has failed three times
+	ProblemNoticesRefused   ProblemCode = "notices_refused"   // workers refused requests in the last day
+	ProblemNoticesUnreached ProblemCode = "notices_unreached" // requests of the last hour had only unknown users, or users without contacts
+)
 
 // Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high.
 //
@@ -403,7 +414,8 @@ func fingerprints(settings []Setting) []registration.Setting {
 //
 // [ProblemSettingsDiffer] names up to 20 settings; see [docs/reference/settings.md]. It clears when they agree, or when
 // the process that differs starts to shut down. A killed API or standalone relay is still compared for 30 s. The
-// workers of a channel must also agree on whether they have WorkerConfig.Prepare and WorkerConfig.Resolve.
+// workers of a channel must also agree on whether they have WorkerConfig.Prepare and WorkerConfig.Resolve. Once a
+// worker has taken a request of the SQL function notify_json, the client of its users is compared too.
 //
 // The database holds a 32-bit hash of each value. Passwords, tokens and providers' URLs are never registered. For
 // encryption keys and webhook secrets, it holds only 16 bits of a PBKDF2 hash with 100,000 iterations. That makes
@@ -416,13 +428,9 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 		return err
 	}
 
-	all := append(fingerprints(settings),
-		c.webhookKeys.Setting(),
-		registeredSetting("AMBIGUOUS_POLICY", "OnAmbiguous", c.cfg.OnAmbiguous),
-		registeredSetting("MAX_RETRIES", "MaxAttempts", c.cfg.MaxAttempts),
-		registeredSetting("RESTORE_EVENTS", "RestoreEvents", c.cfg.RestoreEvents),
-		registeredSetting("REPORT_EVENTS", "ReportEvents", c.cfg.ReportEvents),
-	)
+	all := append(fingerprints(settings), c.webhookKeys.Setting())
+	all = append(all, c.noticeSettings()...)
+	all = append(all, registeredSetting("REPORT_EVENTS", "ReportEvents", c.cfg.ReportEvents))
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
@@ -440,6 +448,15 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	}
 	process.Run(ctx)
 	return nil
+}
+
+// noticeSettings returns the client's settings that change the result of a notice.
+func (c *Client) noticeSettings() []registration.Setting {
+	return []registration.Setting{
+		registeredSetting("AMBIGUOUS_POLICY", "OnAmbiguous", c.cfg.OnAmbiguous),
+		registeredSetting("MAX_RETRIES", "MaxAttempts", c.cfg.MaxAttempts),
+		registeredSetting("RESTORE_EVENTS", "RestoreEvents", c.cfg.RestoreEvents),
+	}
 }
 
 // KnownWorker describes a worker that is registered in the database. Workers from releases that predate registration

@@ -355,7 +355,7 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	defer stopRequestEvents()
 
 	var applying sync.WaitGroup
-	applying.Go(func() { applyNotices(ctx) })
+	applying.Go(func() { applyNotices(ctx, entry) })
 	defer applying.Wait()
 
 	stuck, unrecorded := e.Run(ctx)
@@ -378,10 +378,9 @@ const maxConcurrentNotices = 3
 
 // noticeRequests returns the function that applies the requests of notify_json until its context ends. It makes the engine look
 // for them. A worker without users or providers applies none.
-func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context) {
-	users := w.cfg.stages().Users
-	if users == nil || len(cfg.Channels) == 0 {
-		return func(context.Context) {}
+func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context, *heartbeat.Entry) {
+	if !w.appliesNotices() {
+		return func(context.Context, *heartbeat.Entry) {}
 	}
 
 	signals := map[bool]chan struct{}{true: make(chan struct{}, 1), false: make(chan struct{}, 1)}
@@ -392,7 +391,7 @@ func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context) {
 		}
 	}
 
-	return func(ctx context.Context) {
+	return func(ctx context.Context, entry *heartbeat.Entry) {
 		concurrency := min(w.cfg.Concurrency, maxConcurrentNotices)
 		pool, closePool, err := w.openPool(ctx, int32(concurrency))
 		if err != nil { // the worker's other pools have the same settings, so it has been stopped
@@ -400,15 +399,30 @@ func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context) {
 		}
 		defer closePool()
 
-		users.ApplyNotices(ctx, core.NoticeWorker{
+		w.cfg.stages().Users.ApplyNotices(ctx, core.NoticeWorker{
 			Concurrency: concurrency,
 			Pool:        pool,
 			Logger:      w.log,
 			Channels:    channelNames(cfg.Channels),
 			Due:         signals[true],
 			Unchecked:   signals[false],
+			Taken:       entry.Extend,
 		})
 	}
+}
+
+func (w *Worker) appliesNotices() bool {
+	return w.cfg.stages().Users != nil && len(w.cfg.Providers) > 0
+}
+
+// noticeSettings are compared only after the worker's first request. Without notify_json, they need to be set only on the API.
+func (w *Worker) noticeSettings() []registration.Setting {
+	if !w.appliesNotices() {
+		return nil
+	}
+
+	stages := w.cfg.stages()
+	return slices.Concat(stages.Users.Queue.noticeSettings(), stages.NoticeSettings)
 }
 
 // requestEvents returns the task that writes request events, or nil without the option. It makes the engine wake the task.
@@ -494,6 +508,8 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 		CheckEvery:   min(10*w.cfg.RecoveryInterval, store.HeartbeatInterval),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
+
+		LaterSettings: w.noticeSettings(),
 	})
 }
 
@@ -518,6 +534,9 @@ func (w *Worker) settings() []registration.Setting {
 	}
 	if cfg.AuditRetention != 0 {
 		all = append(all, registeredSetting("AUDIT_RETENTION_DAYS", "AuditRetention", cfg.AuditRetention))
+	}
+	if w.appliesNotices() {
+		all = append(all, registration.Setting{Key: registration.NoticesKey})
 	}
 	if w.relay != nil {
 		all = append(all, w.relay.settings()...)

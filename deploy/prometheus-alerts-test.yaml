@@ -554,3 +554,28 @@ tests:
             exp_annotations:
               summary: 75% of delivery attempts are failing and will be retried
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
+
+  - name: notices from SQL are stuck or refused in one namespace, and only unreached in another
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_notice_oldest_waiting_seconds{namespace="a",instance="a:1"}', values: 0+30x60}
+      - {series: 'notifyq_notice_requests{namespace="a",instance="a:1",state="refused"}', values: 2x60}
+      - {series: 'notifyq_notice_oldest_waiting_seconds{namespace="b",instance="b:1"}', values: 5x60}
+      - {series: 'notifyq_notice_requests{namespace="b",instance="b:1",state="unreached"}', values: 9x60}
+    alert_rule_test:
+      - {alertname: NotifyqNoticesWaiting, eval_time: 9m, exp_alerts: []}
+      - alertname: NotifyqNoticesWaiting
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: a}
+            exp_annotations:
+              summary: A notice from SQL has waited for 15m 0s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoticeswaiting
+      - {alertname: NotifyqNoticesRefused, eval_time: 4m, exp_alerts: []}
+      - alertname: NotifyqNoticesRefused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a}
+            exp_annotations:
+              summary: Workers refused 2 notices from SQL in the last day
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoticesrefused

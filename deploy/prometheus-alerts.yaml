@@ -280,6 +280,23 @@ groups:
           summary: "{{ $value | printf \"%.0f\" }} results were discarded because the lease was lost"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqclaimslost
 
+  - name: notifyq-notices
+    rules:
+      - alert: NotifyqNoticesWaiting
+        expr: max by (namespace) (notifyq_notice_oldest_waiting_seconds) > 300
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "A notice from SQL has waited for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoticeswaiting
+      - alert: NotifyqNoticesRefused
+        expr: max by (namespace) (notifyq_notice_requests{state="refused"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Workers refused {{ $value | printf \"%.0f\" }} notices from SQL in the last day"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqnoticesrefused
+
   - name: notifyq-events
     rules:
       - alert: NotifyqEndpointDisabled

@@ -3,11 +3,13 @@ package metrics
 import (
 	"runtime"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/sampler"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // statusLabels are the values of the status label, in Prometheus style.
@@ -58,6 +60,8 @@ type queueCollector struct {
 	oldestDue         *prometheus.Desc
 	failing           *prometheus.Desc
 	disabledEndpoints *prometheus.Desc
+	oldestNotice      *prometheus.Desc
+	notices           *prometheus.Desc
 	age               *prometheus.Desc
 	duration          *prometheus.Desc
 	failedCount       *prometheus.Desc
@@ -84,6 +88,10 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 			"Pending events that have failed at least the given number of times.",
 			"at_least"),
 		disabledEndpoints: newDesc("outbox_disabled_endpoints", "Disabled webhook endpoints."),
+		oldestNotice:      newDesc("notice_oldest_waiting_seconds", "Age of the oldest notice from SQL that no worker has applied."),
+		notices: newDesc("notice_requests",
+			"Notices from SQL by state, in a sample of 2,000: waiting, refused in the last day, or unreached in the last hour.",
+			"state"),
 		age: newDesc("sample_age_seconds",
 			"Age of the database sample behind the job, queue, channel and outbox metrics."),
 		duration:    newDesc("sample_duration_seconds", "Duration of the last successful database sample."),
@@ -102,6 +110,8 @@ func (c *queueCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.oldestDue
 	ch <- c.failing
 	ch <- c.disabledEndpoints
+	ch <- c.oldestNotice
+	ch <- c.notices
 	ch <- c.age
 	ch <- c.duration
 	ch <- c.failedCount
@@ -142,6 +152,23 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	ch <- gauge(c.disabledEndpoints, float64(outbox.DisabledEndpoints))
+	c.collectNotices(ch, last.Notices)
+}
+
+func (c *queueCollector) collectNotices(ch chan<- prometheus.Metric, groups []store.NoticeGroup) {
+	var oldest time.Duration
+	counts := map[string]int{}
+	for _, group := range groups {
+		counts[group.Outcome] += group.Count
+		if group.Outcome == "" {
+			oldest = max(oldest, group.Age)
+		}
+	}
+
+	ch <- gauge(c.oldestNotice, oldest.Seconds())
+	ch <- gauge(c.notices, float64(counts[""]), "waiting")
+	ch <- gauge(c.notices, float64(counts[store.NoticeRefused]), "refused")
+	ch <- gauge(c.notices, float64(counts[store.NoticeUnreached]), "unreached")
 }
 
 func boolToFloat(b bool) float64 {

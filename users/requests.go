@@ -169,6 +169,7 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 	var applied *application
 	var result store.NoticeResult
 	request, err := l.client.store.ApplyNotice(applyCtx, l.worker.Pool, l.nextClaim(), func(tx pgx.Tx, r *store.NoticeRequest) store.NoticeResult {
+		l.worker.Taken()
 		l.noteTurn(r)
 		applied = &application{client: l.client.ForTenant(r.Tenant), request: r, channels: l.worker.Channels}
 		applied.err = guard.Call(l.worker.Logger, "notice request", func() error { return applied.run(applyCtx, tx) })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -39,6 +40,9 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
+
+	// NoticeSettings are compared like WorkerConfig.Settings, once the worker has taken a request of notify_json.
+	NoticeSettings []registration.Setting
 }
 
 // RelayOptions are hidden in notifyq.RelayConfig, which must stay comparable.
@@ -80,6 +84,8 @@ type NoticeWorker struct {
 
 	Due       <-chan struct{} // a claim has seen a due request
 	Unchecked <-chan struct{} // a poll has not looked for one
+
+	Taken func() // must be called for each request; it does not block
 }
 
 // Begin returns the context for the application's hook, in which the hooks that Attach has set run no stage again.

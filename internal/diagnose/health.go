@@ -39,6 +39,7 @@ func (s *snapshot) report() Health {
 		s.limitProblems(),
 		s.policyProblems(),
 		s.hookProblems(),
+		s.noticeProblems(),
 		s.relayProblems(),
 		s.eventProblems(),
 		s.webhookProblems(),

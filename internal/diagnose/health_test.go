@@ -195,6 +195,27 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.secret = store.SecretState{Lost: true, Suppressions: true} },
 		LevelCritical, operatorOnly, "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.", "",
 	},
+	ProblemNoticesWaiting: {
+		func(s *snapshot) {
+			s.notices = []store.NoticeGroup{{Category: "news", Count: 2, Age: time.Hour, Overdue: time.Hour}}
+		},
+		LevelCritical, withoutAdvice, "No worker has applied 2 notices from SQL in the category news. No running worker applies such notices.", "",
+	},
+	ProblemNoticesRefused: {
+		func(s *snapshot) {
+			s.notices = []store.NoticeGroup{
+				{Outcome: store.NoticeRefused, Category: "news", Count: 2, Error: "newUsers[0].addresses.EMAIL: secret@example.com is blocked"},
+				{Outcome: store.NoticeRefused, Category: "news", Count: 1, Error: "newUsers[1].addresses.EMAIL: bob@example.com is blocked"},
+			}
+		},
+		LevelWarning, withAdvice, `Workers refused 3 notices from SQL in the category news: "newUsers[*].addresses.EMAIL: * is blocked".`, "",
+	},
+	ProblemNoticesUnreached: {
+		func(s *snapshot) {
+			s.notices = []store.NoticeGroup{{Outcome: store.NoticeUnreached, Tenant: "acme", Category: "news", Count: 1}}
+		},
+		LevelWarning, withAdvice, "1 notice from SQL in the category news of tenant acme reached nobody.", "",
+	},
 	ProblemKeysBlocked: {
 		func(s *snapshot) { s.blockedKeys.Count = 2 },
 		LevelWarning, operatorOnly, "Ordered events are blocked for 2 keys, whose first event is parked or keeps failing.", "notifyq events -blocked",
@@ -274,4 +295,25 @@ func TestTenantDoesNotSeeAnotherTenantsCategory(t *testing.T) {
 	s := healthyQueue()
 	s.tenant, s.policyWaits = new("bolt"), []string{"category news unusable 1 acme"}
 	require.Empty(t, s.report().Problems)
+}
+
+func TestWaitingNoticesNameTheirCause(t *testing.T) {
+	t.Parallel()
+	for want, group := range map[string]store.NoticeGroup{
+		``:                               {Age: time.Second, Failures: 2, Error: "request: failed"},
+		`warning .* category news\.`:     {Age: time.Minute, Overdue: time.Minute},
+		`warning .*: "template: gone"\.`: {Age: time.Hour, Error: "template: gone"},
+		`warning .* failed 3 times\. .*`: {Age: time.Second, Failures: 3, Error: "request: failed"},
+	} {
+		group.Category = "news"
+		s := healthyQueue()
+		s.processes = []store.Process{{Settings: []registration.Setting{{Key: registration.NoticesKey}}}}
+		s.notices = []store.NoticeGroup{group}
+
+		var got string
+		for _, p := range s.report().Problems {
+			got += string(p.Level) + " " + p.Text
+		}
+		require.Regexp(t, "^"+want+"$", got)
+	}
 }

@@ -99,11 +99,15 @@ const (
 	ProblemKeysBlocked       ProblemCode = "keys_blocked"
 	ProblemRequestsMisrouted ProblemCode = "requests_misrouted"
 
+	ProblemNoticesWaiting   ProblemCode = "notices_waiting"
+	ProblemNoticesRefused   ProblemCode = "notices_refused"
+	ProblemNoticesUnreached ProblemCode = "notices_unreached"
+
 	ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
 )
 
-// problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, redrives and webhook
-// endpoints, so the problems about those are always its own.
+// problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, notices, redrives and
+// webhook endpoints, so the problems about those are always its own.
 var problemTable = map[ProblemCode]visibility{
 	ProblemUnchecked:      withoutAdvice,
 	ProblemWritesBlocked:  withoutAdvice,
@@ -121,6 +125,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemBudgetExhausted:  withoutAdvice,
 	ProblemSecretUnreadable: withoutAdvice,
 	ProblemNotAllowed:       withoutAdvice,
+	ProblemNoticesWaiting:   withoutAdvice,
 
 	ProblemChannelFailing:   withAdvice,
 	ProblemJobsFailed:       withAdvice,
@@ -133,6 +138,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemLinkMissing:      withAdvice,
 	ProblemPayloadIgnored:   withAdvice,
 	ProblemCategoryMismatch: withAdvice,
+	ProblemNoticesRefused:   withAdvice,
+	ProblemNoticesUnreached: withAdvice,
 
 	ProblemWorkersOffline:  operatorOnly,
 	ProblemWorkersOutdated: operatorOnly,

@@ -107,6 +107,7 @@ type snapshot struct {
 	outbox    store.Outbox
 	channels  []Channel
 	stalled   []store.Stalled
+	notices   []store.NoticeGroup
 	results   []store.Results
 	rejected  []store.Rejection
 
@@ -246,9 +247,17 @@ func (r Reader) checkTenantWebhooks(ctx context.Context, snap *snapshot) error {
 	return err
 }
 
+// checkLeases also reads the notice requests, which saves a round trip.
 func (r Reader) checkLeases(ctx context.Context, snap *snapshot) error {
+	claimed := min(hungAfter, snap.LagCritical)
+
 	var err error
-	snap.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, snap.LagWarning, min(hungAfter, snap.LagCritical))
+	if !snap.database.ReadsNotices {
+		snap.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, snap.LagWarning, claimed)
+		return err
+	}
+
+	snap.stalled, snap.notices, err = r.Store.StalledAndNotices(ctx, r.Pool, r.Tenant, snap.LagWarning, claimed)
 	return err
 }
 

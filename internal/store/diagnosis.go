@@ -289,6 +289,8 @@ type Writability struct {
 	Now      time.Time
 	ReadOnly bool
 	Locked   []string // tables
+
+	ReadsNotices bool // the role may read notice_requests
 }
 
 // Reads only catalogs, so it works while the tables are locked. A waiting lock blocks later writers too.
@@ -301,13 +303,14 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
               where queue.oid = '@notification_queue'::regclass and c.relkind = 'r' and l.locktype = 'relation'
                 and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
                 and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
-              order by 1)`)
+              order by 1),
+       ` + readsNoticesSQL)
 
 // Writability checks for table locks and read-only mode.
 func (s *Store) Writability(ctx context.Context, pool *pgxpool.Pool) (Writability, error) {
 	var w Writability
 	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.sql(writabilitySQL)).QueryRow(scanInto(timeScanner{&w.Now}, &w.ReadOnly, &w.Locked))
+		b.Queue(s.sql(writabilitySQL)).QueryRow(scanInto(timeScanner{&w.Now}, &w.ReadOnly, &w.Locked, &w.ReadsNotices))
 	})
 	return w, err
 }
@@ -337,18 +340,20 @@ func (s *Store) Stalled(
 	ctx context.Context, pool *pgxpool.Pool, tenant *string, expired, claimed time.Duration,
 ) ([]Stalled, error) {
 	var all []Stalled
-	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		queueForEachRow(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
-			var c Stalled
-			if err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased, &c.OwnAccount); err != nil {
-				return err
-			}
-
-			all = append(all, c)
-			return nil
-		})
-	})
+	err := poolRead(ctx, pool, func(b *pgx.Batch) { s.queueStalled(b, tenant, expired, claimed, &all) })
 	return all, err
+}
+
+func (s *Store) queueStalled(b *pgx.Batch, tenant *string, expired, claimed time.Duration, into *[]Stalled) {
+	queueForEachRow(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
+		var c Stalled
+		if err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased, &c.OwnAccount); err != nil {
+			return err
+		}
+
+		*into = append(*into, c)
+		return nil
+	})
 }
 
 // WarningNoLink is the warning of a job that was sent with its unsubscribe placeholder. It is stored and searched for,

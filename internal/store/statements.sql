@@ -6292,6 +6292,9 @@ select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_
 -- name: store.mayReadMovesSQL
 select has_column_privilege('"notifyq".tenant_limits', 'tenant', 'select') and has_column_privilege('"notifyq".tenant_limits', 'moved_at', 'select');
 
+-- name: store.mayReadNoticesSQL
+select coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
+
 -- name: store.maySelectSQL
 select has_table_privilege($1::text, 'select');
 
@@ -6425,6 +6428,54 @@ on conflict (tenant, name) do update set changed_at = excluded.changed_at, cance
 -- name: store.notePurgeSQL
 insert into "notifyq".tenant_purges (tenant, actor, started_at, finished_at) values ($1, $2, $3, $3)
 on conflict (tenant) do update set started_at = excluded.started_at, finished_at = excluded.finished_at;
+
+-- name: store.noticeGroupsSQL
+with recursive walk as (
+    (select r.priority, r.tenant from "notifyq".notice_requests r where r.ended_at is null and $1::text is null order by r.priority, r.tenant limit 1)
+    union all
+    select n.priority, n.tenant from walk w
+     cross join lateral (select r.priority, r.tenant from "notifyq".notice_requests r
+                          where r.ended_at is null and (r.priority, r.tenant) > (w.priority, w.tenant) order by r.priority, r.tenant limit 1) n
+), queues as materialized (
+    (select priority, tenant from walk limit $2)
+    union all
+    select p.priority, $1::text collate "C" from unnest(array[1, 2, 3]::smallint[]) p (priority) where $1::text is not null
+), share as materialized (
+    select $3::bigint / greatest(count(*), 1) as rows from queues
+), sample as (
+    select r.* from queues q cross join lateral (
+        (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
+                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                r.ended_at from "notifyq".notice_requests r
+          where r.ended_at is null and r.priority = q.priority and r.tenant = q.tenant and r.next_attempt_at <= statement_timestamp()
+          order by r.priority, r.tenant, r.next_attempt_at limit (select rows from share))
+        union all
+        (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
+                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                r.ended_at from "notifyq".notice_requests r
+          where r.ended_at is null and r.priority = q.priority and r.tenant = q.tenant and r.next_attempt_at > statement_timestamp()
+          order by r.priority desc, r.tenant desc, r.next_attempt_at desc limit (select rows from share))) r
+    union
+    (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
+                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                r.ended_at from "notifyq".notice_requests r where r.ended_at > statement_timestamp() - interval '1 day' order by r.ended_at desc limit $3)
+    union
+    (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
+                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                r.ended_at from "notifyq".notice_requests r where r.tenant = $1::text order by r.tenant, r.idempotency_key limit $3)
+), groups as (
+    select s.outcome, s.tenant, s.category, s.error, count(*) as requests, max(s.failures) as failures,
+           min(coalesce(s.ended_at, s.created_at)) as since, min(s.next_attempt_at) as due_at
+      from sample s
+     where coalesce(s.tenant = $1::text, true)
+       and coalesce(s.ended_at > statement_timestamp() - case s.outcome when 'refused' then interval '1 day' else interval '1 hour' end, true)
+     group by s.outcome, s.tenant, s.category, s.error
+)
+select coalesce(g.outcome, ''), g.tenant, g.category, g.error, g.requests, g.failures,
+       (extract(epoch from statement_timestamp() - g.since) * 1000000)::bigint,
+       (extract(epoch from statement_timestamp() - g.due_at) * 1000000)::bigint
+  from (select groups.*, row_number() over (partition by outcome order by since) as n from groups) g
+ where g.n <= $4 order by g.since;
 
 -- name: store.noticeTimeoutsSQL
 select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true);
@@ -11112,7 +11163,8 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
               where queue.oid = '"notifyq".notification_queue'::regclass and c.relkind = 'r' and l.locktype = 'relation'
                 and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
                 and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
-              order by 1);
+              order by 1),
+       coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
 
 -- name: store.writePrelude.before17
 select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),

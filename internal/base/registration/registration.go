@@ -123,6 +123,9 @@ var (
 	EndpointKey = Key{Name: "WEBHOOK_URL", Field: "Publisher"}
 )
 
+// NoticesKey is registered by a worker that applies the requests of the SQL function notify_json.
+var NoticesKey = Key{Name: "notices", Rule: Describes}
+
 // Relay describes the relay of a process.
 type Relay struct {
 	Topics    string `json:"topics,omitempty"`

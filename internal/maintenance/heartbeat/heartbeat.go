@@ -40,6 +40,9 @@ type Config struct {
 	Routing  *routing.Monitor // adds to Settings; may be nil
 	Events   bool             // the worker records events
 
+	// LaterSettings are added to Settings by Entry.Extend.
+	LaterSettings []registration.Setting
+
 	// CheckEvery is how often the worker checks that nobody has deleted its row. The default is store.HeartbeatInterval.
 	CheckEvery time.Duration
 
@@ -57,6 +60,7 @@ type Entry struct {
 	lockKey     int64
 	lockHolders atomic.Int32 // connections that hold the liveness lock
 	draining    atomic.Bool
+	extended    atomic.Bool
 	changed     chan struct{}
 	written     bool // the row has been written at least once
 	checkedAt   time.Time
@@ -89,6 +93,13 @@ func (e *Entry) Changed() {
 func (e *Entry) Drain() {
 	e.draining.Store(true)
 	e.Changed()
+}
+
+// Extend registers Config.LaterSettings. Further calls have no effect.
+func (e *Entry) Extend() {
+	if !e.extended.Swap(true) {
+		e.Changed()
+	}
 }
 
 // Hold takes the liveness lock on conn. Call release when the connection closes. If the lock is unavailable, the row is
@@ -202,6 +213,11 @@ func (e *Entry) logFailure(ctx context.Context, err error, failures int) {
 }
 
 func (e *Entry) currentRow() store.WorkerRow {
+	settings := e.cfg.Settings
+	if e.extended.Load() {
+		settings = slices.Concat(settings, e.cfg.LaterSettings)
+	}
+
 	return store.WorkerRow{
 		ID:           e.id,
 		LockKey:      e.lockKey,
@@ -211,7 +227,7 @@ func (e *Entry) currentRow() store.WorkerRow {
 		Version:      e.cfg.Version,
 		Channels:     e.cfg.Channels,
 		OpenCircuits: e.cfg.OpenCircuits(),
-		Settings:     withRouting(e.cfg.Settings, e.cfg.Routing),
+		Settings:     withRouting(settings, e.cfg.Routing),
 		Hooks:        e.cfg.Hooks,
 	}
 }

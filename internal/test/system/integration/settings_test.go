@@ -114,3 +114,26 @@ func TestHealthComparesRelays(t *testing.T) {
 	require.NoError(t, odd.stop())
 	b.awaitProblems("")
 }
+
+func TestHealthComparesTheTopicsOfTenantWebhooks(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.worker()
+	register := func(topics ...string) (stop func() error) {
+		cfg := h.cfg
+		cfg.Topics = topics
+		api := h.newClient(h.Pool, notifyq.ClientConfig{TenantWebhooks: &cfg})
+		return h.startRun(func(ctx context.Context) error { return api.Register(ctx) }).stop
+	}
+
+	register("invoice.paid", "note.added")
+	register("note.added", "invoice.paid")
+	require.Eventually(t, func() bool { return h.count("@processes where role = 'API'") == 2 }, patience, poll)
+	h.awaitProblems("")
+
+	stop := register("invoice.paid")
+	h.awaitProblems(`TENANT_WEBHOOK_TOPICS .* differs between processes: one value on API .*; another on API .*`)
+	h.health(h.client, "warning settings_differ")
+	require.NoError(t, stop())
+	h.awaitProblems("")
+}
