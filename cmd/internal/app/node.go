@@ -202,7 +202,7 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 		MaxAttempts:    s.MaxRetries + 1,
 		OnAmbiguous:    s.AmbiguousPolicy,
 		Channels:       s.Channels,
-		PayloadLimits:  s.PayloadLimits(),
+		PayloadLimits:  s.ForValidation().PayloadLimits(),
 		ReportEvents:   s.ReportEvents,
 		RestoreEvents:  s.RestoreEvents,
 		TraceContext:   traceContext,

@@ -74,7 +74,7 @@ func isDir(path string) bool {
 
 // withChecks adds the providers' validators to cfg, and makes them see rendered payloads.
 func (n *Node) withChecks(cfg notifyq.ClientConfig) notifyq.ClientConfig {
-	cfg = provider.WithChecks(n.cfg.Settings, cfg)
+	cfg = provider.WithChecks(n.cfg.Settings.ForValidation(), cfg)
 	if n.templates != nil {
 		n.templates.Attach(&cfg)
 		return cfg

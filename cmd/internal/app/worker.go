@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
@@ -64,6 +65,7 @@ func newWorker(
 	w.cfg.AllowedRecipientsByChannel = allowedByChannel(s, providers)
 
 	core.Of(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
+	core.Of(&w.cfg).NoticeSettings = noticeSettings(s)
 	attach(&w.cfg)
 
 	if s.ArchiveDir != "" {
@@ -98,6 +100,14 @@ func newWorker(
 		log.Warn("worker.channels_left", "channels", providers.Unserved, "provider", s.Provider)
 	}
 	return w, nil
+}
+
+func noticeSettings(s settings.Settings) []registration.Setting {
+	var all []registration.Setting
+	for _, setting := range s.ComparedForNotices() {
+		all = append(all, registration.New(registration.Key{Name: setting.Name, Channel: string(setting.Channel)}, setting.Value))
+	}
+	return all
 }
 
 // allowedByChannel returns the allowed recipients of the channels that providers serves. Other lists are for other workers.

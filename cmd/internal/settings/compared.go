@@ -24,6 +24,7 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 		keys, _ := keyring.Parse(s.UsersTokenKeys) // validated when they were read
 		fingerprints := slices.Sorted(slices.Values(keys.Setting().Fingerprints))
 		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: joinCommas(fingerprints)})
+		all = append(all, s.comparedPayloadLimits()...)
 	}
 
 	channels := slices.Sorted(slices.Values(s.Channels))

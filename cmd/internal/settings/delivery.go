@@ -146,8 +146,8 @@ func overrideRows(name string, own *Own) []setting {
 			"also fail over after a call that may have been accepted; recipients can then get two copies").readBy(RoleWorker),
 		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants),
 			"the only provider that each listed tenant may use").asSecret(),
-		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, payloadLimit),
-			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
+		row(name+payloadLimitSuffix, "", unlessZero(&own.PayloadLimit, payloadLimit),
+			"largest payload that the API, or a worker with USERS=true, accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
 	)
 
 	return append(rows, limitRows(name, "channel", &own.Limits)...)
@@ -365,7 +365,7 @@ func (c *checker) checkChannelSettings() {
 
 		memoryBytes := c.settings.APIMemoryMB << 20
 		if c.opts.servesAPI() && c.valid("API_MEMORY_MB") && own.PayloadLimit >= memoryBytes/2 {
-			c.addProblem(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
+			c.addProblem(name+payloadLimitSuffix, "must be less than half of API_MEMORY_MB")
 		}
 	}
 }

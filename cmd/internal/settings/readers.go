@@ -76,7 +76,7 @@ func (s Settings) IgnoredBy(role Role, environ []string) Ignored {
 		}
 
 		reader := row.reader()
-		isRead := reader == bothRoles || reader == role || s.readForUsers(row.name)
+		isRead := reader == bothRoles || reader == role || s.readForUsers(row.name) || s.readForNotices(row.name)
 		if text == "" || isRead || strings.HasPrefix(row.name, "AWS_") {
 			continue
 		}

@@ -57,7 +57,7 @@ func reportSourceRows(s *Settings) []setting {
 		row("REPORT_EVENTS", "false", boolean(&s.ReportEvents),
 			"write events for deliveries, bounces, complaints and dropped messages"),
 		row("RESTORE_EVENTS", "false", boolean(&s.RestoreEvents),
-			"write the events from which notifyq replay repeats opt-outs, retractions, sign-outs, erasures and purges"),
+			"write the events from which notifyq replay repeats opt-outs, retractions, sign-outs, erasures and purges; workers with USERS=true read it too"),
 	)
 }
 

@@ -154,8 +154,11 @@ type Settings struct {
 
 	// anySenderName holds EMAIL_ANY_SENDER_NAME until deriveDefaults applies it to EmailSenders.
 	anySenderName bool
-	senderLists   string      // EMAIL_SENDERS in a canonical form
-	extraAttrs    []slog.Attr // printed in addition to the table's settings
+	senderLists   string // EMAIL_SENDERS in a canonical form
+
+	otherChannels map[notifyq.Channel]Own // see readOtherChannels
+
+	extraAttrs []slog.Attr // printed in addition to the table's settings
 }
 
 // Providers that are not vendor APIs.
@@ -318,6 +321,7 @@ func (c *checker) readDelivery(table []setting) []setting {
 		rows = append(rows, used...)
 	}
 
+	rows = append(rows, c.readOtherChannels()...)
 	rows = append(rows, c.readRoutes()...)
 	s.extraAttrs = logAttrs(rows)
 	return append(rows, c.readAccounts()...)

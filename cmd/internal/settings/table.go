@@ -57,7 +57,7 @@ func databaseRows(s *Settings) []setting {
 		row("DATABASE_HINTS", string(notifyq.HintsAuto), enum(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
 			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus").readBy(RoleWorker),
 		row("DATABASE_POOL_MAX", "10", integer(&s.DatabasePoolMax, 1, 1000),
-			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 1 with REQUEST_EVENTS, 2 with WEBHOOK_URL, 3 with OUTBOX_BROKER_URL and 2 once a tenant has a webhook endpoint"),
+			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 1 with REQUEST_EVENTS, up to 3 once notify_json is used, 2 with WEBHOOK_URL, 3 with OUTBOX_BROKER_URL and 2 once a tenant has a webhook endpoint"),
 	)
 }
 
@@ -92,9 +92,9 @@ func jobRows(s *Settings) []setting {
 		groupJobs,
 		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "channels that the API accepts and the worker delivers"),
 		row("MAX_RETRIES", "999", integer(&s.MaxRetries, 0, notifyq.MaxAttemptsLimit-1),
-			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS").readBy(RoleAPI),
+			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS; workers with USERS=true read it too").readBy(RoleAPI),
 		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry), enum(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
-			"default action when the outcome of a delivery is unknown; park dead-letters the job").readBy(RoleAPI),
+			"default action when the outcome of a delivery is unknown; park dead-letters the job; workers with USERS=true read it too").readBy(RoleAPI),
 		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
 			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
 		row("EMAIL_ANY_SENDER_NAME", "false", boolean(&s.anySenderName),
