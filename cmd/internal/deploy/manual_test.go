@@ -46,7 +46,7 @@ func TestDocumentedSQLRuns(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(readAll(t, "docs/*.md", "docs/*/*.md"), -1)
 	require.Greater(t, len(blocks), 10)
 
-	const orders = "create temp table orders (id bigint, email text, status text);\n"
+	const orders = "create temp table orders (id bigint, email text, status text); create temp table accounts (id bigint);\n"
 	for _, block := range blocks {
 		tx, err := db.Pool.Begin(t.Context())
 		require.NoError(t, err)

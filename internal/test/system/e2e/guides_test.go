@@ -68,11 +68,12 @@ func followGuides(t *testing.T, smtpURL string, log, mail *output) (base, key st
 	t.Helper()
 	home, ports := t.TempDir(), unusedPorts(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(home, "go", "bin"), 0o700))
+	service := strings.Replace(commandsOf(t, "run-service.md", "## Start the API and a worker"), signUpBlocks(t, "sh")[0], "", 1)
 	commands := strings.NewReplacer(
 		"postgres://notifyq:password@db.example.com/notifyq", "'"+dbtest.NewDatabase(t)+"'", "smtp://user:password@mail.example.com:587", smtpURL,
 		" notifyq-api &", " CATEGORIES_FILE=templates/categories.json notifyq-api &",
 		"0.0.0.0", "127.0.0.1", ":3000", ":"+ports[0], "3001", ports[1],
-	).Replace(commandsOf(t, "run-service.md", "## Start the API and a worker") + betweenGuides + commandsOf(t, "go-live.md", "# Before you go live"))
+	).Replace(service + betweenGuides + commandsOf(t, "go-live.md", "# Before you go live"))
 	recipe := commandsOf(t, "users.md", "## Notify over HTTP")
 	commands = beforeUsers + commands + strings.ReplaceAll(recipe, "ann@example.com", "ann@shop.example") // an allowed recipient
 
