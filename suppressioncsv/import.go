@@ -4,7 +4,7 @@
 // files that a spreadsheet has saved. It detects the encoding, the delimiter and the header row. Of a file with a consent or
 // status column, it imports only the contacts who opted out, bounced or complained.
 //
-// [docs/guides/suppressions.md] describes the file format, its columns and the rules that decide a row's reason. Its flags
+// [docs/reference/suppressions.md] describes the file format, its columns and the rules that decide a row's reason. Its flags
 // -type and -country are Options.Reason and Options.Country. Skipped rows are counted in the [Result].
 //
 // # Contact exports
@@ -35,7 +35,7 @@
 // Options.Country. However, 11 or more digits that form an international number are then read as one, so always set it for
 // national numbers.
 //
-// [docs/guides/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/suppressions.md
+// [docs/reference/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/suppressions.md
 package suppressioncsv
 
 import (

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/publishers/kafka"
 )
 
-// The snippets of docs/guides/outbox.md, and that of the README.
+// The snippets of docs/guides/outbox.md and docs/reference/brokers.md, and that of the README.
 
 func _(tx pgx.Tx, body []byte) {
 	_, err := client.PublishTx(ctx, tx, notifyq.Event{
