@@ -59,14 +59,14 @@ var ErrCapReached = store.ErrCapReached
 // and the caller's transaction is still usable.
 var ErrTenantPurging = store.ErrTenantPurging
 
-// ErrTenantMoved means that the tenant is now in another database, where the call must be repeated; see [docs/guides/scale.md].
+// ErrTenantMoved means that the tenant is now in another database, where the call must be repeated; see [docs/reference/shards.md].
 // Nothing was stored, and the caller's transaction is still usable.
 //
 // Every change that names the tenant returns it, and so does its dry run. [Client.Erase] and [TenantKeys.Revoke] first remove what
 // this database still has. Events and delivery reports are accepted. A call that names only a job's ID gets [ErrNotFound]. A database
 // role that cannot read the table tenant_limits gets the result for an unknown tenant.
 //
-// [docs/guides/scale.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/scale.md
+// [docs/reference/shards.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/shards.md
 var ErrTenantMoved = store.ErrTenantMoved
 
 // Errors of [TenantKeys].

@@ -244,7 +244,7 @@ func (c *Client) noteMoved(batch []deliveryreport.Report, hop *core.ReportHop) {
 	}
 
 	c.log.Warn("operation.warning", "action", "record reports", "warning",
-		"A report concerns a tenant that has moved, and does not reach its new database. See docs/guides/scale.md.")
+		"A report concerns a tenant that has moved, and does not reach its new database. See docs/reference/shards.md.")
 }
 
 func (r *Report) check(field string) error {

@@ -93,11 +93,11 @@ type TenantLimits struct {
 // counts the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
 //
 // InboxItems is approximate, so that notices do not wait for each other. A process counts again after storing the
-// margin that [docs/guides/tenants.md] gives. If the tenant has over 200 notices, it repeats a refusal for up to five seconds
+// margin that [docs/reference/tenants.md] gives. If the tenant has over 200 notices, it repeats a refusal for up to five seconds
 // without counting, unless the cap changes or the notice is essential. Transactions that are open at the same time do not
 // count each other's items.
 //
-// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
+// [docs/reference/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/tenants.md
 type Caps struct {
 	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
 	Policies         int64 // overrides of category policies

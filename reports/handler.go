@@ -117,7 +117,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(counts) // a failed write means that the client is gone
 }
 
-// hopHeader is set by the proxy of docs/guides/scale.md. Without it, no request gets a 410, which makes some vendors disable
+// hopHeader is set by the proxy of docs/reference/shards.md. Without it, no request gets a 410, which makes some vendors disable
 // the webhook.
 const hopHeader = "Notifyq-Hop"
 

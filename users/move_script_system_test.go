@@ -69,7 +69,7 @@ func (m *guideMove) run(text string, changes ...string) (output string, err erro
 		"notifyq.outbox_events", m.from.db.Schema+".outbox_events",
 		"schema notifyq cascade", "schema "+m.from.db.Schema+" cascade",
 		"rename to notifyq", "rename to "+m.from.db.Schema,
-	)...).Replace(guideBlock(m.t, "scale.md", "sh", text))
+	)...).Replace(guideBlock(m.t, "reference/shards.md", "sh", text))
 
 	cmd := exec.CommandContext(m.t.Context(), "sh", "-c", commands)
 	cmd.Dir = m.t.TempDir()

@@ -312,7 +312,7 @@ func TestSystemProxyRulesWorkTogetherAndLogNoLink(t *testing.T) {
 	require.NoError(t, err)
 
 	inboxRule := func(api string) string {
-		return strings.Replace(guideBlock(t, "inbox.md", "nginx", ""), "http://127.0.0.1:3000", api, 1)
+		return strings.Replace(guideBlock(t, "guides/inbox.md", "nginx", ""), "http://127.0.0.1:3000", api, 1)
 	}
 
 	for name, c := range map[string]struct {
@@ -409,9 +409,9 @@ http {
     server { listen %s; %s }
 }`
 
-// guideBlock returns a guide's first block of code in a language that contains text.
-func guideBlock(t *testing.T, guide, language, text string) string {
-	page, err := os.ReadFile("../docs/guides/" + guide)
+// guideBlock returns the first block of code in a language that contains text, from the manual's page at path.
+func guideBlock(t *testing.T, path, language, text string) string {
+	page, err := os.ReadFile("../docs/" + path)
 	require.NoError(t, err)
 
 	for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
@@ -420,13 +420,13 @@ func guideBlock(t *testing.T, guide, language, text string) string {
 		}
 	}
 
-	require.FailNow(t, "the guide has no such block", "%s, %s, %s", guide, language, text)
+	require.FailNow(t, "the guide has no such block", "%s, %s, %s", path, language, text)
 	return ""
 }
 
 // proxyRule returns the guide's rule for a chain of APIs. It adds those in the middle as the guide describes.
 func proxyRule(t *testing.T, apis ...string) string {
-	first, last, found := strings.Cut(guideBlock(t, "scale.md", "nginx", ""), "location @moved")
+	first, last, found := strings.Cut(guideBlock(t, "reference/shards.md", "nginx", ""), "location @moved")
 	require.True(t, found)
 
 	rule := strings.Replace(first, "http://old-api:8080", apis[0], 1)

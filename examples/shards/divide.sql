@@ -1,4 +1,4 @@
--- Deletes the tenants that belong to the other shard after a schema is copied, and records their move; see docs/guides/scale.md.
+-- Deletes the tenants that belong to the other shard after a schema is copied, and records their move; see docs/reference/shards.md.
 -- Set the psql variable "schema" to the schema name, and "gone" to a condition that selects the tenants to delete:
 --
 --   psql "$NEW" -v schema=notifyq -v gone="tenant <> all ('{bolt,dune}')" -f divide.sql

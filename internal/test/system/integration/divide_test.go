@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// Runs the script that docs/guides/scale.md uses to split a schema.
+// Runs the script that docs/reference/shards.md uses to split a schema.
 func TestTenantCanBeMovedOutOfASchema(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
