@@ -30,16 +30,18 @@ const (
 )
 
 // Each priority and tenant has a queue, which a skip scan finds. The queues share the sample, so that one backlog hides no other.
-// Postponed requests have their own sample, because they are behind the due ones.
+// Requests with an error have their own sample, because a postponed one is in no queue.
 //
-// The index of ended requests has all tenants, so a tenant's own are also read by key.
+// That sample and the one of ended requests have all tenants, so a tenant's own are also read by key.
 var noticeGroupsSQL = register(`
 with recursive walk as (
-    (select r.priority, r.tenant from @notice_requests r where r.ended_at is null and $1::text is null order by r.priority, r.tenant limit 1)
+    (select r.priority, r.tenant from @notice_requests r
+      where r.ended_at is null and not r.postponed and $1::text is null order by r.priority, r.tenant limit 1)
     union all
     select n.priority, n.tenant from walk w
      cross join lateral (select r.priority, r.tenant from @notice_requests r
-                          where r.ended_at is null and (r.priority, r.tenant) > (w.priority, w.tenant) order by r.priority, r.tenant limit 1) n
+                          where r.ended_at is null and not r.postponed and (r.priority, r.tenant) > (w.priority, w.tenant)
+                          order by r.priority, r.tenant limit 1) n
 ), queues as materialized (
     (select priority, tenant from walk limit $2)
     union all
@@ -48,13 +50,11 @@ with recursive walk as (
     select $3::bigint / greatest(count(*), 1) as rows from queues
 ), sample as (
     select r.* from queues q cross join lateral (
-        (select {columns} from @notice_requests r
-          where r.ended_at is null and r.priority = q.priority and r.tenant = q.tenant and r.next_attempt_at <= statement_timestamp()
-          order by r.priority, r.tenant, r.next_attempt_at limit (select rows from share))
-        union all
-        (select {columns} from @notice_requests r
-          where r.ended_at is null and r.priority = q.priority and r.tenant = q.tenant and r.next_attempt_at > statement_timestamp()
-          order by r.priority desc, r.tenant desc, r.next_attempt_at desc limit (select rows from share))) r
+        select {columns} from @notice_requests r
+         where r.ended_at is null and not r.postponed and r.priority = q.priority and r.tenant = q.tenant
+         order by r.priority, r.tenant, r.next_attempt_at limit (select rows from share)) r
+    union
+    (select {columns} from @notice_requests r where r.ended_at is null and r.last_error is not null order by r.created_at limit $3)
     union
     (select {columns} from @notice_requests r where r.ended_at > statement_timestamp() - interval '1 day' order by r.ended_at desc limit $3)
     union

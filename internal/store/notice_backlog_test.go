@@ -19,9 +19,9 @@ func TestNoticeGroupsReadOnlyASample(t *testing.T) {
 
 	add := func(count int, tenant string, age, dueIn time.Duration, outcome, lastError string) {
 		b.exec(`insert into @notice_requests (id, created_at, next_attempt_at, ended_at, priority, replaces, tenant, idempotency_key,
-			        category, template, user_ids, options, outcome, last_error)
+			        category, template, user_ids, options, outcome, last_error, postponed)
 			select gen_random_uuid(), now() - $3::interval, now() + $4::interval, case when $5 <> '' then now() - $3::interval end, 2, false,
-			       $2, n, 'news', 'news', '{u}', '{}', nullif($5, ''), nullif($6, '')
+			       $2, n, 'news', 'news', '{u}', '{}', nullif($5, ''), nullif($6, ''), $4::interval > '0'
 			  from generate_series(1, $1::int) n`, count, tenant, age, dueIn, outcome, lastError)
 	}
 	rows := level.Size(40_000, 500_000)
@@ -46,7 +46,7 @@ func TestNoticeGroupsReadOnlyASample(t *testing.T) {
 		require.Equal(t, want, got)
 
 		read := dbtest.CountPages(t, b.Pool, func(tx pgx.Tx) int { return noticeRowsRead(t, b, tx, tenant) })
-		require.LessOrEqual(t, read, 4*maxNoticeSample)
+		require.LessOrEqual(t, read, 5*maxNoticeSample)
 	}
 }
 

@@ -6431,11 +6431,13 @@ on conflict (tenant) do update set started_at = excluded.started_at, finished_at
 
 -- name: store.noticeGroupsSQL
 with recursive walk as (
-    (select r.priority, r.tenant from "notifyq".notice_requests r where r.ended_at is null and $1::text is null order by r.priority, r.tenant limit 1)
+    (select r.priority, r.tenant from "notifyq".notice_requests r
+      where r.ended_at is null and not r.postponed and $1::text is null order by r.priority, r.tenant limit 1)
     union all
     select n.priority, n.tenant from walk w
      cross join lateral (select r.priority, r.tenant from "notifyq".notice_requests r
-                          where r.ended_at is null and (r.priority, r.tenant) > (w.priority, w.tenant) order by r.priority, r.tenant limit 1) n
+                          where r.ended_at is null and not r.postponed and (r.priority, r.tenant) > (w.priority, w.tenant)
+                          order by r.priority, r.tenant limit 1) n
 ), queues as materialized (
     (select priority, tenant from walk limit $2)
     union all
@@ -6444,17 +6446,15 @@ with recursive walk as (
     select $3::bigint / greatest(count(*), 1) as rows from queues
 ), sample as (
     select r.* from queues q cross join lateral (
-        (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
+        select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
                 greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
                 r.ended_at from "notifyq".notice_requests r
-          where r.ended_at is null and r.priority = q.priority and r.tenant = q.tenant and r.next_attempt_at <= statement_timestamp()
-          order by r.priority, r.tenant, r.next_attempt_at limit (select rows from share))
-        union all
-        (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
+         where r.ended_at is null and not r.postponed and r.priority = q.priority and r.tenant = q.tenant
+         order by r.priority, r.tenant, r.next_attempt_at limit (select rows from share)) r
+    union
+    (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
                 greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
-                r.ended_at from "notifyq".notice_requests r
-          where r.ended_at is null and r.priority = q.priority and r.tenant = q.tenant and r.next_attempt_at > statement_timestamp()
-          order by r.priority desc, r.tenant desc, r.next_attempt_at desc limit (select rows from share))) r
+                r.ended_at from "notifyq".notice_requests r where r.ended_at is null and r.last_error is not null order by r.created_at limit $3)
     union
     (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
                 greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
