@@ -213,8 +213,9 @@ func (a *application) outdated(ctx context.Context, tx pgx.Tx, b *pgx.Batch, not
 }
 
 const (
-	groupSavepointSQL     = `savepoint notifyq_group`
-	undoGroupSavepointSQL = `rollback to ` + groupSavepointSQL
+	groupSavepointSQL        = `savepoint notifyq_group`
+	undoGroupSavepointSQL    = `rollback to ` + groupSavepointSQL
+	releaseGroupSavepointSQL = `release ` + groupSavepointSQL
 )
 
 var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile")
@@ -233,17 +234,26 @@ func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Noti
 		}
 
 		f, tryErr := a.tryInGroup(ctx, tx, notice, from)
-		if tryErr == nil {
-			return f, nil
-		}
-
-		if _, err := tx.Exec(ctx, undoGroupSavepointSQL); err != nil {
+		if err := endGroupSavepoint(ctx, tx, tryErr != nil); err != nil {
 			return nil, err
 		}
 		if !errors.Is(tryErr, errGroupChanged) {
-			return nil, tryErr
+			return f, tryErr
 		}
 	}
+}
+
+// endGroupSavepoint always releases the savepoint. A request that is deleted within one gets a multixact ID, and every claim then
+// reads its dead row until the next vacuum.
+func endGroupSavepoint(ctx context.Context, tx pgx.Tx, undo bool) error {
+	if undo {
+		if _, err := tx.Exec(ctx, undoGroupSavepointSQL); err != nil {
+			return err
+		}
+	}
+
+	_, err := tx.Exec(ctx, releaseGroupSavepointSQL)
+	return err
 }
 
 func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {

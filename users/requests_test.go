@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
@@ -538,4 +539,20 @@ func TestRetentionCoversRequests(t *testing.T) {
 	require.NoError(t, <-done)
 
 	require.Equal(t, []string{"recent refused recent", "stuck refused stuck", "untried"}, a.requests())
+}
+
+// A row that a subtransaction has deleted, after its parent locked it, stays in the way of every claim until the next vacuum.
+func TestRequestWithAGroupIsDeletedOutsideASavepoint(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	if dbtest.OnCitus(t) {
+		t.Skip("the nodes have their own transaction IDs")
+	}
+
+	a := newApp(t, users.Via{Channel: users.Inbox})
+	a.request("kept", "nobody", `"group": "g"`)
+	a.run(0)
+
+	// This request is updated instead, so it shows the ID. That must be older than the ID of the savepoint that locked the group.
+	require.Equal(t, 1, a.count("notice_requests r, "+a.db.Schema+".groups g where g.tenant = '' and age(r.xmin) > age(g.xmin)"))
 }

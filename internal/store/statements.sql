@@ -11825,6 +11825,9 @@ select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uu
 on conflict (tenant, ref, key) do nothing
 returning ref;
 
+-- name: users.releaseGroupSavepointSQL
+release savepoint notifyq_group;
+
 -- name: users.releaseProbeSavepointSQL
 release savepoint notifyq_marks;
 
