@@ -204,6 +204,11 @@ func drainSQLNotices(ctx context.Context, t task) (figures, error) {
 	}
 	defer a.pool.Close()
 
+	// If the jobs' table is analyzed while it is empty, claims scan it until autovacuum analyzes it again.
+	if err := a.past(ctx, task{Finished: 1000}); err != nil {
+		return nil, err
+	}
+
 	out := figures{}
 	if t.Clients == 0 {
 		began := time.Now()
