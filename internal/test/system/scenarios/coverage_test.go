@@ -76,6 +76,16 @@ var situations = map[string]func(*job) bool{
 	"a notice is retracted for one of its users": nil, "a late notice skips one user": nil,
 	"a file declares a category": nil,
 
+	"a request is rolled back":                    nil,
+	"a request stores a new user":                 nil,
+	"a request waits for room":                    nil,
+	"a worker dies with a request":                nil,
+	"a cancellation overtakes a request from SQL": nil,
+	"a purge overtakes a request":                 nil,
+	"a replacement overtakes a request":           nil,
+	"a retraction overtakes a request":            nil,
+	"an erasure overtakes a request":              nil,
+
 	"a webhook is rolled back":            nil,
 	"a webhook is repeated":               nil,
 	"a webhook passes its tenant's pause": nil,

@@ -8,6 +8,7 @@
 //	steps_test.go          what each step does
 //	users_test.go          the steps that change users
 //	notices_test.go        the steps of notices and inboxes
+//	sql_test.go            notices from SQL, and the steps that overtake them
 //	timing_test.go         users' frequencies and quiet hours
 //	bulk_test.go           bulk retractions, and cancellation by filter
 //	outbox_test.go         the application's ordered events, and their relay

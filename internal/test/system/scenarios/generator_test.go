@@ -166,6 +166,7 @@ func generate(seed uint64) script {
 	g.addAccounts()
 	g.addUserRetraction()
 	g.addOvertaken()
+	g.addSQL()
 	return addWebhooks(g.script, seed)
 }
 

@@ -63,7 +63,8 @@ func (r *runner) retract(ctx context.Context, s step) error {
 	for _, fact := range notified {
 		keys = append(keys, fact.text("key"))
 	}
-	for _, key := range keys {
+	waiting := r.retractWaiting(u, named)
+	for _, key := range append(keys, waiting...) {
 		r.note(ctx, "retracted %v key=%s", u, key)
 	}
 	if len(notified) > 0 && len(notified) < len(filter(now.all("notified"), named)) {
@@ -71,8 +72,9 @@ func (r *runner) retract(ctx context.Context, s step) error {
 	}
 	isItem := func(fact step) bool { return (fact.verb == "item" || fact.verb == "scheduled") && selects(fact) }
 	r.drop(isItem)
-	if items := len(filter(now, isItem)); done.Notices != len(notified) || done.Items != items || (done.Warning == "") != (done.Notices > 0) {
-		return fmt.Errorf("it returned %+v, want %d notices and %d items", done, len(notified), items)
+	notices := len(notified) + len(waiting)
+	if items := len(filter(now, isItem)); done.Notices != notices || done.Items != items || (done.Warning == "") != (done.Notices > 0) {
+		return fmt.Errorf("it returned %+v, want %d notices and %d items", done, notices, items)
 	}
 	return nil
 }

@@ -183,23 +183,46 @@ func channelsWithoutInbox(category step) (all []notifyq.Channel) {
 	return all
 }
 
-// notify sends or repeats a notice, and compares the result with the ledger. Each job becomes a request.
-func (r *runner) notify(ctx context.Context, s step) (err error) {
-	s = r.sends[s.text("key")]
-	now, begin := r.current(), r.mark()
-	category := now.category(s.text("category"))
-	if s.verb != "notify" || !s.has("users") || !category.exists() {
+// notify sends or repeats a notice.
+func (r *runner) notify(ctx context.Context, options step) error {
+	s := r.sends[options.text("key")]
+	category := r.current().category(s.text("category"))
+	if s.verb != "notify" || !s.has("users") || !category.exists() || slices.Contains(r.overtaken, s.text("key")) {
 		return nil
 	}
-	backlog, err := r.backlogOf(ctx, s, begin)
-	if err != nil {
-		return err
-	}
+
 	n := r.notice(s, category)
 	if n.Channels != nil && !slices.Equal(n.Channels, channelsWithoutInbox(category)) { // the model narrows only the inbox
 		return nil
 	}
-	result, err := r.callNotify(ctx, s, n)
+
+	if options.has("sql") && !s.has("sensitive") && !s.has("plain") {
+		return r.sendFromSQL(ctx, s, options, n)
+	}
+
+	return r.checkNotice(ctx, s, n, false, func() (noticeResult, error) {
+		result, err := r.callNotify(ctx, s, n)
+		return noticeResult{Result: result, direct: true}, err
+	})
+}
+
+// noticeResult has only Jobs unless it is that of a direct call.
+type noticeResult struct {
+	users.Result
+	direct bool
+}
+
+// checkNotice compares the result of send with the ledger. Each job becomes a request. An outdated notice's group has been cancelled or
+// replaced since it was written.
+func (r *runner) checkNotice(ctx context.Context, s step, n users.Notice, outdated bool, send func() (noticeResult, error)) error {
+	now, begin := r.current(), r.mark()
+	category := now.category(s.text("category"))
+	backlog, err := r.backlogOf(ctx, s, begin)
+	if err != nil {
+		return err
+	}
+
+	result, err := send()
 	if err != nil {
 		return ignore(err, notifyq.ErrBacklogFull)
 	}
@@ -215,16 +238,16 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 			fresh = append(fresh, u)
 		}
 	}
-	if !slices.Equal(result.Replayed, replayed) {
+	if result.direct && !slices.Equal(result.Replayed, replayed) {
 		return fmt.Errorf("it replayed %v, want %v", result.Replayed, replayed)
 	}
-	if retracted := now.retracted(s); result.Retracted != retracted || retracted && len(result.Jobs) > 0 {
+	if retracted := now.retracted(s); result.direct && result.Retracted != retracted || retracted && len(result.Jobs) > 0 {
 		return fmt.Errorf("it returned %+v, but retracted is %t", result, retracted)
 	} else if retracted {
 		r.reach("a retracted notice is repeated")
 		return nil
 	}
-	outdated := n.Replace && r.replace(ctx, s)
+	outdated = outdated || n.Replace && len(n.To) > 0 && r.replace(ctx, s)
 	if outdated && len(result.Jobs) > 0 {
 		return errors.New("it created jobs although it was replaced")
 	}
@@ -256,7 +279,7 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 
 // replace records that a notice's first call has replaced its group, and reports whether a newer notice has done so since.
 func (r *runner) replace(ctx context.Context, s step) (outdated bool) {
-	versions := filter(r.current().all("version"), func(v step) bool { return v.text("tenant") == s.text("tenant") && v.text("group") == s.text("group") })
+	versions := r.current().versions(s)
 	if i := slices.IndexFunc(versions, func(v step) bool { return v.text("key") == s.text("key") }); i >= 0 {
 		return i < len(versions)-1
 	}
@@ -265,6 +288,13 @@ func (r *runner) replace(ctx context.Context, s step) (outdated bool) {
 	r.withdraw(r.inGroup(s))
 	r.withdrawals[len(r.withdrawals)-1].step = s
 	return false
+}
+
+// versions returns the replacements of a notice's group, oldest first.
+func (s settings) versions(notice step) []step {
+	return filter(s.all("version"), func(v step) bool {
+		return v.text("tenant") == notice.text("tenant") && v.text("group") == notice.text("group")
+	})
 }
 
 func (r *runner) callNotify(ctx context.Context, s step, n users.Notice) (result users.Result, err error) {

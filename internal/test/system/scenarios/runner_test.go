@@ -51,6 +51,8 @@ type runner struct {
 	plainUsers    *users.Client           // without templates
 	notices       map[string]users.Notice // by key
 	sends         map[string]step         // by key
+	waiting       *sqlRequest             // nil unless a request from SQL has yet to be applied
+	overtaken     []string                // the keys of replacements that came too late; the ledger cannot predict a repeat
 	fleet         *fleet                  // nil between runs
 	purged        string                  // a tenant that the ledger has forgotten
 	backup        []string                // the rows of each table
@@ -97,6 +99,9 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 			return nil, fmt.Errorf("%v: %w", st, err)
 		}
 	}
+	if err := r.applyBefore(ctx, step{}); err != nil {
+		return nil, err
+	}
 	if r.damage != nil {
 		return r.checkDamage(ctx)
 	}
@@ -118,6 +123,9 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 func (r *runner) do(ctx context.Context, s step) error {
 	if verbs[s.verb] == nil {
 		return errors.New("unknown verb")
+	}
+	if err := r.applyBefore(ctx, s); err != nil {
+		return err
 	}
 	r.actions = append(r.actions, action{s, r.mark()})
 	return verbs[s.verb](r, ctx, s)

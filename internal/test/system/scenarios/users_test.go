@@ -102,26 +102,42 @@ func (r *runner) declareInFile(ctx context.Context, name string, via []users.Via
 	return file.Store(ctx, r.app)
 }
 
-// putUser gives a user the addresses of the people that the arguments EMAIL and SMS name.
-func (r *runner) putUser(ctx context.Context, s step) error {
-	u := userOf(s)
-	stored := users.User{ID: u.id, Locale: localeOf[u.id], TimeZone: s.text("zone"), Addresses: map[notifyq.Channel]string{}}
-	addressed := filter(channels, s.has)
-	for _, channel := range addressed {
+// storedUser gives a user the addresses of the people that the arguments EMAIL and SMS name.
+func storedUser(s step) users.User {
+	id := s.text("user")
+	stored := users.User{ID: id, Locale: localeOf[id], TimeZone: s.text("zone"), Addresses: map[notifyq.Channel]string{}}
+	for _, channel := range filter(channels, s.has) {
 		stored.Addresses[notifyq.Channel(channel)] = address(s.text(channel), channel)
 	}
-	now := r.current()
+	return stored
+}
+
+func (r *runner) putUser(ctx context.Context, s step) error {
+	u := userOf(s)
+	r.keepSharedOptOuts(ctx, s)
+
+	erasing := r.current().find("erasing %v", u).exists()
+	if err := r.usersOf(u).Put(ctx, storedUser(s)); err != nil || erasing {
+		return refusedIf(erasing, notifyq.ErrInvalid, err)
+	}
+
+	r.noteUser(ctx, s)
+	return nil
+}
+
+// keepSharedOptOuts is keepOptOuts for the addresses that a step user may share.
+func (r *runner) keepSharedOptOuts(ctx context.Context, s step) {
+	u, now := userOf(s), r.current()
 	r.keepOptOuts(ctx, func(owner user, channel, to string) bool {
 		return owner.tenant == u.tenant && (now.sharedWith(owner, channel, to) || owner != u && s.text(channel) == to)
 	})
-	erasing := now.find("erasing %v", u).exists()
-	if err := r.usersOf(u).Put(ctx, stored); err != nil || erasing {
-		return refusedIf(erasing, notifyq.ErrInvalid, err)
+}
+
+func (r *runner) noteUser(ctx context.Context, s step) {
+	for _, channel := range filter(channels, s.has) {
+		r.note(ctx, "had %v channel=%s to=%s", userOf(s), channel, s.text(channel))
 	}
-	for _, channel := range addressed {
-		r.note(ctx, "had %v channel=%s to=%s", u, channel, s.text(channel))
-	}
-	return r.set(ctx, s)
+	r.note(ctx, "%v", s)
 }
 
 // keepOptOuts records that the unsubscribes of some addresses may stay with their owners, even if the entries are removed.

@@ -1,0 +1,165 @@
+package users_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/users"
+	"github.com/notifyq/notifyq/users/api"
+)
+
+// A memberValues has JSON values for a member of a notice. DAY stands for a date in the future.
+type memberValues struct {
+	name     string
+	valid    []string
+	doubtful []string
+}
+
+var noticeMembers = []memberValues{
+	{"to", []string{`["ann"]`, `["ann", "bob", "ann"]`, `["bob", "nobody"]`, `["nobody"]`, `[]`}, []string{`[""]`, `[1]`, `"ann"`, `null`}},
+	{"category", []string{`"news"`}, []string{`"News"`, `""`, `1`}},
+	{"template", []string{`"news"`, `""`}, []string{`null`, `1`, `"a\nb"`}},
+	{"data", []string{`{"text": "hi"}`, `{"z": [1, 2.5, null], "text": "<é> \"\u2028"}`, `{"text": 12}`}, []string{`[]`, `"x"`, `{}`, `null`}},
+	{
+		"extra",
+		[]string{`{"EMAIL": {"replyTo": "a@example.com"}}`, `{"email": {"subject": "S"}, "Inbox": {"data": {"n":1}}}`, `{}`},
+		[]string{`{"EMAIL": null}`, `{"EMAIL": 1}`, `{"FAX": {}}`, `{"EMAIL": {}, "email": {}}`, `[]`, `null`},
+	},
+	{"channels", []string{`["EMAIL"]`, `["inbox", "Email"]`, `["EMAIL", "sms"]`}, []string{`[]`, `["FAX"]`, `["SMS", "SMS"]`, `[null]`, `null`}},
+	{"digestKey", []string{`"thread"`, `""`}, []string{`"` + strings.Repeat("k", 181) + `"`, `false`, `null`}},
+	{
+		"sendAt",
+		[]string{`"DAYT09:00:00Z"`, `"DAYT09:00:00.123456+05:30"`, `"DAY 09:00:00-08"`, `"DAY 09:00+0500"`, `"DAYt09:00:00z"`},
+		[]string{`"DAY"`, `"DAYT09:00:00"`, `"DAYT24:00:00Z"`, `"DAYT09:00:60Z"`, `"9999-01-01T00:00:00Z"`, `""`, `1900000000`, `null`},
+	},
+	{"expiresAt", []string{`"DAYT23:00:00-08:00"`, `"DAY 23:30:00.5Z"`}, []string{`"2020-01-01T00:00:00Z"`, `"DAYT00:00:00+14:00"`, `"soon"`, `null`}},
+	{"local", []string{`true`, `false`}, []string{`"true"`, `1`, `null`}},
+	{"priority", []string{`"HIGH"`, `"low"`, `"Normal"`}, []string{`""`, `"urgent"`, `true`, `null`}},
+	{"group", []string{`"KEY"`, `"KEY ü"`}, []string{`""`, `" "`, `1`, `null`}},
+	{"replace", []string{`true`, `false`}, []string{`"yes"`, `null`}},
+	{"sensitive", []string{`false`}, []string{`0`, `null`}},
+}
+
+// drawNotice returns the members of a notice, without braces. Half of the notices have one doubtful member.
+func drawNotice(r *rand.Rand, key string) string {
+	members := []string{`"idempotencyKey": "KEY"`}
+	doubtful := r.IntN(2 * len(noticeMembers))
+
+	for i, m := range noticeMembers {
+		values := m.valid
+		required := m.name == "to" || m.name == "category" || m.name == "data"
+		if i == doubtful {
+			values = m.doubtful
+		} else if !required && r.IntN(3) > 0 {
+			continue
+		}
+		members = append(members, fmt.Sprintf("%q: %s", m.name, values[r.IntN(len(values))]))
+	}
+
+	day := time.Now().AddDate(0, 0, 3).Format(time.DateOnly)
+	return strings.NewReplacer("KEY", key, "DAY", day).Replace(strings.Join(members, ", "))
+}
+
+// storedNoticeSQL describes a notice's items and jobs, without their IDs. A time that follows from the call is left out.
+const storedNoticeSQL = `
+select jsonb_build_array(u.id, n.content, n.scheduled_content, n.group_name, n.expires_at, n.channels is null,
+                         case when n.due_at > now() + interval '1 day' then n.due_at end)::text
+  from @@user_notices n join @@users u on u.tenant = n.tenant and u.ref = n.ref where n.tenant = $1 and n.key = $2
+union all
+select jsonb_build_array(j.recipient, j.channel, j.payload::jsonb, j.priority, j.group_name, j.expires_at, j.time_zone, j.digest_key,
+                         case when j.scheduled_at > now() + interval '1 day' then j.scheduled_at end)::text
+  from @@notifications j where j.tenant = $1 and starts_with(j.idempotency_key, $2 || '/')
+order by 1`
+
+func (a *app) storedNotice(tenant, key string) []string {
+	a.t.Helper()
+	rows, _ := a.pool.Query(a.t.Context(), strings.ReplaceAll(storedNoticeSQL, "@@", a.db.Schema+"."), tenant, key)
+	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	require.NoError(a.t, err)
+	return all
+}
+
+func TestSQLGivesTheSameNoticesAsHTTP(t *testing.T) {
+	t.Parallel()
+	level.Slow(t)
+	a := newApp(t,
+		users.Via{Channel: users.Inbox},
+		users.Via{Channel: email, Delay: time.Hour},
+		users.Via{Channel: sms, Delay: time.Hour, Digest: time.Hour})
+
+	ann := person("ann", "ann@example.com", "+15550100001")
+	ann.TimeZone = "Asia/Tokyo"
+	for _, tenant := range []string{"http", "sql"} {
+		a.tenant(tenant).put(ann, person("bob", "bob@example.com"))
+	}
+
+	handler, err := api.New(api.Config{Users: a.Client, Config: httpapi.Config{
+		Client:   a.queue,
+		Channels: []notifyq.Channel{email, sms},
+		Authenticate: func(r *http.Request) (httpapi.Identity, error) {
+			return httpapi.Identity{Actor: "test", Tenant: r.Header.Get("Test-Tenant"), Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
+		},
+	}})
+	require.NoError(t, err)
+
+	post := func(tenant, members string) *httptest.ResponseRecorder {
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/notices", strings.NewReader("{"+members+"}"))
+		request.Header.Set("Content-Type", "application/json")
+		request.Header.Set("Test-Tenant", tenant)
+
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, request)
+		require.Less(t, response.Code, http.StatusInternalServerError, response.Body)
+		return response
+	}
+
+	random := rand.New(rand.NewPCG(1, 0))
+	notices := make([]string, level.Size(150, 3000))
+	refusals := make([]string, len(notices))
+	for i := range notices {
+		notices[i] = drawNotice(random, fmt.Sprint("n", i))
+		refusals[i] = a.tryRequest(a.pool, `{"tenant": "sql", `+notices[i]+"}")
+	}
+	require.Empty(t, a.run(0))
+
+	for _, request := range a.requests() {
+		var i int
+		if _, err := fmt.Sscanf(request, "n%d refused", &i); err == nil {
+			refusals[i] = request
+		}
+	}
+
+	var stored int
+	for i, members := range notices {
+		key := fmt.Sprint("n", i)
+		response := post("http", members)
+		accepted := response.Code == http.StatusOK
+		assert.Equal(t, accepted, refusals[i] == "", "%s\nHTTP: %s\nSQL: %s", members, response.Body, refusals[i])
+
+		want := a.storedNotice("http", key)
+		assert.Equal(t, want, a.storedNotice("sql", key), members)
+		if len(want) == 0 {
+			continue
+		}
+		stored++
+
+		var repeat struct{ Jobs, Replayed []string }
+		require.NoError(t, json.NewDecoder(post("sql", members).Body).Decode(&repeat))
+		assert.NotEmpty(t, repeat.Replayed, "HTTP must recognize %s", members)
+		assert.Empty(t, repeat.Jobs, members)
+	}
+	require.Greater(t, stored, len(notices)/5)
+}
