@@ -156,8 +156,11 @@ func (s *Store) ApplyNotice(
 
 	for {
 		request, resumed, err := s.applyNotice(ctx, pool, claim, apply)
-		if err != nil || request != nil || !resumed {
+		if err != nil {
 			return request, err
+		}
+		if request != nil || !resumed {
+			return request, nil
 		}
 	}
 }
