@@ -48,7 +48,7 @@ func followReadme(ctx context.Context, pool *pgxpool.Pool, order purchase) (*not
 	return client, err
 }
 
-// followGoLive runs the code of docs/guides/go-live.md.
+// followGoLive runs the code of docs/guides/go-live-go.md.
 func followGoLive(ctx context.Context, client *notifyq.Client, cfg *notifyq.WorkerConfig, code *notifyq.Notification) error {
 	if list := os.Getenv("ALLOWED_RECIPIENTS"); list != "" {
 		cfg.AllowedRecipients = strings.Split(list, ",")
