@@ -327,6 +327,10 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 
 // eraseRequestedAddresses removes a recipient from the users that notice requests have yet to store.
 func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string, tenant *string) error {
+	if c.options.SkipRequests {
+		return nil
+	}
+
 	var erased []string
 	for _, text := range spellings {
 		erased = append(erased, c.suppressionAddresses(text)...)

@@ -211,6 +211,11 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 					return groupChange{}, err
 				}
 			}
+			if change == store.CancelGroup {
+				if err := match.FindRequests(ctx, c.store, q); err != nil {
+					return groupChange{}, err
+				}
+			}
 			return g.apply(ctx, q, &match, change, op)
 		},
 		onCommit: func(done groupChange) {

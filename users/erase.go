@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
@@ -34,6 +36,11 @@ with walk as materialized (
     delete from @user_notices n using walk where n.tenant = $1 and n.ref = $2::uuid and n.key = any(array[walk.key])
 )
 select count(*) from walk`
+
+	requestedAddressesSQL = `
+select a.value from @notice_requests r, jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
+   and u.value ->> 'id' = $2::text and a.value <> '' and coalesce(r.created_at < $3::timestamptz, true)`
 
 	allAddressesSQL = `select c.address from @user_contacts c where c.tenant = $1 and c.ref = $2::uuid`
 	addressInUseSQL = `
@@ -82,6 +89,12 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
+	// From here on, an error comes with the counts so far.
+	var total notifyq.Erased
+	if err := c.eraseRequestedAddresses(ctx, id, op, &total); err != nil {
+		return total, err
+	}
+
 	var ref string
 	err = c.atomically(ctx, "erase user", func(q store.Querier) (err error) {
 		// Requests come first, because a worker could store the user from one meanwhile.
@@ -93,19 +106,18 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return err
 	})
 	if err != nil {
-		return notifyq.Erased{}, err
+		return total, err
 	}
 
-	jobs := notifyq.EraseParams{User: id, Operation: op}
-	if ref == "" {
-		return c.queue.Erase(ctx, jobs)
-	}
-
-	// From here on, an error comes with the counts so far.
-	queue := c.queueWith(core.Options{SkipCopies: true}) // eraseAddresses searches once, for all addresses
-	total, err := queue.Erase(ctx, jobs)
+	queue := c.queueWith(core.Options{SkipCopies: ref != ""}) // eraseAddresses searches once, for all addresses
+	erased, err := queue.Erase(ctx, notifyq.EraseParams{User: id, Operation: op})
+	c.addErased(ctx, &erased, total)
+	total = erased
 	if err != nil {
 		return total, err
+	}
+	if ref == "" {
+		return total, nil
 	}
 
 	if err := c.eraseNotices(ctx, ref); err != nil {
@@ -178,6 +190,27 @@ func (c *Client) eraseNotices(ctx context.Context, ref string) error {
 	}
 }
 
+// eraseRequestedAddresses erases the addresses that the user has only in requests of notify_json. It runs before the user is
+// removed from those, so that a repeat after an error still finds the addresses.
+func (c *Client) eraseRequestedAddresses(ctx context.Context, id string, op notifyq.Operation, total *notifyq.Erased) error {
+	var addresses []string
+	err := c.inUnit(ctx, "erase user", nil, func(unit *store.Unit) error {
+		unit.Defer(allowBitmapsSQL, nil, nil)
+
+		var address string
+		args := []any{c.tenant, id, pgtype.Timestamptz{Time: c.replayedAt, Valid: !c.replayedAt.IsZero()}}
+		return c.query(ctx, unit, requestedAddressesSQL, args, []any{&address}, func() error {
+			addresses = append(addresses, address)
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	return c.eraseUnshared(ctx, id, distinct(addresses), op, total)
+}
+
 // eraseAddresses erases the addresses that belong to nobody else, and adds the counts to total.
 func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.Operation, total *notifyq.Erased) error {
 	var addresses []string
@@ -194,15 +227,26 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		return err
 	}
 
+	addresses = distinct(addresses)
+	if err := c.eraseUnshared(ctx, id, addresses, op, total); err != nil {
+		return err
+	}
+
+	if c.replayedAt.IsZero() {
+		total.Warning = strings.TrimSpace(total.Warning + " " + c.core.WarnOfCopies(ctx, &c.tenant, id, addresses))
+	}
+	return nil
+}
+
+func (c *Client) eraseUnshared(ctx context.Context, id string, addresses []string, op notifyq.Operation, total *notifyq.Erased) error {
 	// The caller's reason may name the user, and erasing an address would leave that name in the audit log.
 	op.Reason = "address of an erased user"
 
 	// Discard the warnings about an address's earlier owners, who are meant to remain.
 	quietCtx, _ := c.queue.WithWarnings(ctx)
-	slices.Sort(addresses)
-	addresses = slices.Compact(addresses)
 
-	queue := c.queueWith(core.Options{SkipCopies: true})
+	// A request that still has the address brings another user, such as a new account of the same person.
+	queue := c.queueWith(core.Options{SkipCopies: true, SkipRequests: true})
 	for _, address := range addresses {
 		shared, err := c.isShared(ctx, id, address)
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
@@ -214,17 +258,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 
 		// A failed erasure also returns its counts so far.
 		erased, err := queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
-		total.Cancelled += erased.Cancelled
-		total.Erased += erased.Erased
-
-		// This warning is about essential jobs. The user's own jobs may have caused the same one.
-		if !strings.Contains(total.Warning, erased.Warning) {
-			core.Warn(ctx, c.log, "erase", erased.Warning)
-			total.Warning = strings.TrimSpace(total.Warning + " " + erased.Warning)
-		}
-
-		// A sum would count the user's own jobs twice, because their address finds them again.
-		total.InFlight = max(total.InFlight, erased.InFlight)
+		c.addErased(ctx, total, erased)
 
 		// A national number is refused if it matches several countries, so it is shared too.
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
@@ -232,10 +266,22 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		}
 	}
 
-	if c.replayedAt.IsZero() {
-		total.Warning = strings.TrimSpace(total.Warning + " " + c.core.WarnOfCopies(ctx, &c.tenant, id, addresses))
-	}
 	return nil
+}
+
+// addErased adds the result of an address's erasure to total.
+func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased notifyq.Erased) {
+	total.Cancelled += erased.Cancelled
+	total.Erased += erased.Erased
+
+	// This warning is about essential jobs. The user's own jobs may have caused the same one.
+	if !strings.Contains(total.Warning, erased.Warning) {
+		core.Warn(ctx, c.log, "erase", erased.Warning)
+		total.Warning = strings.TrimSpace(total.Warning + " " + erased.Warning)
+	}
+
+	// A sum would count the user's own jobs twice, because their address finds them again.
+	total.InFlight = max(total.InFlight, erased.InFlight)
 }
 
 // isShared reports whether erasing an address would erase a contact or a job of another user. That user may have it on another

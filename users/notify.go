@@ -216,6 +216,9 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 		if f.prepareRetry(err) {
 			continue
 		}
+		if f.lacksFile(err) {
+			return nil, errNoTemplate
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -29,7 +29,7 @@ var (
 
 // An application is one attempt to apply a request.
 type application struct {
-	client   *Client // for the request's tenant
+	client   *Client // for the request's tenant and transaction
 	request  *store.NoticeRequest
 	channels []string // of the worker's providers
 
@@ -46,7 +46,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 	}
 
 	if a.request.NewUsers != nil {
-		if err := a.addUsers(ctx, tx, a.request.NewUsers); err != nil {
+		if err := a.addUsers(ctx, a.request.NewUsers); err != nil {
 			return err
 		}
 		a.usersStored = true
@@ -55,7 +55,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return nil
 	}
 
-	notice, err := a.decodeNotice(ctx, tx)
+	notice, err := a.decodeNotice(ctx)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 	from := origin{writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
 	var f *fanOut
 	if notice.Group == "" {
-		f, err = a.notify(ctx, tx, notice, from)
+		f, err = a.notify(ctx, notice, from)
 	} else {
 		f, err = a.notifyInGroup(ctx, tx, notice, from)
 	}
@@ -77,7 +77,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 
-	a.client.In(tx).resultOf(ctx, f)
+	a.client.resultOf(ctx, f)
 	if f.missedEverybody() {
 		return errUnreached
 	}
@@ -89,13 +89,26 @@ func (c *Client) lacksTemplate(n *Notice) bool {
 	if set := c.templatesFor(n.Category, ""); set != nil {
 		return len(set.Files()[n.Template]) == 0
 	}
-	return len(n.Extra) == 0
+
+	hasData := !slices.Contains([]string{"", "null", "{}"}, string(n.Data))
+	return len(n.Extra) == 0 || hasData || n.Template != n.Category
+}
+
+// lacksFile reports whether err refuses a request only because this process has no file for some of its channels.
+func (f *fanOut) lacksFile(err error) bool {
+	refusal, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok || refusal.Field != "Template" || f.origin.writtenAt.IsZero() {
+		return false
+	}
+
+	missing := f.payloads.missingChannels
+	return slices.Contains(missing, Inbox) || len(missing) > 0 && !f.payloads.lenient
 }
 
 // notify stores the notice. A sign-up and the user's next notice can be applied in either order, so an unknown user is looked up
 // in the other requests.
-func (a *application) notify(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
-	c := a.client.In(tx)
+func (a *application) notify(ctx context.Context, notice *Notice, from origin) (*fanOut, error) {
+	c := a.client
 	f, err := c.storeNotice(ctx, notice, from)
 	if err != nil {
 		return nil, err
@@ -107,7 +120,7 @@ func (a *application) notify(ctx context.Context, tx pgx.Tx, notice *Notice, fro
 		return f, nil
 	}
 
-	if err := a.addRequestedUsers(ctx, tx, unknown); err != nil {
+	if err := a.addRequestedUsers(ctx, unknown); err != nil {
 		return nil, err
 	}
 
@@ -151,18 +164,37 @@ select true from unnest($2::text[]) x (id)
 )
 
 // addRequestedUsers stores those of the users that other requests bring. It leaves an invalid one for its own request to report.
-func (a *application) addRequestedUsers(ctx context.Context, tx pgx.Tx, ids []string) error {
-	lists, err := a.client.In(tx).requestedUsers(ctx, ids, a.request.ID)
+func (a *application) addRequestedUsers(ctx context.Context, ids []string) error {
+	lists, err := a.client.requestedUsers(ctx, ids, a.request.ID)
 	if err != nil {
 		return err
 	}
 
 	for _, list := range lists {
-		if err := a.addUsers(ctx, tx, []byte(list)); err != nil && !errors.Is(err, notifyq.ErrInvalid) {
+		if err := a.addUsers(ctx, []byte(list)); err != nil && !errors.Is(err, notifyq.ErrInvalid) {
 			return err
 		}
 	}
 	return nil
+}
+
+// addRequestedUser stores a user whom only a request brings so far. One transaction keeps that request locked against an erasure.
+func (c *Client) addRequestedUser(ctx context.Context, id string) error {
+	if c.inCallerTx() {
+		a := &application{client: c, request: &store.NoticeRequest{}}
+		return a.addRequestedUsers(ctx, []string{id})
+	}
+
+	tx, err := c.pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted})
+	if err != nil {
+		return c.mapError("add users", err)
+	}
+	defer func() { _ = tx.Rollback(ctx) }()
+
+	if err := c.In(tx).addRequestedUser(ctx, id); err != nil {
+		return err
+	}
+	return c.mapError("add users", tx.Commit(ctx))
 }
 
 func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.UUID) (lists []string, err error) {
@@ -257,7 +289,7 @@ func endGroupSavepoint(ctx context.Context, tx pgx.Tx, undo bool) error {
 }
 
 func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
-	f, err := a.notify(ctx, tx, notice, from)
+	f, err := a.notify(ctx, notice, from)
 	if err != nil {
 		return nil, err
 	}
@@ -340,7 +372,7 @@ func decodeColumn[T requestOptions | []requestedUser](field string, column []byt
 	return value, nil
 }
 
-func (a *application) decodeNotice(ctx context.Context, tx pgx.Tx) (*Notice, error) {
+func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 	r := a.request
 	options, err := decodeColumn[requestOptions]("Request", r.Options)
 	if err != nil {
@@ -370,7 +402,7 @@ func (a *application) decodeNotice(ctx context.Context, tx pgx.Tx) (*Notice, err
 	}
 
 	for i, name := range options.Channels {
-		channel, err := a.channel(ctx, tx, fmt.Sprintf("Channels[%d]", i), name)
+		channel, err := a.channel(ctx, fmt.Sprintf("Channels[%d]", i), name)
 		if err != nil {
 			return nil, err
 		}
@@ -378,7 +410,7 @@ func (a *application) decodeNotice(ctx context.Context, tx pgx.Tx) (*Notice, err
 	}
 
 	maps.DeleteFunc(options.Extra, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
-	notice.Extra, err = byChannel(ctx, tx, a, "Extra", options.Extra)
+	notice.Extra, err = byChannel(ctx, a, "Extra", options.Extra)
 	return notice, err
 }
 
@@ -395,7 +427,7 @@ func requestedTime(field, text string) (time.Time, error) {
 }
 
 // addUsers stores those users of a JSON array that do not exist.
-func (a *application) addUsers(ctx context.Context, tx pgx.Tx, list []byte) error {
+func (a *application) addUsers(ctx context.Context, list []byte) error {
 	requested, err := decodeColumn[[]requestedUser]("NewUsers", list)
 	if err != nil {
 		return err
@@ -403,15 +435,15 @@ func (a *application) addUsers(ctx context.Context, tx pgx.Tx, list []byte) erro
 
 	all := make([]User, len(requested))
 	for i := range requested {
-		all[i], err = a.decodeUser(ctx, tx, fmt.Sprintf("NewUsers[%d].", i), &requested[i])
+		all[i], err = a.decodeUser(ctx, fmt.Sprintf("NewUsers[%d].", i), &requested[i])
 		if err != nil {
 			return err
 		}
 	}
-	return a.client.In(tx).addUsers(ctx, all)
+	return a.client.addUsers(ctx, all)
 }
 
-func (a *application) decodeUser(ctx context.Context, tx pgx.Tx, prefix string, requested *requestedUser) (user User, err error) {
+func (a *application) decodeUser(ctx context.Context, prefix string, requested *requestedUser) (user User, err error) {
 	user = User{ID: requested.ID, Name: requested.Name, Locale: requested.Locale, TimeZone: requested.TimeZone}
 
 	addresses := map[string]string{}
@@ -421,7 +453,7 @@ func (a *application) decodeUser(ctx context.Context, tx pgx.Tx, prefix string, 
 		}
 	}
 
-	user.Addresses, err = byChannel(ctx, tx, a, prefix+"Addresses", addresses)
+	user.Addresses, err = byChannel(ctx, a, prefix+"Addresses", addresses)
 	if err != nil {
 		return User{}, err
 	}
@@ -429,7 +461,7 @@ func (a *application) decodeUser(ctx context.Context, tx pgx.Tx, prefix string, 
 	for i, choice := range requested.Preferences {
 		channel := AllChannels
 		if choice.Channel != string(AllChannels) {
-			channel, err = a.channel(ctx, tx, fmt.Sprintf("%sPreferences[%d].Channel", prefix, i), choice.Channel)
+			channel, err = a.channel(ctx, fmt.Sprintf("%sPreferences[%d].Channel", prefix, i), choice.Channel)
 			if err != nil {
 				return User{}, err
 			}
@@ -441,11 +473,11 @@ func (a *application) decodeUser(ctx context.Context, tx pgx.Tx, prefix string, 
 
 // byChannel replaces a map's names with their channels.
 func byChannel[V string | json.RawMessage](
-	ctx context.Context, tx pgx.Tx, a *application, field string, given map[string]V,
+	ctx context.Context, a *application, field string, given map[string]V,
 ) (map[notifyq.Channel]V, error) {
 	all := make(map[notifyq.Channel]V, len(given))
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		channel, err := a.channel(ctx, tx, field, name)
+		channel, err := a.channel(ctx, field, name)
 		if err != nil {
 			return nil, err
 		}
@@ -458,13 +490,13 @@ func byChannel[V string | json.RawMessage](
 }
 
 // channel reads a channel's name as the HTTP API does. It refuses an unknown one, because that would silently reach nobody.
-func (a *application) channel(ctx context.Context, tx pgx.Tx, field, name string) (notifyq.Channel, error) {
+func (a *application) channel(ctx context.Context, field, name string) (notifyq.Channel, error) {
 	if slices.Contains(standardChannels, notifyq.Channel(name)) {
 		return notifyq.Channel(name), nil
 	}
 
 	if a.known == nil {
-		if err := a.loadChannels(ctx, tx); err != nil {
+		if err := a.loadChannels(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -477,14 +509,20 @@ func (a *application) channel(ctx context.Context, tx pgx.Tx, field, name string
 }
 
 // loadChannels includes the categories' channels, because their workers may be restarting.
-func (a *application) loadChannels(ctx context.Context, tx pgx.Tx) error {
+func (a *application) loadChannels(ctx context.Context) error {
 	c := a.client
-	categories, err := c.loadCategories(ctx, tx)
-	if err != nil {
-		return err
-	}
 
-	served, err := c.store.ServedChannels(ctx, tx)
+	var categories map[string]Category
+	var served []string
+	err := c.read(ctx, "read channels", func(q store.Querier) (err error) {
+		categories, err = c.loadCategories(ctx, q)
+		if err != nil {
+			return err
+		}
+
+		served, err = c.store.ServedChannels(ctx, q)
+		return err
+	})
 	if err != nil {
 		return err
 	}

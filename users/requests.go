@@ -171,7 +171,7 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 	request, err := l.client.store.ApplyNotice(applyCtx, l.worker.Pool, l.nextClaim(), func(tx pgx.Tx, r *store.NoticeRequest) store.NoticeResult {
 		l.worker.Taken()
 		l.noteTurn(r)
-		applied = &application{client: l.client.ForTenant(r.Tenant), request: r, channels: l.worker.Channels}
+		applied = &application{client: l.client.ForTenant(r.Tenant).In(tx), request: r, channels: l.worker.Channels}
 		applied.err = guard.Call(l.worker.Logger, "notice request", func() error { return applied.run(applyCtx, tx) })
 
 		result = l.resultOf(r, applied.err)

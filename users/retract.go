@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"time"
 
@@ -99,9 +100,17 @@ func (c *Client) RetractForUser(ctx context.Context, id string, r Retraction, op
 		return Retracted{}, err
 	}
 
-	return c.writeRetraction(ctx, "retract for user", func(q store.Querier) (Retracted, error) {
-		return c.retractForUser(ctx, q, id, r, op)
-	})
+	retract := func(q store.Querier) (Retracted, error) { return c.retractForUser(ctx, q, id, r, op) }
+	done, err := c.writeRetraction(ctx, "retract for user", retract)
+	if !errors.Is(err, notifyq.ErrNotFound) {
+		return done, err
+	}
+
+	// The user's sign-up may still wait as a request of notify_json.
+	if err := c.addRequestedUser(ctx, id); err != nil {
+		return Retracted{}, err
+	}
+	return c.writeRetraction(ctx, "retract for user", retract)
 }
 
 // writeRetraction runs retract atomically, and logs its warning.

@@ -82,7 +82,7 @@ with old as materialized (
 )
 select count(*) from old`
 
-// A request that workers have postponed for a week is refused, because a group forgets its cancellation after that time.
+// A request that workers have postponed for a week is refused, because its cause is unlikely to pass.
 const pruneRequestsSQL = `
 with overdue as materialized (
     select r.id from @notice_requests r

@@ -19,6 +19,9 @@ type Options struct {
 	// SkipCopies keeps Erase from searching other people's jobs for the address.
 	SkipCopies bool
 
+	// SkipRequests keeps Erase from removing an address from the new users of notice requests.
+	SkipRequests bool
+
 	// MaskUser limits the users that the warnings of Erase name. It returns the ID to show, or "" for a hidden user.
 	MaskUser func(tenant, id string) string
 

@@ -258,6 +258,7 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 // The statements of an erasure wait for a worker that is applying the request. What that stores is then erased like other data.
 //
 // A request that has nobody left is deleted, because its data may be about the user. One that only brings other users loses its data.
+// A refusal loses its rule, which may quote the user or the data.
 var (
 	eraseRequestedUserSQL = register(`
 with mine as materialized (
@@ -273,7 +274,8 @@ with mine as materialized (
     delete from @notice_requests r using mine m where r.id = any(array[m.id]) and m.user_ids = '{}' and m.new_users is null
 )
 update @notice_requests r
-   set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end
+   set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end,
+       last_error = case when r.outcome = 'refused' then split_part(r.last_error, ':', 1) || ': [erased]' else r.last_error end
   from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null)`)
 
 	requestedAddressesSQL       = registerRequestedAddresses(`$1::text is null`)
@@ -340,6 +342,27 @@ func (s *Store) EraseRequestedAddresses(
 		}
 	}
 	return nil
+}
+
+var groupHasRequestsSQL = register(`
+select (select true from @notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
+         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null`)
+
+// GroupHasRequests reports whether a request is in the group. It returns false for a role that cannot read the requests.
+func (s *Store) GroupHasRequests(ctx context.Context, q Querier, group GroupKey) (bool, error) {
+	var readable bool
+	if err := q.QueryRow(ctx, s.sql(mayReadNoticesSQL)).Scan(&readable); err != nil {
+		return false, err
+	}
+	if !readable {
+		return false, nil
+	}
+
+	found, err := collectWithForcedPlan(ctx, s, q, s.sql(groupHasRequestsSQL), []any{group.Tenant, group.Name}, pgx.RowTo[bool])
+	if err != nil {
+		return false, err
+	}
+	return found[0], nil
 }
 
 // QueueCancellationLocks waits for a running cancellation of the group, in its tenant or in all. A later one waits for the transaction.

@@ -87,7 +87,7 @@ func (p *planTables) checkGroups(t *testing.T) {
 		"requests":           {sql: sql(cancelRequestsSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_cancelled"}},
 		"marked":             {sql: sql(markedJobsSQL), args: []any{planBatch}, reads: []string{"notification_queue_cancelled"}},
 		"sweeping":           {sql: sql(sweepingGroupsSQL), reads: []string{"groups_sweeping"}},
-		"prune":              {sql: sql(pruneGroupsSQL), args: []any{planBatch}, reads: []string{"groups_idle", "groups_pkey", "user_notices_scheduled_group", optionsByName}},
+		"prune":              {sql: sql(pruneGroupsSQL), args: []any{planBatch}, reads: []string{"groups_idle", "groups_pkey", "notice_requests_group", "user_notices_scheduled_group", optionsByName}},
 		"cancel":             {sql: sql(cancelGroupSQL), args: []any{"", "news"}, reads: []string{"groups_pkey", "notifications_group"}},
 		"state":              {sql: sql(groupStateSQL), args: []any{"", "news"}, reads: both},
 		"tenants":            {sql: sql(groupTenantsSQL), args: []any{"news", planBatch}, reads: both},

@@ -3573,7 +3573,8 @@ with mine as materialized (
     delete from "notifyq".notice_requests r using mine m where r.id = any(array[m.id]) and m.user_ids = '{}' and m.new_users is null
 )
 update "notifyq".notice_requests r
-   set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end
+   set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end,
+       last_error = case when r.outcome = 'refused' then split_part(r.last_error, ':', 1) || ': [erased]' else r.last_error end
   from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null);
 
 -- name: store.eraseSuppressionEventsSQL
@@ -4720,6 +4721,10 @@ with page as materialized (
 select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.*
   from (select coalesce((array_agg(p.tenant))[$2], $9::text), (array_agg(p.id))[$2] from page p) last
   left join counts on true;
+
+-- name: store.groupHasRequestsSQL
+select (select true from "notifyq".notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
+         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null;
 
 -- name: store.groupOperationSQL
 insert into "notifyq".operations (id, what, tenant, group_name, actor, reason) overriding system value
@@ -7146,7 +7151,9 @@ with idle as materialized (
     select g.tenant, g.name, (g.cancelled_at > (
                select statement_timestamp() - interval '24 hours' * greatest(7,
                       max(substring(w.name from '^forward_max_age_days ([0-9]{1,6})$')::integer))
-                 from "notifyq".worker_options w where starts_with(w.name, 'forward_max_age_days '))) is true as needed from "notifyq".groups g
+                 from "notifyq".worker_options w where starts_with(w.name, 'forward_max_age_days ')) or g.cancelled_at is not null and (
+               select true from "notifyq".notice_requests r where r.group_name = g.name and g.tenant in (chr(10), r.tenant)
+                order by r.group_name, r.tenant, r.replaces, r.created_at limit 1)) is true as needed from "notifyq".groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
        and (g.held_until is null or (
                select true from "notifyq".user_notices n
@@ -11942,6 +11949,11 @@ with found as materialized (
 select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named) and bool_or(in_group), false),
        greatest(max(due_at) filter (where named), $4::timestamptz)
   from found;
+
+-- name: users.requestedAddressesSQL
+select a.value from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
+   and u.value ->> 'id' = $2::text and a.value <> '' and coalesce(r.created_at < $3::timestamptz, true);
 
 -- name: users.requestedUsersSQL
 with found as materialized (

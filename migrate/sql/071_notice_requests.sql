@@ -250,7 +250,66 @@ begin
     return next;
 end $$;
 
+---- step: create replace_group() ----
+-- Cancels a group's jobs other than keep. Writing the group's row serializes replacements: the second one sees the first
+-- one's job, or gets a serialization failure above READ COMMITTED.
+create or replace function {{.Schema}}.replace_group(of_tenant text, of_group text, keep uuid[], out cancelled integer, out in_flight integer)
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_sort = off set jit = off
+as $$
+declare
+    ids uuid[];
+    moment constant timestamptz := clock_timestamp(); -- after the requests of the same statement
+begin
+    insert into {{.Schema}}.groups (tenant, name) values (of_tenant, of_group)
+    on conflict (tenant, name) do update set changed_at = excluded.changed_at;
+
+    -- A job's replacement also covers the earlier requests of notify_json(). A notice's does that through its version.
+    -- The conditions are separate, because a statement needs its privileges even for a branch that it skips.
+    if keep <> '{}' and has_table_privilege('{{.Schema}}.notice_requests', 'select') then
+        perform 1 from {{.Schema}}.notice_requests r where r.group_name = of_group and r.tenant = of_tenant
+          order by r.group_name, r.tenant, r.replaces, r.created_at limit 1;
+        if found then
+            perform 1 from {{.Schema}}.notifications n where n.id = any(keep) and strpos(n.idempotency_key, '/notice:') > 0 limit 1;
+            if not found then
+                update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
+            end if;
+        end if;
+    end if;
+
+    -- Sent and cancelled jobs are most of a long history, and cancel_jobs would look up each one three times. The order
+    -- rules out the tenant's index, as in group_subqueue.
+    ids := array((select n.id from {{.Schema}}.notifications n
+                   where n.group_name = any(array[of_group]) and n.tenant = of_tenant
+                     and not exists (select from {{.Schema}}.notification_outcomes o where o.id = n.id and o.status + 0 in (2, 5) offset 0)
+                   order by n.group_name)
+                 except
+                 select unnest(keep));
+    select * into cancelled, in_flight from {{.Schema}}.cancel_jobs(ids, 'replaced');
+end $$;
+
 ---- create above / drop below ----
+
+-- Cancels a group's jobs other than keep. Writing the group's row serializes replacements: the second one sees the first
+-- one's job, or gets a serialization failure above READ COMMITTED.
+create or replace function {{.Schema}}.replace_group(of_tenant text, of_group text, keep uuid[], out cancelled integer, out in_flight integer)
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_sort = off set jit = off
+as $$
+declare
+    ids uuid[];
+begin
+    insert into {{.Schema}}.groups (tenant, name) values (of_tenant, of_group)
+    on conflict (tenant, name) do update set changed_at = excluded.changed_at;
+
+    -- Sent and cancelled jobs are most of a long history, and cancel_jobs would look up each one three times. The order
+    -- rules out the tenant's index, as in group_subqueue.
+    ids := array((select n.id from {{.Schema}}.notifications n
+                   where n.group_name = any(array[of_group]) and n.tenant = of_tenant
+                     and not exists (select from {{.Schema}}.notification_outcomes o where o.id = n.id and o.status + 0 in (2, 5) offset 0)
+                   order by n.group_name)
+                 except
+                 select unnest(keep));
+    select * into cancelled, in_flight from {{.Schema}}.cancel_jobs(ids, 'replaced');
+end $$;
 
 drop function {{.Schema}}.notify_json(jsonb);
 drop function {{.Schema}}.check_new_users(jsonb);

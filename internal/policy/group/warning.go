@@ -94,6 +94,19 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, target Target) (
 	return m, nil
 }
 
+// FindRequests makes the requests of notify_json count as a match, because a cancellation covers them.
+func (m *Match) FindRequests(ctx context.Context, s *store.Store, q store.Querier) (err error) {
+	if m.found {
+		return nil
+	}
+
+	m.found, err = s.GroupHasRequests(ctx, q, m.target.GroupKey)
+	if m.found {
+		m.spellings = nil
+	}
+	return err
+}
+
 // findAllTenants notes every tenant that has jobs in the group.
 func (m *Match) findAllTenants(ctx context.Context, s *store.Store, q store.Querier) error {
 	tenants, err := s.GroupTenants(ctx, q, m.target.Name, math.MaxInt32)

@@ -1,0 +1,167 @@
+package users_test
+
+import (
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
+)
+
+// mail returns a job that belongs to no notice, and whose text is its key.
+func mail(key, to string) notifyq.Notification {
+	return notifyq.Notification{
+		IdempotencyKey: key,
+		Channel:        email,
+		Recipient:      to,
+		Payload:        []byte(`{"subject": "s", "text": "` + key + `"}`),
+	}
+}
+
+func TestJobWithReplaceCoversEarlierRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+
+	a.request("old", "ann", `"group": "go"`, `"replace": true`)
+	job := mail("from-go", "ann@example.com")
+	job.Group = "go"
+	job.Replace = true
+	job.Delay = time.Hour
+	_, err := a.queue.Schedule(t.Context(), job)
+	require.NoError(t, err)
+
+	a.request("older", "ann", `"group": "sql"`)
+	a.sql(`select @@schedule_json('{"idempotencyKey": "from-sql", "channel": "EMAIL", "recipient": "ann@example.com",
+		"payload": {"text": "from-sql"}, "group": "sql", "replace": true}')`)
+	a.request("later", "ann", `"group": "sql"`)
+
+	require.Equal(t, []string{"ann@example.com [later]", "ann@example.com from-sql"}, a.run(0))
+	require.Equal(t, []string{"ann@example.com from-go"}, a.run(2*time.Hour))
+}
+
+func TestCancellationOfOnlyRequestsHasMatched(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.request("old", "ann", newAnn, `"group": "g"`)
+
+	for _, group := range []notifyq.Group{a.queue.Group("g"), a.queue.Group("g").InAllTenants()} {
+		done, err := group.Cancel(t.Context(), op)
+		require.NoError(t, err)
+		require.Empty(t, done.Warning)
+	}
+
+	done, err := a.queue.ForTenant("acme").Group("g").Cancel(t.Context(), op)
+	require.NoError(t, err)
+	require.Contains(t, done.Warning, "Nothing matched")
+}
+
+func TestCancellationOutlastsARefusedRequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+
+	a.request("old", "ann", newAnn, `"group": "g"`)
+	a.sql("update @@notice_requests set outcome = 'refused', ended_at = now()")
+	_, err := a.queue.Group("g").Cancel(t.Context(), op)
+	require.NoError(t, err)
+
+	require.NoError(t, notifyqtest.Advance(t.Context(), a.db.Pool, a.db.Schema, 10*24*time.Hour))
+	_, err = store.New(a.db.Schema, store.Guards{}).PruneGroups(t.Context(), a.pool, 10)
+	require.NoError(t, err)
+
+	a.sql("update @@notice_requests set outcome = null, ended_at = null, failures = 0")
+	require.Empty(t, a.run(0))
+}
+
+func TestRetractionForAUserWhoIsOnlyInARequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.request("invite", "ann", newAnn)
+	a.request("invite", "bob", newBob)
+	a.request("other", "ann")
+
+	done, err := a.RetractForUser(t.Context(), "ann", users.Retraction{Key: "invite"}, op)
+	require.NoError(t, err)
+	require.Equal(t, users.Retracted{Notices: 1}, done)
+
+	_, err = a.RetractForUser(t.Context(), "nobody", users.Retraction{Key: "invite"}, op)
+	require.ErrorIs(t, err, notifyq.ErrNotFound)
+	require.Equal(t, []string{"ann@example.com [other]", "bob@example.com [invite]"}, a.run(0))
+}
+
+func TestErasureSparesASignUpWithTheSameAddress(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.put(person("former", "ann@example.com"))
+	a.request("welcome", "ann", newAnn)
+
+	_, err := a.Erase(t.Context(), "former", op)
+	require.NoError(t, err)
+	require.Equal(t, []string{"ann@example.com [welcome]"}, a.run(0))
+}
+
+func TestErasureCoversTheAddressesOfAUserWhoIsOnlyInARequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.request("welcome", "ann", newAnn)
+	_, err := a.queue.Schedule(t.Context(), mail("code", "ann@example.com"))
+	require.NoError(t, err)
+
+	erased, err := a.Erase(t.Context(), "ann", op)
+	require.NoError(t, err)
+	require.Equal(t, 1, erased.Cancelled)
+	require.Zero(t, a.count("notifications n where n::text like '%ann@%'"))
+	require.Empty(t, a.run(0))
+}
+
+func TestErasureRemovesTheRuleOfARefusal(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.request("invite", "ann", newBob)
+	a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now(), last_error = 'template: cannot parse "Ann"'`)
+
+	_, err := a.Erase(t.Context(), "ann", op)
+	require.NoError(t, err)
+	require.Equal(t, []string{"invite refused template: [erased]"}, a.requests())
+}
+
+func TestWorkerWithSomeOfTheTemplatesLeavesTheRequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	onlySMS, err := templates.New(templates.Config{FS: fstest.MapFS{"news/sms.tmpl": {Data: []byte("text")}}})
+	require.NoError(t, err)
+
+	for name, c := range map[string]struct {
+		set *templates.Set
+		via []users.Via
+	}{
+		"no templates":  {nil, byMail},
+		"no inbox file": {onlySMS, append([]users.Via{{Channel: sms}}, byMail...)},
+		"no file":       {onlySMS, []users.Via{{Channel: email}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, c.via...)
+			a.request("welcome", "ann", newAnn, `"extra": {"EMAIL": {"replyTo": "help@example.com"}}`)
+
+			_, stop := a.withWorker(c.set).start(10 * time.Millisecond)
+			a.await(0, "notice_requests where last_error is null")
+			stop()
+			require.Equal(t, []string{"ann@example.com [welcome]"}, a.run(time.Minute), a.requests())
+		})
+	}
+}
