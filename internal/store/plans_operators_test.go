@@ -326,7 +326,7 @@ func (p *planTables) healthPlans() map[string]planned {
 		"tenant data": {sql: p.store.sql(tenantDataSQL), args: []any{[]string{tenant, "none"}}, reads: []string{
 			"notifications_tenant", "tenant_limits_pkey", "suppressions_tenant", "category_policies_pkey", "tenant_endpoints_name", "groups_pkey",
 			"contents_tenant", "redrives_owner", "api_keys_tenant", "tenant_senders_pkey",
-			"tenant_usage_pkey", "tenant_usage_log_pkey", "tenant_purges_pkey", "users_pkey",
+			"tenant_usage_pkey", "tenant_usage_log_pkey", "tenant_purges_pkey", "users_pkey", "notice_requests_key",
 		}},
 		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
 		"served channels":     {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},
