@@ -352,6 +352,7 @@ func (r *runner) startApplying(ctx context.Context, pool *pgxpool.Pool) (stop fu
 		Pool:        pool,
 		Logger:      slog.New(sqlErrors{slog.DiscardHandler, r}),
 		Due:         due,
+		Taken:       func() {},
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
