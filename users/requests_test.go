@@ -524,21 +524,22 @@ func TestRetentionCoversRequests(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, byMail...)
 
-	for _, key := range []string{"old", "recent", "stuck", "untried"} {
+	for _, key := range []string{"old", "recent", "retried", "stuck", "untried"} {
 		a.request(key, "ann")
 	}
 	a.sql(`update @@notice_requests set created_at = now() - interval '30 days', last_error = nullif(idempotency_key, 'untried');
+		update @@notice_requests set postponed = true where idempotency_key = 'stuck';
 		update @@notice_requests set outcome = 'refused', ended_at = now() - interval '15 days' where idempotency_key = 'old';
 		update @@notice_requests set outcome = 'refused', ended_at = now() - interval '13 days' where idempotency_key = 'recent'`)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
-	a.await(3, "notice_requests")
+	a.await(4, "notice_requests")
 	cancel()
 	require.NoError(t, <-done)
 
-	require.Equal(t, []string{"recent refused recent", "stuck refused stuck", "untried"}, a.requests())
+	require.Equal(t, []string{"recent refused recent", "retried retried", "stuck refused stuck", "untried"}, a.requests())
 }
 
 // A row that a subtransaction has deleted, after its parent locked it, stays in the way of every claim until the next vacuum.

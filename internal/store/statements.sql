@@ -11796,9 +11796,10 @@ select count(*) from old;
 with overdue as materialized (
     select r.id from "notifyq".notice_requests r
      where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
+       and r.postponed is distinct from false
      order by r.created_at limit $1 for update skip locked
 ), refused as (
-    update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now
+    update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now, postponed = false
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
