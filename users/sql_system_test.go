@@ -235,8 +235,19 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 			for name, text := range all {
 				described, err := conn.PgConn().Prepare(ctx, "", text, nil)
 				require.NoError(t, err, name)
+
+				// Its caller allows bitmap scans, for a GIN index.
+				usesGIN := name == "users.requestedUsersSQL"
+				_, err = q.Exec(ctx, "select set_config('enable_bitmapscan', $1::boolean::text, true)", usesGIN)
+				require.NoError(t, err)
+
 				plan, err := dbtest.Explain(ctx, conn, text, make([]any, len(described.ParamOIDs))...)
 				require.NoError(t, err, name)
+				if usesGIN {
+					assert.Regexp(t, `Bitmap Index Scan by .*tenant.*new_users`, plan.String(), "analyzed %t", analyzed)
+					continue
+				}
+
 				for _, scan := range plan.Scans() {
 					column := first[scan.Index]
 					if name == "users.hasManyNoticesSQL" { // it reads a fixed number of the tenant's entries
