@@ -1,12 +1,14 @@
-# The image contains the three binaries and the root CA certificates:
+# The image contains the three binaries, the root CA certificates, and in /licenses the licenses of the linked code:
 #
 #   docker build -t notifyq --build-arg VERSION=$(git describe --tags --always --dirty) .
 #   docker run --rm notifyq /notifyq-worker -help
 #
-# Building requires BuildKit, the default since Docker 23. The image has no PostgreSQL server for -dev.
+# Docker needs BuildKit, the default since Docker 23. For Buildah and Podman, see deploy/README.md.
+# The image has no PostgreSQL server for -dev.
 
 ARG GO_VERSION=1.26
-# Releases set this to "prebuilt", so that the image has the same binaries as the archives.
+# Releases set this to "prebuilt", so that the image has the same binaries as the archives. The build context must then
+# contain the binaries, and the directory that ".ci/licenses licenses" writes.
 ARG BINARIES=source
 
 FROM --platform=$BUILDPLATFORM golang:${GO_VERSION}-trixie AS source
@@ -19,10 +21,12 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
     CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
     -ldflags="-s -w -X github.com/notifyq/notifyq/internal/base/buildinfo.version=$VERSION" \
-    -o /out/ ./cmd/notifyq-api ./cmd/notifyq-worker ./cmd/notifyq
+    -o /out/ ./cmd/notifyq-api ./cmd/notifyq-worker ./cmd/notifyq && \
+    GOOS=$TARGETOS GOARCH=$TARGETARCH sh .ci/licenses /out/licenses
 
 FROM --platform=$BUILDPLATFORM golang:${GO_VERSION}-trixie AS prebuilt
 COPY notifyq-api notifyq-worker notifyq /out/
+COPY licenses /out/licenses
 
 FROM ${BINARIES} AS build
 

@@ -2,6 +2,12 @@
 version: 2
 project_name: notifyq
 
+# The licenses cannot be written to dist, which must be empty after these hooks.
+before:
+  hooks:
+    - rm -rf licenses
+    - .ci/licenses licenses linux darwin windows
+
 builds:
   - &binary
     id: notifyq-api
@@ -29,7 +35,13 @@ archives:
     format_overrides:
       - goos: windows
         formats: [zip]
-    files: [LICENSE, README.md, CHANGELOG.md]
+    files: [LICENSE, README.md, CHANGELOG.md, licenses]
+
+sboms:
+  - artifacts: archive
+    documents: ["{{ .ArtifactName }}.spdx.json"]
+    args: [$artifact, --output, spdx-json=$document]
+    env: [SYFT_CHECK_FOR_APP_UPDATE=false]
 
 checksum:
   name_template: checksums.txt
@@ -39,11 +51,13 @@ checksum:
 dockers:
   - goarch: amd64
     use: buildx
+    extra_files: [licenses]
     image_templates: ["ghcr.io/notifyq/notifyq:{{ .Version }}-amd64"]
     build_flag_templates:
       [--platform=linux/amd64, --provenance=false, --build-arg=BINARIES=prebuilt, "--build-arg=VERSION={{ .Version }}"]
   - goarch: arm64
     use: buildx
+    extra_files: [licenses]
     image_templates: ["ghcr.io/notifyq/notifyq:{{ .Version }}-arm64"]
     build_flag_templates:
       [--platform=linux/arm64, --provenance=false, --build-arg=BINARIES=prebuilt, "--build-arg=VERSION={{ .Version }}"]

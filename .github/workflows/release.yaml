@@ -32,6 +32,8 @@ jobs:
     permissions:
       contents: write # the release and its archives
       packages: write # the image
+      id-token: write # signs the build provenance
+      attestations: write # stores it
     steps:
       - uses: actions/checkout@v5
         with:
@@ -46,3 +48,19 @@ jobs:
           .ci/release-notes "$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GITHUB_TOKEN"
           .ci/goreleaser release --clean --release-notes "$RUNNER_TEMP/notes.md"
+      - name: Attest the archives and their SBOMs
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-checksums: dist/checksums.txt
+      - name: Read the image's digest
+        id: image
+        run: |
+          manifest=$(docker buildx imagetools inspect "ghcr.io/notifyq/notifyq:${GITHUB_REF_NAME#v}" --format '{{json .Manifest}}')
+          digest=$(jq -er .digest <<<"$manifest")
+          echo "digest=$digest" >>"$GITHUB_OUTPUT"
+      - name: Attest the image
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ghcr.io/notifyq/notifyq
+          subject-digest: ${{ steps.image.outputs.digest }}
+          push-to-registry: true

@@ -3,11 +3,15 @@ package deploy_test
 import (
 	"encoding/json"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
 )
 
 // instructions are those of the Dockerfile, with continued lines joined.
@@ -87,4 +91,74 @@ func TestImageIsBuiltWithoutSecretsAndHistory(t *testing.T) {
 	for _, name := range []string{".git", ".env*", "**/.env*"} {
 		require.Contains(t, ignored, name)
 	}
+}
+
+// linked applies a "go list" template to every package that the commands link on Linux.
+func linked(t *testing.T, format string, commands ...string) []string {
+	t.Helper()
+	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps", "-f", format}, commands...)...)
+	list.Dir = pathOf(".")
+	list.Env = append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0")
+
+	output, err := list.Output()
+	require.NoError(t, err)
+	return strings.Fields(string(output))
+}
+
+// The image has no time zone files.
+func TestEveryBinaryEmbedsTimeZones(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"./cmd/notifyq-api", "./cmd/notifyq-worker", "./cmd/notifyq"} {
+		require.Contains(t, linked(t, "{{.ImportPath}}", command), "time/tzdata", command)
+	}
+}
+
+func TestLicensesCoverEveryLinkedModule(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS == "windows" {
+		t.Skip("needs a POSIX shell")
+	}
+
+	dir := t.TempDir()
+	output, err := exec.CommandContext(t.Context(), "sh", pathOf(".ci/licenses"), dir, "linux").CombinedOutput()
+	require.NoError(t, err, "%s", output)
+
+	modules := linked(t, "{{with .Module}}{{.Path}}{{end}}", "./cmd/notifyq-api", "./cmd/notifyq-worker", "./cmd/notifyq")
+	require.NotEmpty(t, modules)
+	for _, module := range modules {
+		require.DirExists(t, filepath.Join(dir, module))
+	}
+
+	require.FileExists(t, filepath.Join(dir, "go/LICENSE"))
+	require.FileExists(t, filepath.Join(dir, "go/src/vendor/golang.org/x/text/LICENSE"))
+	require.FileExists(t, filepath.Join(dir, "github.com/prometheus/client_golang/NOTICE"))
+	require.FileExists(t, filepath.Join(dir, "github.com/klauspost/compress/internal/snapref/LICENSE"))
+}
+
+func TestImageAndArchivesIncludeTheLicenses(t *testing.T) {
+	t.Parallel()
+	require.Contains(t, last(t, "RUN"), ".ci/licenses /out/licenses")
+	require.Contains(t, strings.Split(read(t, ".dockerignore"), "\n"), "!.ci/licenses")
+	require.Contains(t, instructions(t), "COPY licenses /out/licenses")
+
+	var release struct {
+		Before   struct{ Hooks []string }
+		Archives []struct{ Files []string }
+		Dockers  []struct {
+			ExtraFiles []string `yaml:"extra_files"`
+		}
+	}
+	require.NoError(t, yaml.Unmarshal([]byte(read(t, ".ci/goreleaser.yaml")), &release))
+	require.Contains(t, release.Before.Hooks, ".ci/licenses licenses linux darwin windows")
+	require.Contains(t, release.Archives[0].Files, "licenses")
+	for _, image := range release.Dockers {
+		require.Contains(t, image.ExtraFiles, "licenses")
+	}
+}
+
+func TestPodmanExampleHasTheFlagsThatItNeeds(t *testing.T) {
+	t.Parallel()
+	example := regexp.MustCompile(`(?m)^podman build .*`).FindString(read(t, "deploy/README.md"))
+	require.Contains(t, example, "--format docker")
+	require.Contains(t, example, "--build-arg BINARIES=source")
 }

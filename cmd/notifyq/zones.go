@@ -1,0 +1,3 @@
+package main
+
+import _ "time/tzdata" // the container image has no time zone files
