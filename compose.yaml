@@ -135,7 +135,8 @@ services:
       DEMO: "true"
       DOCS: "false"
       PROVIDER: *provider
-      API_KEYS: demo-key-that-nobody-uses::read # required to start; the receiver itself uses signatures
+      # The API requires a key, but the receiver uses signatures. This key is public, so it belongs to a tenant without jobs.
+      API_KEYS: demo-key-that-nobody-uses:unused-demo-receiver:read
       WEBHOOK_SECRET: *webhook-secret
     healthcheck: *healthcheck
     depends_on: *migrated

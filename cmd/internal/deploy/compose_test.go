@@ -131,6 +131,13 @@ func TestComposeShowsAKeyThatWorks(t *testing.T) {
 	}
 }
 
+// Operators cannot override the receiver's key, and the receiver shares their database.
+func TestComposeReceiversKeyReadsOnlyAnUnusedTenant(t *testing.T) {
+	t.Parallel()
+	keys := compose(t).Services["receiver"].Environment["API_KEYS"]
+	require.Regexp(t, `^[a-z-]+:unused-demo-receiver:read$`, keys)
+}
+
 func TestExamplesGiveTheAPITheWorkersProvider(t *testing.T) {
 	t.Parallel()
 	services := compose(t).Services
