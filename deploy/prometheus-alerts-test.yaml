@@ -397,6 +397,87 @@ tests:
               summary: The relay on relay:1 has not polled for 1m 30s
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrelaystalled
 
+  - name: a database outage raises one alert, and none for each worker
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_worker_poll_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_worker_draining{namespace="a",job="notifyq",instance="a:1"}', values: 0x20}
+      - {series: 'notifyq_sample_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_sample_failures_total{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+    alert_rule_test:
+      - alertname: NotifyqDatabaseAway
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: a}
+            exp_annotations:
+              summary: The notifyq database is unavailable
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdatabaseaway
+      - {alertname: NotifyqWorkerStalled, eval_time: 3m30s, exp_alerts: []}
+      - {alertname: NotifyqRelayStalled, eval_time: 3m30s, exp_alerts: []}
+      - {alertname: NotifyqWorkerStalled, eval_time: 5m, exp_alerts: []}
+      - {alertname: NotifyqRelayStalled, eval_time: 5m, exp_alerts: []}
+
+  - name: a worker that alone cannot reach the database alerts
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_worker_poll_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_worker_draining{namespace="a",job="notifyq",instance="a:1"}', values: 0x20}
+      - {series: 'notifyq_sample_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_sample_failures_total{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_worker_poll_age_seconds{namespace="a",job="notifyq",instance="a:2"}', values: 1x20}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="a",job="notifyq",instance="a:2"}', values: 1x20}
+      - {series: 'notifyq_worker_draining{namespace="a",job="notifyq",instance="a:2"}', values: 0x20}
+      - {series: 'notifyq_sample_age_seconds{namespace="a",job="notifyq",instance="a:2"}', values: 1x20}
+      - {series: 'notifyq_sample_failures_total{namespace="a",job="notifyq",instance="a:2"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: NotifyqDatabaseAway, eval_time: 5m, exp_alerts: []}
+      - alertname: NotifyqWorkerStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a, job: notifyq, instance: "a:1"}
+            exp_annotations:
+              summary: Worker a:1 has not polled for 5m 0s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqworkerstalled
+      - alertname: NotifyqRelayStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a, job: notifyq, instance: "a:1"}
+            exp_annotations:
+              summary: The relay on a:1 has not polled for 5m 0s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrelaystalled
+
+  - name: an outage does not hide another namespace's stalled worker
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_worker_poll_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_worker_draining{namespace="a",job="notifyq",instance="a:1"}', values: 0x20}
+      - {series: 'notifyq_sample_age_seconds{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_sample_failures_total{namespace="a",job="notifyq",instance="a:1"}', values: 0+30x20}
+      - {series: 'notifyq_worker_poll_age_seconds{namespace="b",job="notifyq",instance="b:1"}', values: 0+30x20}
+      - {series: 'notifyq_relay_poll_age_seconds{namespace="b",job="notifyq",instance="b:1"}', values: 0+30x20}
+      - {series: 'notifyq_worker_draining{namespace="b",job="notifyq",instance="b:1"}', values: 0x20}
+      - {series: 'notifyq_sample_age_seconds{namespace="b",job="notifyq",instance="b:1"}', values: 0+30x20}
+      - {series: 'notifyq_sample_failures_total{namespace="b",job="notifyq",instance="b:1"}', values: 0+30x20}
+      - {series: 'notifyq_sample_age_seconds{namespace="b",job="notifyq",instance="b:2"}', values: 1x20}
+    alert_rule_test:
+      - alertname: NotifyqWorkerStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b, job: notifyq, instance: "b:1"}
+            exp_annotations:
+              summary: Worker b:1 has not polled for 5m 0s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqworkerstalled
+      - alertname: NotifyqRelayStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: b, job: notifyq, instance: "b:1"}
+            exp_annotations:
+              summary: The relay on b:1 has not polled for 5m 0s
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrelaystalled
+
   - name: a high bounce rate alerts, and a single bounce does not
     interval: 30s
     input_series:

@@ -48,7 +48,12 @@ groups:
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqrestarting
       - alert: NotifyqWorkerStalled
         # Keep the threshold above WORKER_POLL_INTERVAL_MS.
-        expr: notifyq_worker_poll_age_seconds > 60 and on (job, instance) notifyq_worker_draining == 0
+        # The last condition is that of NotifyqDatabaseAway, so a worker that alone cannot reach the database still alerts.
+        expr: |
+          notifyq_worker_poll_age_seconds > 60 and on (job, instance) notifyq_worker_draining == 0
+          unless on (namespace) (
+            sum by (namespace) (rate(notifyq_sample_failures_total[5m])) > 0
+            unless on (namespace) min by (namespace) (notifyq_sample_age_seconds) < 90)
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -67,6 +72,7 @@ groups:
     rules:
       - alert: NotifyqDatabaseAway
         # Sampling is failing, and no process has a recent sample.
+        # NotifyqWorkerStalled, NotifyqRelayStalled and the dashboard's overview repeat this condition.
         expr: |
           sum by (namespace) (rate(notifyq_sample_failures_total[5m])) > 0
           unless on (namespace) min by (namespace) (notifyq_sample_age_seconds) < 90
@@ -338,7 +344,12 @@ groups:
       - alert: NotifyqRelayStalled
         # Keep the threshold above WEBHOOK_POLL_INTERVAL_MS.
         # "unless" also covers a standalone relay, which has no draining metric.
-        expr: notifyq_relay_poll_age_seconds > 60 unless on (job, instance) notifyq_worker_draining == 1
+        # The last condition is that of NotifyqDatabaseAway.
+        expr: |
+          notifyq_relay_poll_age_seconds > 60 unless on (job, instance) notifyq_worker_draining == 1
+          unless on (namespace) (
+            sum by (namespace) (rate(notifyq_sample_failures_total[5m])) > 0
+            unless on (namespace) min by (namespace) (notifyq_sample_age_seconds) < 90)
         for: 2m
         labels: {severity: ticket}
         annotations:

@@ -134,7 +134,13 @@ type dashboard struct {
 		Type    string
 		Title   string
 		GridPos struct{ H, W, X, Y int }
-		Targets []struct{ Expr, RefID string }
+		Targets []struct {
+			Expr, RefID string
+			Instant     bool
+		}
+		FieldConfig struct {
+			Defaults struct{ NoValue string }
+		}
 	}
 }
 
@@ -194,4 +200,13 @@ func TestDatabaseMetricsAreNotSummed(t *testing.T) {
 		}
 	}
 	require.Greater(t, checked, 10)
+}
+
+func TestOnlyThePanelOfHoldsSaysNoHolds(t *testing.T) {
+	t.Parallel()
+	for _, panel := range dashboardOf(t).Panels {
+		if panel.FieldConfig.Defaults.NoValue == "No holds" {
+			require.Equal(t, "Holds", panel.Title)
+		}
+	}
 }

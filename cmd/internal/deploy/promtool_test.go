@@ -114,3 +114,48 @@ func TestScenariosCoverFiringAndSilence(t *testing.T) {
 	require.NotEmpty(t, raised)
 	require.Equal(t, raised, silent)
 }
+
+// Processes keep exporting their last sample during an outage. Here the database is down from minute 5 to minute 15.
+func TestOverviewShowsADatabaseOutage(t *testing.T) {
+	t.Parallel()
+	type object = map[string]any
+	series := []object{
+		{"series": `notifyq_sample_age_seconds`, "values": "0x10 30+30x19 0x10"},
+		{"series": `notifyq_sample_failures_total`, "values": "0x10 30+30x19 600x10"},
+		{"series": `notifyq_queue_lag_seconds`, "values": "1x40"},
+		{"series": `notifyq_jobs{status="pending"}`, "values": "1x40"},
+		{"series": `notifyq_jobs{status="dead_lettered"}`, "values": "1x40"},
+		{"series": `notifyq_outbox_events{state="parked"}`, "values": "1x40"},
+		{"series": `notifyq_outbox_disabled_endpoints`, "values": "1x40"},
+	}
+	one := []object{{"labels": "{}", "value": 1}}
+	duringOutage := map[string][]object{
+		"Database":           {{"labels": "{}", "value": 0}},
+		"Queue lag":          nil,
+		"Pending":            nil,
+		"Dead letters":       nil,
+		"Parked events":      nil,
+		"Disabled endpoints": nil,
+	}
+
+	var checks []object
+	for _, panel := range dashboardOf(t).Panels {
+		want, listed := duringOutage[panel.Title]
+		if !listed || panel.Type != "stat" {
+			continue
+		}
+
+		delete(duringOutage, panel.Title)
+		require.True(t, panel.Targets[0].Instant, "%s would show the last value before the outage", panel.Title)
+
+		expr := withVariables(panel.Targets[0].Expr)
+		checks = append(checks,
+			object{"expr": expr, "eval_time": "4m", "exp_samples": one},
+			object{"expr": expr, "eval_time": "10m", "exp_samples": want},
+			object{"expr": expr, "eval_time": "16m", "exp_samples": one})
+	}
+	require.Empty(t, duringOutage, "tiles are missing")
+
+	test := object{"interval": "30s", "input_series": series, "promql_expr_test": checks}
+	promtool(t, "test", "rules", writeYAML(t, object{"tests": []object{test}}))
+}
