@@ -33,6 +33,7 @@ import (
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 // RelayConfig configures a [Relay]. Only Publisher is required.
@@ -134,8 +135,10 @@ type Relay struct {
 	listener             atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
 	newPurge             chan struct{}
 	started              atomic.Bool
-	embedded             bool // it runs inside a worker, which registers its settings
-	usesEndpointSchedule bool // Retry is unset, so Endpoint.Schedule applies
+	blockedLoggedAt      atomic.Pointer[time.Time] // see warnOfBlockedAddress
+	forTenants           bool                      // it sends to tenants' endpoints
+	embedded             bool                      // it runs inside a worker, which registers its settings
+	usesEndpointSchedule bool                      // Retry is unset, so Endpoint.Schedule applies
 }
 
 // NewRelay validates cfg and returns a relay. It does not connect to the database. The relay uses pool only for its
@@ -578,18 +581,43 @@ func topicOf(status int16) string {
 func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
 	event := eventOf(e)
 	if r.routing == nil || !e.Source().IsForwarded() {
-		return publishResult(publishOnce(ctx, r.cfg.Publisher, event))
+		return publishResult(r.attempt(ctx, event))
 	}
 
 	request := r.routing.Begin(event.ID, event.AttemptedAt, event.Topic)
 	defer request.End()
 
-	if err := publishOnce(ctx, r.cfg.Publisher, event); err != nil {
+	if err := r.attempt(ctx, event); err != nil {
 		return publishResult(err)
 	}
 
 	request.Acknowledged()
 	return publishResult(nil)
+}
+
+func (r *Relay) attempt(ctx context.Context, e Event) error {
+	err := publishOnce(ctx, r.cfg.Publisher, e)
+
+	// A tenant's URL is no reason to open a private network. The tenant sees the error in its delivery log.
+	if errors.Is(err, httpclient.ErrAddress) && !r.forTenants {
+		r.warnOfBlockedAddress()
+	}
+	return err
+}
+
+// warnOfBlockedAddress logs at most once a minute. The text is fixed, because a publisher's error may quote a secret URL.
+func (r *Relay) warnOfBlockedAddress() {
+	now := time.Now()
+	last := r.blockedLoggedAt.Load()
+	if last != nil && now.Sub(*last) < time.Minute {
+		return
+	}
+	if !r.blockedLoggedAt.CompareAndSwap(last, &now) {
+		return
+	}
+
+	r.log.Warn("webhook.address_blocked",
+		"remedy", "The webhook's host has a private address. Add its range to WEBHOOK_ALLOW_CIDRS (AllowCIDRs in Go).")
 }
 
 func publishOnce(ctx context.Context, p Publisher, e Event) error {
@@ -782,6 +810,7 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	}
 
 	t.embedded = true
+	t.forTenants = true
 	t.peer = listen.NewPeer(store.KindEvents, "tenants", relayLoop{t.Relay})
 	t.store.UseDeliveries()
 	return t, nil

@@ -772,7 +772,8 @@ func (s *snapshot) endpointProblems() []Problem {
 				Endpoint: endpoint.Name,
 				Since:    endpoint.FailingSince,
 				Text:     endpointFailingText(endpoint.Name, endpoint.Failures),
-				Advice:   Advice{Do: "Check its logs and the webhook.failed log events."},
+				Advice: Advice{Do: "Check its logs and the webhook.failed log events. " +
+					"If it has a private address, add its range to WEBHOOK_ALLOW_CIDRS (AllowCIDRs in Go)."},
 			})
 		}
 	}

@@ -317,3 +317,12 @@ func TestWaitingNoticesNameTheirCause(t *testing.T) {
 		require.Regexp(t, "^"+want+"$", got)
 	}
 }
+
+func TestFailingEndpointNamesTheSettingForPrivateAddresses(t *testing.T) {
+	t.Parallel()
+	s := snapshot{endpoints: []store.Endpoint{{Failures: repeatedFailures}}}
+
+	problems := s.endpointProblems()
+	require.Len(t, problems, 1)
+	require.Contains(t, problems[0].Do, "WEBHOOK_ALLOW_CIDRS")
+}

@@ -134,6 +134,7 @@ func TestNoConnectionToRefusedAddresses(t *testing.T) {
 		requireNotSent(t, err)
 		if !strings.Contains(err.Error(), "no such host") { // a resolver's error for some numeric forms
 			require.EqualError(t, err, "webhook: no connection: the address is not allowed", host)
+			require.ErrorIs(t, err, httpclient.ErrAddress, "the relay recognizes it, and logs the remedy")
 			refused++
 		}
 	}
