@@ -57,6 +57,10 @@ type fanOut struct {
 
 	expireAfter time.Duration // the policy's expiry, if an inbox item or a chosen digest needs it
 
+	// A request with Replace spares these; see findLaterJobs.
+	laterJobs      []uuid.UUID
+	laterItemsFrom time.Time
+
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
 	fallbackSets    []*fallbackSet

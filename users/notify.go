@@ -179,6 +179,7 @@ func (c *Client) resultOf(ctx context.Context, f *fanOut) Result {
 
 // origin describes the request from which a notice comes. It is zero for a call of Notify.
 type origin struct {
+	requestID   uuid.UUID
 	writtenAt   time.Time
 	expireAfter time.Duration // of the category's policy
 	outdated    skipReason    // its group has been replaced or cancelled since

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
 
 // A notice with Replace is a version of its group. Its first call cancels the group's other jobs. Further pages and repeats
@@ -40,6 +41,9 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return nil
 	}
 
+	if err := f.findLaterJobs(ctx); err != nil {
+		return err
+	}
 	if err := c.store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
 		return err
 	}
@@ -69,6 +73,47 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 
 	if f.replaces {
 		f.outdated = notSkipped
+	}
+	return nil
+}
+
+// A replacement from SQL must spare what the application has added to the group since. An earlier request may have been applied
+// in that time too, and its jobs look like those of a later call. It has then changed the group's row, and no notice is spared.
+//
+// $3 is the first ID of the request's statement, and $5 is wire.NoticeInfix. A fallback follows its primary. A new digest
+// is not spared, because its items can be older.
+const laterJobsSQL = `
+select g.unchanged, array(
+           select j.id::text
+             from (select j.id, j.created_at, j.idempotency_key, j.fallback_for from @notifications j
+                    where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $3::uuid and j.digest_size is null
+                    order by j.group_name, j.id offset 0) j,
+                  coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key) k (key)
+            where strpos(k.key, $5::text) = 0 or g.unchanged and j.created_at > $4::timestamptz)
+  from (select not exists (select from @groups g where g.tenant = $1 and g.name = $2 and g.changed_at + interval '0' >= $4) as unchanged offset 0) g`
+
+// findLaterJobs must precede the lock of the group, which changes its row.
+func (f *fanOut) findLaterJobs(ctx context.Context) error {
+	if f.origin.writtenAt.IsZero() {
+		return nil
+	}
+
+	var first uuid.UUID
+	copy(first[:8], f.origin.requestID[:])
+
+	var unchanged bool
+	var ids []string
+	c := f.client
+	err := c.queryRow(ctx, f.unit, laterJobsSQL, c.tenant, f.notice.Group, first.String(), f.origin.writtenAt, wire.NoticeInfix).Scan(&unchanged, &ids)
+	if err != nil {
+		return err
+	}
+
+	for _, id := range ids {
+		f.laterJobs = append(f.laterJobs, uuid.MustParse(id))
+	}
+	if unchanged {
+		f.laterItemsFrom = f.origin.writtenAt
 	}
 	return nil
 }
@@ -104,12 +149,12 @@ func (f *fanOut) groupKey() store.GroupKey {
 
 // replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
-	if _, err := f.client.store.DropScheduledItems(ctx, f.unit, f.groupKey(), f.notice.Key); err != nil {
+	items := store.ItemFilter{GroupKey: f.groupKey(), StoredBefore: f.laterItemsFrom}
+	if _, err := f.client.store.DropScheduledItems(ctx, f.unit, items, f.notice.Key); err != nil {
 		return err
 	}
 
-	keep := append([]uuid.UUID{}, f.jobIDs...)
-	keep = append(keep, f.fallbackIDs...)
+	keep := slices.Concat(f.jobIDs, f.fallbackIDs, f.laterJobs, []uuid.UUID{uuid.Max}) // see replace_group for the last ID
 	_, _, err := f.client.store.ReplaceGroup(ctx, f.unit, f.groupKey(), keep)
 	return err
 }

@@ -66,7 +66,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 
-	from := origin{writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
+	from := origin{requestID: a.request.ID, writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
 	var f *fanOut
 	if notice.Group == "" {
 		f, err = a.notify(ctx, notice, from)

@@ -1,6 +1,7 @@
 package users_test
 
 import (
+	"fmt"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -164,4 +165,38 @@ func TestWorkerWithSomeOfTheTemplatesLeavesTheRequest(t *testing.T) {
 			require.Equal(t, []string{"ann@example.com [welcome]"}, a.run(time.Minute), a.requests())
 		})
 	}
+}
+
+func TestRequestWithReplaceSparesLaterJobs(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+
+	notifyLater := func(key string) {
+		n := news(key, "ann")
+		n.Group = "g"
+		n.SendAt = time.Now().Add(time.Hour)
+		a.notify(n)
+	}
+	job := func(key string) string {
+		return `@@schedule_json('{"idempotencyKey": "` + key + `", "channel": "EMAIL", "recipient": "ann@example.com",
+			"payload": {"text": "` + key + `"}, "group": "g", "delaySeconds": 3600}')`
+	}
+
+	notifyLater("old-notice")
+	a.sql("select " + job("old-job"))
+	a.sql("select @@notify_json('" + newsRequest("new", "ann", `"group": "g", "replace": true, "channels": ["INBOX"]`) + "'), " + job("same-statement"))
+	notifyLater("later-notice")
+	a.request("later-request", "ann", `"group": "g"`)
+
+	require.Equal(t, []string{"ann@example.com [later-request]"}, a.run(0))
+	require.Equal(t, []string{"ann@example.com [later-notice]", "ann@example.com same-statement"}, a.run(2*time.Hour))
+	require.Equal(t, 1, a.count("user_notices where scheduled_content is not null and key = 'later-notice'"))
+	require.Zero(t, a.count("user_notices where scheduled_content is not null and key = 'old-notice'"))
+
+	a.request("earlier", "ann", `"group": "g"`, fmt.Sprintf(`"sendAt": %q`, time.Now().Add(time.Hour).Format(time.RFC3339)))
+	a.request("newest", "ann", `"group": "g", "replace": true`)
+	require.Equal(t, []string{"ann@example.com [newest]"}, a.run(0))
+	require.Empty(t, a.run(2*time.Hour), "an earlier request's jobs are replaced, although they are newer than the request")
 }

@@ -236,8 +236,8 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 				described, err := conn.PgConn().Prepare(ctx, "", text, nil)
 				require.NoError(t, err, name)
 
-				// Its caller allows bitmap scans, for a GIN index.
-				usesGIN := name == "users.requestedUsersSQL"
+				// Their callers allow bitmap scans, for a GIN index.
+				usesGIN := name == "users.requestedUsersSQL" || name == "users.requestedAddressesSQL"
 				_, err = q.Exec(ctx, "select set_config('enable_bitmapscan', $1::boolean::text, true)", usesGIN)
 				require.NoError(t, err)
 

@@ -251,7 +251,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 
 	var items int
 	if action == CancelGroup {
-		items, err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
+		items, err = s.DropScheduledItems(ctx, tx, ItemFilter{GroupKey: GroupKey{Tenant: AllTenants, Name: name}}, "")
 		if err != nil {
 			return Swept{}, err
 		}

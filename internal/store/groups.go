@@ -149,7 +149,7 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 
 	var done Swept
 	if action == CancelGroup {
-		done.Items, err = s.DropScheduledItems(ctx, q, group, "")
+		done.Items, err = s.DropScheduledItems(ctx, q, ItemFilter{GroupKey: group}, "")
 		if err != nil {
 			return done, err
 		}

@@ -110,12 +110,12 @@ var (
 )
 
 // DropScheduledItems removes and counts a group's waiting inbox items, except those of the notice with the key keep.
-func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, group GroupKey, keep string) (int, error) {
+func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, filter ItemFilter, keep string) (int, error) {
 	st := dropScheduledSQL
-	if group.Tenant == AllTenants {
+	if filter.Tenant == AllTenants {
 		st = dropScheduledInAllTenantsSQL
 	}
-	return s.dropItems(ctx, tx, st, ItemFilter{GroupKey: group}, keep, math.MaxInt32)
+	return s.dropItems(ctx, tx, st, filter, keep, math.MaxInt32)
 }
 
 // dropItems runs a form of dropScheduledTemplate, and writes the restore events.

@@ -11596,6 +11596,16 @@ select u.id, c.address
    and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1) order by c.registered_at desc limit 1) c
  cross join lateral (select u.id from "notifyq".users u where u.ref = c.ref offset 0) u;
 
+-- name: users.laterJobsSQL
+select g.unchanged, array(
+           select j.id::text
+             from (select j.id, j.created_at, j.idempotency_key, j.fallback_for from "notifyq".notifications j
+                    where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $3::uuid and j.digest_size is null
+                    order by j.group_name, j.id offset 0) j,
+                  coalesce((select p.idempotency_key from "notifyq".notifications p where p.id = j.fallback_for), j.idempotency_key) k (key)
+            where strpos(k.key, $5::text) = 0 or g.unchanged and j.created_at > $4::timestamptz)
+  from (select not exists (select from "notifyq".groups g where g.tenant = $1 and g.name = $2 and g.changed_at + interval '0' >= $4) as unchanged offset 0) g;
+
 -- name: users.linkSetsSQL
 with sets as materialized (
     select x.primaries::uuid[], x.fallbacks::uuid[], f.fallback_after_us, q.deadline_at

@@ -71,16 +71,14 @@ begin
     insert into {{.Schema}}.groups (tenant, name) values (of_tenant, of_group)
     on conflict (tenant, name) do update set changed_at = excluded.changed_at;
 
-    -- A job's replacement also covers the earlier requests of notify_json(). A notice's does that through its version.
+    -- A job's replacement also covers the earlier requests of notify_json(). A notice's does that through its version, and
+    -- says so with the highest ID in keep.
     -- The conditions are separate, because a statement needs its privileges even for a branch that it skips.
-    if keep <> '{}' and has_table_privilege('{{.Schema}}.notice_requests', 'select') then
+    if keep <> '{}' and 'ffffffff-ffff-ffff-ffff-ffffffffffff' <> all(keep) and has_table_privilege('{{.Schema}}.notice_requests', 'select') then
         perform 1 from {{.Schema}}.notice_requests r where r.group_name = of_group and r.tenant = of_tenant
           order by r.group_name, r.tenant, r.replaces, r.created_at limit 1;
         if found then
-            perform 1 from {{.Schema}}.notifications n where n.id = any(keep) and strpos(n.idempotency_key, '/notice:') > 0 limit 1;
-            if not found then
-                update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
-            end if;
+            update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
         end if;
     end if;
 

@@ -63,7 +63,7 @@ declare
     }';
     max_bytes constant integer := 8 << 20;
     moment constant timestamptz := clock_timestamp(); -- orders the requests of one statement too
-    now_us constant bigint := extract(epoch from moment) * 1000000;
+    now_us constant bigint := extract(epoch from statement_timestamp()) * 1000000; -- as in the IDs of the statement's jobs
     decoded record := {{.Schema}}.decode_request('request', request, members, '{idempotencyKey,category,to}'::text[]);
     notice constant jsonb := decoded.job;
     request_tenant constant text collate "C" := coalesce(notice ->> 'tenant', '');
