@@ -1,6 +1,6 @@
-# Example deployment: kubectl apply -n notifyq -f deploy/kubernetes.yaml
+# The API, the workers and the migration of one release. Change them with an overlay, as README.md describes.
 #
-# It requires PostgreSQL, the image in your registry, and these objects (see README.md for the commands):
+# They require PostgreSQL, the image in your registry, and these objects:
 #
 #   secret notifyq-database    url: postgres://…?sslmode=verify-full&sslrootcert=/etc/notifyq/ca.crt
 #   secret notifyq-migration   url: the schema owner's connection string, bypassing any transaction pooler
@@ -8,13 +8,12 @@
 #   secret notifyq-worker      provider-url, webhook-url, webhook-secret
 #   config map notifyq-ca      ca.crt: the CA certificate for the database
 #
-# Jobs are immutable, so the migration Job's name includes the version. Startup order does not matter: the Job waits for
-# the database, and the other pods become ready once the schema is current. To upgrade, apply this file with the new
-# version (see docs/guides/upgrade.md).
+# Startup order does not matter. The Job waits for the database, and the other pods become ready once the schema is current.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: notifyq-migrate-0.8.0
+  # A Job is immutable, so each image tag needs its own name. Kubernetes warns about dots in a name.
+  name: notifyq-migrate-0-8-0
   labels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: migrate}
 spec:
   backoffLimit: 6
@@ -180,12 +179,13 @@ spec:
             - {name: PROVIDER_TIMEOUT_MS, value: "10000"}
             - name: PROVIDER_URL
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: provider-url}}
+            # If this URL has a private address, as a Service does, also list its range in WEBHOOK_ALLOW_CIDRS.
             - name: WEBHOOK_URL
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: webhook-url}}
             - name: WEBHOOK_SECRET
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: webhook-secret}}
             - {name: REQUEST_EVENTS, value: "true"} # for restores
-            # Only these recipients get messages. Put your own domain here, and remove this line only in production.
+            # Only these recipients get messages. Set your own domain, and remove this setting only in production.
             - {name: ALLOWED_RECIPIENTS, value: "@shop.example"}
             - {name: PROVIDER_SMS_ALLOWED_RECIPIENTS, value: "+44,+49"} # the countries that you serve
             - {name: AUTO_SUPPRESS, value: "true"}

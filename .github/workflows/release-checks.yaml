@@ -7,7 +7,7 @@ on:
         description: The step of .ci/release to run, or .ci/vulnerabilities
         type: choice
         default: all
-        options: [all, seeds, faults, postgres, race, upgrade, restore, bench, platforms, snapshot, go, mail, brokers, clients, vulnerabilities]
+        options: [all, seeds, faults, postgres, race, paused, upgrade, restore, bench, platforms, snapshot, go, mail, brokers, clients, vulnerabilities]
       postgres-majors:
         description: PostgreSQL versions for the postgres step, such as "14 18". Empty means all.
         type: string
@@ -23,7 +23,7 @@ jobs:
       matrix:
         step: >-
           ${{ fromJSON((inputs.step || 'all') == 'all'
-          && '["seeds", "faults", "postgres", "race", "upgrade", "restore", "bench", "platforms", "snapshot", "go", "mail", "brokers", "clients", "vulnerabilities"]'
+          && '["seeds", "faults", "postgres", "race", "paused", "upgrade", "restore", "bench", "platforms", "snapshot", "go", "mail", "brokers", "clients", "vulnerabilities"]'
           || format('["{0}"]', inputs.step)) }}
     runs-on: ubuntu-24.04
     # The snapshot runs outside a container, because it builds the image with the runner's Docker engine.

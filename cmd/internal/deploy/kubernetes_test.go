@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -121,15 +122,29 @@ func TestKubernetesManifestsAreComplete(t *testing.T) {
 	} {
 		require.Contains(t, found, name)
 	}
-	for _, m := range found {
+	require.Greater(t, found["Deployment/notifyq-api"].Spec.Replicas, 1)
+	require.Greater(t, found["Deployment/notifyq-worker"].Spec.Replicas, 1)
+}
+
+// The changelog gets its heading before the tag, so the manifest must change in the same commit.
+func TestKubernetesInstallsTheNewestRelease(t *testing.T) {
+	t.Parallel()
+	newest := regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+)$`).FindStringSubmatch(read(t, "CHANGELOG.md"))
+	require.NotNil(t, newest)
+
+	found := manifests(t)
+	for name, m := range found {
 		if m.Spec.Template == nil {
 			continue
 		}
-		image := m.Spec.Template.Spec.Containers[0].Image
-		require.Contains(t, found, "Job/notifyq-migrate-"+image[strings.LastIndex(image, ":")+1:], "all are of one version")
+
+		_, tag, _ := strings.Cut(m.Spec.Template.Spec.Containers[0].Image, ":")
+		version, _, _ := strings.Cut(tag, "-") // without the suffix of a prerelease
+		require.Equal(t, newest[1], version, "the image of %s", name)
+
+		job := "Job/notifyq-migrate-" + strings.ToLower(strings.ReplaceAll(tag, ".", "-"))
+		require.Contains(t, slices.Collect(maps.Keys(found)), job)
 	}
-	require.Greater(t, found["Deployment/notifyq-api"].Spec.Replicas, 1)
-	require.Greater(t, found["Deployment/notifyq-worker"].Spec.Replicas, 1)
 }
 
 func TestKubernetesPodsHaveLeastPrivilege(t *testing.T) {
