@@ -7,7 +7,7 @@ on:
         description: The step of .ci/release to run, or .ci/vulnerabilities
         type: choice
         default: all
-        options: [all, seeds, faults, postgres, race, paused, upgrade, restore, bench, platforms, snapshot, go, mail, brokers, clients, vulnerabilities]
+        options: [all, seeds, faults, postgres, race, paused, upgrade, restore, bench, platforms, snapshot, image, kubernetes, go, mail, brokers, clients, vulnerabilities]
       postgres-majors:
         description: PostgreSQL versions for the postgres step, such as "14 18". Empty means all.
         type: string
@@ -23,14 +23,17 @@ jobs:
       matrix:
         step: >-
           ${{ fromJSON((inputs.step || 'all') == 'all'
-          && '["seeds", "faults", "postgres", "race", "paused", "upgrade", "restore", "bench", "platforms", "snapshot", "go", "mail", "brokers", "clients", "vulnerabilities"]'
+          && '["seeds", "faults", "postgres", "race", "paused", "upgrade", "restore", "bench", "platforms", "snapshot", "image", "kubernetes", "go", "mail", "brokers", "clients", "vulnerabilities"]'
           || format('["{0}"]', inputs.step)) }}
     runs-on: ubuntu-24.04
     # The snapshot runs outside a container, because it builds the image with the runner's Docker engine.
     container:
       image: ${{ matrix.step != 'snapshot' && 'buildpack-deps:bookworm-scm' || '' }}
-      # The step mail runs OpenSMTPD in a mount namespace.
-      options: --init --shm-size=2g ${{ matrix.step == 'mail' && '--cap-add SYS_ADMIN --security-opt apparmor=unconfined' || '' }}
+      # The step mail runs OpenSMTPD in a mount namespace. The steps image and kubernetes also set up a network namespace.
+      options: >-
+        --init --shm-size=2g
+        ${{ matrix.step == 'mail' && '--cap-add SYS_ADMIN --security-opt apparmor=unconfined' || '' }}
+        ${{ (matrix.step == 'image' || matrix.step == 'kubernetes') && '--privileged' || '' }}
     services:
       kafka:
         image: ${{ matrix.step == 'brokers' && 'apache/kafka:4.1.1' || '' }} # an empty name starts nothing
