@@ -73,8 +73,9 @@ select coalesce(g.outcome, ''), g.tenant, g.category, g.error, g.requests, g.fai
   from (select groups.*, row_number() over (partition by outcome order by since) as n from groups) g
  where g.n <= $4 order by g.since`,
 	"{columns}", `r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
-                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
-                r.ended_at`,
+                least(greatest(r.created_at, '2000-01-01'), statement_timestamp()) as created_at,
+                least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                case when r.ended_at > statement_timestamp() then statement_timestamp() else r.ended_at end as ended_at`,
 )
 
 func (s *Store) queueNoticeGroups(b *pgx.Batch, tenant *string, into *[]NoticeGroup) {

@@ -6452,22 +6452,26 @@ with recursive walk as (
 ), sample as (
     select r.* from queues q cross join lateral (
         select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
-                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
-                r.ended_at from "notifyq".notice_requests r
+                least(greatest(r.created_at, '2000-01-01'), statement_timestamp()) as created_at,
+                least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                case when r.ended_at > statement_timestamp() then statement_timestamp() else r.ended_at end as ended_at from "notifyq".notice_requests r
          where r.ended_at is null and not r.postponed and r.priority = q.priority and r.tenant = q.tenant
          order by r.priority, r.tenant, r.next_attempt_at limit (select rows from share)) r
     union
     (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
-                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
-                r.ended_at from "notifyq".notice_requests r where r.ended_at is null and r.last_error is not null order by r.created_at limit $3)
+                least(greatest(r.created_at, '2000-01-01'), statement_timestamp()) as created_at,
+                least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                case when r.ended_at > statement_timestamp() then statement_timestamp() else r.ended_at end as ended_at from "notifyq".notice_requests r where r.ended_at is null and r.last_error is not null order by r.created_at limit $3)
     union
     (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
-                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
-                r.ended_at from "notifyq".notice_requests r where r.ended_at > statement_timestamp() - interval '1 day' order by r.ended_at desc limit $3)
+                least(greatest(r.created_at, '2000-01-01'), statement_timestamp()) as created_at,
+                least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                case when r.ended_at > statement_timestamp() then statement_timestamp() else r.ended_at end as ended_at from "notifyq".notice_requests r where r.ended_at > statement_timestamp() - interval '1 day' order by r.ended_at desc limit $3)
     union
     (select r.id, r.outcome, r.tenant, r.category, coalesce(left(r.last_error, 400), '') as error, r.failures,
-                greatest(r.created_at, '2000-01-01') as created_at, least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
-                r.ended_at from "notifyq".notice_requests r where r.tenant = $1::text order by r.tenant, r.idempotency_key limit $3)
+                least(greatest(r.created_at, '2000-01-01'), statement_timestamp()) as created_at,
+                least(greatest(r.next_attempt_at, '2000-01-01'), statement_timestamp()) as next_attempt_at,
+                case when r.ended_at > statement_timestamp() then statement_timestamp() else r.ended_at end as ended_at from "notifyq".notice_requests r where r.tenant = $1::text order by r.tenant, r.idempotency_key limit $3)
 ), groups as (
     select s.outcome, s.tenant, s.category, s.error, count(*) as requests, max(s.failures) as failures,
            min(coalesce(s.ended_at, s.created_at)) as since, min(s.next_attempt_at) as due_at

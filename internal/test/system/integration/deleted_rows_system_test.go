@@ -59,7 +59,7 @@ func TestSystemServiceContinuesAfterEachTableIsEmptied(t *testing.T) {
 
 // usuallyEmpty lists the tables whose rows are short-lived, or need an incident or the console.
 var usuallyEmpty = []string{
-	"claim_marks", "console_seals", "console_signouts", "finished_jobs", "holds", "job_owners", "moved_users", "notice_locks",
+	"claim_marks", "console_seals", "console_signouts", "finished_jobs", "holds", "job_owners", "moved_users", "notice_locks", "notice_requests",
 	"outbox_signals", "outbox_discards", "outcome_minutes", "quota_reservations",
 	"tenant_backlogs", "tenant_purges", "tenant_usage", "tenant_usage_log",
 }

@@ -107,6 +107,10 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @user_timings values ($1, now(), null, null, '', 'news', 'EMAIL', 'daily')`, ids[0])
 	b.exec(`insert into @user_notices values ($1, $1, now(), now(), now(), 2, '', 'k', 'news', '')`, ids[0])
 	b.exec(`update @user_notices set retracted_at = now(), stored_at = now(), expires_at = now()`)
+	b.exec(`insert into @notice_requests (id, created_at, next_attempt_at, priority, replaces, tenant, idempotency_key, category, template,
+			user_ids, options, ended_at, outcome, last_error)
+		select gen_random_uuid(), now(), now(), 2, false, '', 'k', 'news', 'news', '{ann}', '{}', s.*
+		  from (values (now(), 'refused', 'to: x'), (now(), 'unreached', 'to: x'), (null, null, null)) s`)
 	b.exec(`select @store_content('shared')`)
 	b.recordReports(reportOf(ids[1], notifyq.ReportDelivered))
 	b.endpoint("a", "2 hours", "1 hour")
