@@ -34,8 +34,8 @@ func (a *app) awaitProblems(client *notifyq.Client, pattern string) {
 }
 
 func TestHealthReportsRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 
 	a.request("unknown", "nobody", `"tenant": "acme"`)
@@ -69,8 +69,8 @@ func TestHealthReportsRequests(t *testing.T) {
 }
 
 func TestHealthNeedsNoPrivilegeOnRequests(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 	a.request("old", "ann")
 	a.sql(`update @@notice_requests set created_at = created_at - interval '1 hour'`)
@@ -100,8 +100,8 @@ func TestHealthNeedsNoPrivilegeOnRequests(t *testing.T) {
 }
 
 func TestHealthComparesAWorkerAfterItsFirstRequest(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t, byMail...)
 
 	api, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, OnAmbiguous: notifyq.AmbiguousPark})

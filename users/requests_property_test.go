@@ -93,8 +93,8 @@ func (a *app) storedNotice(tenant, key string) []string {
 }
 
 func TestSQLGivesTheSameNoticesAsHTTP(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	a := newApp(t,
 		users.Via{Channel: users.Inbox},
 		users.Via{Channel: email, Delay: time.Hour},

@@ -13,8 +13,8 @@ import (
 
 // A backlog and many refusals must hide neither another tenant's requests nor a postponed one.
 func TestNoticeGroupsReadOnlyASample(t *testing.T) {
-	t.Parallel()
 	level.Slow(t)
+	t.Parallel()
 	b := newTestStore(t)
 
 	add := func(count int, tenant string, age, dueIn time.Duration, outcome, lastError string) {
