@@ -71,8 +71,8 @@ func TestOnlyNotifyqIsCompared(t *testing.T) {
 		}
 	}
 	all, err = options{only: "drain,tenants,realistic,bulk,newsletter,idle,schedule16,latency"}.comparisons()
-	if err != nil || len(all) != 8 {
-		t.Errorf("%d of 8 measurements, %v", len(all), err)
+	if err != nil || len(all) != 9 { // idle has a worker with users too
+		t.Errorf("%d of 9 comparisons, %v", len(all), err)
 	}
 	if _, err := (options{only: "drain,http"}).comparisons(); err == nil {
 		t.Error("http can't be compared, and nobody says so")
