@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"reflect"
 	"strings"
@@ -26,8 +27,10 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
+	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 // FuzzNotification checks that accepted input is within the documented bounds and has a stable fingerprint, and that a
@@ -609,4 +612,32 @@ func TestWorkersAndRelaysInheritTheMarginsOfTheirClient(t *testing.T) {
 	require.Equal(t, time.Minute, worker.store.Margin)
 	require.Equal(t, time.Minute, worker.engineConfig(pool, nil).Margin)
 	require.Equal(t, time.Minute, worker.relay.engineConfig(pool).Margin)
+}
+
+func TestBlockedAddressIsLoggedOnceWithItsSetting(t *testing.T) {
+	t.Parallel()
+	blocked := NotSent(fmt.Errorf("http://canary.example: %w", httpclient.ErrAddress))
+	for name, c := range map[string]struct {
+		err        error
+		forTenants bool
+		warnings   int
+	}{
+		"the operator's webhook": {err: blocked, warnings: 1},
+		"a tenant's endpoint":    {err: blocked, forTenants: true},
+		"another failure":        {err: NotSent(context.DeadlineExceeded)},
+	} {
+		var logged strings.Builder
+		r := &Relay{
+			cfg:        RelayConfig{Publisher: PublisherFunc(func(context.Context, Event) error { return c.err })},
+			log:        slog.New(slog.NewTextHandler(&logged, nil)),
+			forTenants: c.forTenants,
+		}
+
+		for range 3 {
+			require.Equal(t, relay.NotSent, r.publish(t.Context(), &relay.Event{}).Class, name)
+		}
+
+		require.Equal(t, c.warnings, strings.Count(logged.String(), "WEBHOOK_ALLOW_CIDRS"), name)
+		require.NotContains(t, logged.String(), "canary", name)
+	}
 }

@@ -37,7 +37,7 @@ func (c *checker) readOtherChannels() []setting {
 
 		var own Own
 		for _, row := range overrideRows(name, &own) {
-			if row.name != name && row.name != name+payloadLimitSuffix || c.given[row.name] == "" {
+			if (row.name != name && row.name != name+payloadLimitSuffix) || c.given[row.name] == "" {
 				continue
 			}
 
