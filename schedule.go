@@ -291,14 +291,18 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	batch := c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
 		job, err := c.newJob(ns[i])
 		job.TraceContext = trace
-		if notice := c.options.Notice; notice != nil && job.DigestWindow == 0 { // a digest that a user has chosen keeps its hour
-			job.Transit = notice.Transit
+		if notice := c.options.Notice; notice != nil {
+			job.WrittenAt = notice.WrittenAt
+			if job.DigestWindow == 0 { // a digest that a user has chosen keeps its hour
+				job.Transit = notice.Transit
+			}
 		}
 		if forwarded == nil {
 			return job, err
 		}
 
 		job.TraceContext = cmp.Or(forwarded[i].Trace, trace)
+		job.Forwarded = true
 		job.WrittenAt = forwarded[i].WrittenAt
 		job.GroupCancelled = forwarded[i].GroupCancelled
 		if job.Category != "" || job.DigestWindow > 0 { // a fallback's deadline starts again, as after a worker's outage

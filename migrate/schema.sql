@@ -263,7 +263,7 @@ CREATE TABLE notice_requests (
 ) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000);
 CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL AND NOT postponed;
 CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
-CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, replaces, created_at) WHERE group_name IS NOT NULL;
+CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, created_at) WHERE group_name IS NOT NULL;
 CREATE INDEX notice_requests_key ON notice_requests (tenant, idempotency_key);
 CREATE INDEX notice_requests_new_ids ON notice_requests USING gin ((ARRAY[tenant]), jsonb_path_query_array(new_users, '$[*]."id"'::jsonpath)) WITH (fastupdate=off) WHERE new_users IS NOT NULL;
 CREATE INDEX notice_requests_new_users ON notice_requests (tenant, id) WHERE num_nulls(new_users) = 0;

@@ -19,6 +19,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
@@ -56,10 +57,6 @@ type fanOut struct {
 	digests    chosenDigests
 
 	expireAfter time.Duration // the policy's expiry, if an inbox item or a chosen digest needs it
-
-	// A request with Replace spares these; see findLaterJobs.
-	laterJobs      []uuid.UUID
-	laterItemsFrom time.Time
 
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
@@ -581,7 +578,7 @@ insert into @user_notices (tenant, category, fingerprint, key, group_name, ref, 
                            stored_at, expires_at)
 select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
        nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb,
-       case when x.scheduled <> '' then statement_timestamp() end, nullif(x.expires_at, '')::timestamptz
+       case when x.scheduled <> '' then coalesce($15::timestamptz, statement_timestamp()) end, nullif(x.expires_at, '')::timestamptz
   from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[],
               $14::text[])
        x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
@@ -606,7 +603,8 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	}
 	f.toNotify = slices.DeleteFunc(f.toNotify, (*addressee).getsNothing)
 
-	args := rows.args(f.client.tenant, f.notice.Category, f.fingerprint)
+	writtenAt := pgtype.Timestamptz{Time: f.origin.writtenAt, Valid: !f.origin.writtenAt.IsZero()}
+	args := append(rows.args(f.client.tenant, f.notice.Category, f.fingerprint), writtenAt)
 	f.unit.Defer(f.client.qualify(recordNoticesSQL), args, func(stored pgx.Rows) error {
 		refs, err := pgx.CollectRows(stored, pgx.RowTo[string])
 		if err != nil {

@@ -109,7 +109,12 @@ const expiryMargin = 10 * time.Second
 const maxBatchBytes = 16 << 20
 
 func (f *fanOut) scheduleJobs(ctx context.Context) error {
-	notice := &core.Notice{Renders: f.payloads.canRender, Warn: f.payloads.noteMistake, Transit: f.transit()}
+	notice := &core.Notice{
+		Renders:   f.payloads.canRender,
+		Warn:      f.payloads.noteMistake,
+		WrittenAt: f.origin.writtenAt,
+		Transit:   f.transit(),
+	}
 	queue := f.client.queueWith(core.Options{Notice: notice})
 
 	var waiting []plannedJob

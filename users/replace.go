@@ -41,9 +41,6 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return nil
 	}
 
-	if err := f.findLaterJobs(ctx); err != nil {
-		return err
-	}
 	if err := c.store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
 		return err
 	}
@@ -77,47 +74,6 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	return nil
 }
 
-// A replacement from SQL must spare what the application has added to the group since. An earlier request may have been applied
-// in that time too, and its jobs look like those of a later call. It has then changed the group's row, and no notice is spared.
-//
-// $3 is the first ID of the request's statement, and $5 is wire.NoticeInfix. A fallback follows its primary. A new digest
-// is not spared, because its items can be older.
-const laterJobsSQL = `
-select g.unchanged, array(
-           select j.id::text
-             from (select j.id, j.created_at, j.idempotency_key, j.fallback_for from @notifications j
-                    where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $3::uuid and j.digest_size is null
-                    order by j.group_name, j.id offset 0) j,
-                  coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key) k (key)
-            where strpos(k.key, $5::text) = 0 or g.unchanged and j.created_at > $4::timestamptz)
-  from (select not exists (select from @groups g where g.tenant = $1 and g.name = $2 and g.changed_at + interval '0' >= $4) as unchanged offset 0) g`
-
-// findLaterJobs must precede the lock of the group, which changes its row.
-func (f *fanOut) findLaterJobs(ctx context.Context) error {
-	if f.origin.writtenAt.IsZero() {
-		return nil
-	}
-
-	var first uuid.UUID
-	copy(first[:8], f.origin.requestID[:])
-
-	var unchanged bool
-	var ids []string
-	c := f.client
-	err := c.queryRow(ctx, f.unit, laterJobsSQL, c.tenant, f.notice.Group, first.String(), f.origin.writtenAt, wire.NoticeInfix).Scan(&unchanged, &ids)
-	if err != nil {
-		return err
-	}
-
-	for _, id := range ids {
-		f.laterJobs = append(f.laterJobs, uuid.MustParse(id))
-	}
-	if unchanged {
-		f.laterItemsFrom = f.origin.writtenAt
-	}
-	return nil
-}
-
 // version returns the ref and the key of the notice's version.
 func (n *Notice) version() (ref, key string) {
 	groupHash := sha256.Sum256([]byte(n.Group))
@@ -147,14 +103,73 @@ func (f *fanOut) groupKey() store.GroupKey {
 	return store.GroupKey{Tenant: f.client.tenant, Name: f.notice.Group}
 }
 
-// replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
+// replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored. A request also spares what the
+// application has written after it.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
-	items := store.ItemFilter{GroupKey: f.groupKey(), StoredBefore: f.laterItemsFrom}
+	items := store.ItemFilter{GroupKey: f.groupKey(), StoredBefore: f.origin.writtenAt}
 	if _, err := f.client.store.DropScheduledItems(ctx, f.unit, items, f.notice.Key); err != nil {
 		return err
 	}
+	if !f.origin.writtenAt.IsZero() {
+		return f.replaceEarlierJobs(ctx)
+	}
 
-	keep := slices.Concat(f.jobIDs, f.fallbackIDs, f.laterJobs, []uuid.UUID{uuid.Max}) // see replace_group for the last ID
+	keep := slices.Concat(f.jobIDs, f.fallbackIDs, []uuid.UUID{uuid.Max}) // see replace_group for the last ID
 	_, _, err := f.client.store.ReplaceGroup(ctx, f.unit, f.groupKey(), keep)
+	return err
+}
+
+// laterJobsSQL lists the group's unfinished jobs, and the jobs that the application wrote with a request or after it. It reads
+// both in one snapshot, because callers add jobs without the group's lock.
+//
+// $3 is the first ID of the request's statement, $4 is its time, and $5 is wire.NoticeInfix. A job with a higher ID is earlier
+// only if it comes from an earlier request. A forwarded job counts from its arrival, because its source has another clock. A fallback
+// follows its primary, and a digest follows its latest item.
+const laterJobsSQL = `
+with later as materialized (
+    select j.id, j.digest_id
+      from (select j.id, j.digest_id, j.fallback_for from @notifications j
+             where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $3::uuid and j.digest_size is null
+             order by j.group_name, j.id offset 0) j
+     where not exists (select from @notifications p
+                        where p.id = coalesce(j.fallback_for, j.id)
+                          and p.written_at < $4::timestamptz and strpos(p.idempotency_key, $5::text) > 0 offset 0)
+)
+select array(select j.id::text from @notifications j
+              where j.group_name = any(array[$2::text]) and j.tenant = $1
+                and not exists (select from @notification_outcomes o where o.id = j.id and o.status + 0 in (2, 5) offset 0)
+              order by j.group_name),
+       array(select id::text from later union all select digest_id::text from later where digest_id is not null)`
+
+func (f *fanOut) replaceEarlierJobs(ctx context.Context) error {
+	var first uuid.UUID
+	copy(first[:8], f.origin.requestID[:])
+
+	var unfinished, later []string
+	c := f.client
+	row := c.queryRow(ctx, f.unit, laterJobsSQL, c.tenant, f.notice.Group, first.String(), f.origin.writtenAt, wire.NoticeInfix)
+	if err := row.Scan(&unfinished, &later); err != nil {
+		return err
+	}
+
+	spared := make(map[string]bool, len(later))
+	for _, id := range later {
+		spared[id] = true
+	}
+	for _, id := range slices.Concat(f.jobIDs, f.fallbackIDs) { // their IDs are lower if the clock was set back
+		spared[id.String()] = true
+	}
+
+	var earlier []uuid.UUID
+	for _, id := range unfinished {
+		if !spared[id] {
+			earlier = append(earlier, uuid.MustParse(id))
+		}
+	}
+	if len(earlier) == 0 {
+		return nil
+	}
+
+	_, err := c.store.Withdraw(ctx, f.unit, earlier, "replaced")
 	return err
 }

@@ -22,9 +22,8 @@ import (
 
 // These texts are stored with a request, so they name its members.
 var (
-	errNoTemplate    = errors.New("template: is missing from the last worker that tried the request")
-	errBehindReplace = errors.New("group: has an earlier request with replace, which must be applied first")
-	errUnreached     = errors.New("to: has only users who are unknown in this tenant, or have no contact on the category's channels")
+	errNoTemplate = errors.New("template: is missing from the last worker that tried the request")
+	errUnreached  = errors.New("to: has only users who are unknown in this tenant, or have no contact on the category's channels")
 )
 
 // An application is one attempt to apply a request.
@@ -102,7 +101,7 @@ func (f *fanOut) lacksFile(err error) bool {
 	}
 
 	missing := f.payloads.missingChannels
-	return slices.Contains(missing, Inbox) || len(missing) > 0 && !f.payloads.lenient
+	return slices.Contains(missing, Inbox) || (len(missing) > 0 && !f.payloads.lenient)
 }
 
 // notify stores the notice. A sign-up and the user's next notice can be applied in either order, so an unknown user is looked up
@@ -214,10 +213,7 @@ func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.U
 const groupSinceSQL = `
 select exists (select from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
        exists (select from (select n.key, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
-                where n.key <> $5::text and n.created_at > $3),
-       (select true from @notice_requests r
-         where r.group_name = $2 and r.tenant = $1 and r.replaces and r.created_at < $3 and r.outcome is null
-         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null`
+                where n.key <> $5::text and n.created_at > $3)`
 
 // outdated returns what has ended the notice's group since the request was written, if anything has. The statements of
 // b run first, in the same round trip. tx must have forced plans.
@@ -225,9 +221,9 @@ func (a *application) outdated(ctx context.Context, tx pgx.Tx, b *pgx.Batch, not
 	c := a.client
 	ref, key := notice.version()
 
-	var cancelled, replaced, behindReplace bool
+	var cancelled, replaced bool
 	b.Queue(c.qualify(groupSinceSQL), c.tenant, notice.Group, a.request.CreatedAt, ref, key).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&cancelled, &replaced, &behindReplace)
+		return row.Scan(&cancelled, &replaced)
 	})
 
 	err := tx.SendBatch(ctx, b).Close()
@@ -238,8 +234,6 @@ func (a *application) outdated(ctx context.Context, tx pgx.Tx, b *pgx.Batch, not
 		return skipCancelled, nil
 	case replaced:
 		return skipReplaced, nil
-	case behindReplace && !notice.Replace: // the earlier request would cancel this one's jobs
-		return notSkipped, errBehindReplace
 	}
 	return notSkipped, nil
 }

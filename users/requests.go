@@ -286,7 +286,7 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 		return refuse("tenant: is being purged")
 	case leftToOthers && r.Now.Sub(r.DueAt) <= othersFirstFor:
 		return store.NoticeResult{Error: err.Error()}
-	case errors.Is(err, errNoTemplate), errors.Is(err, errBehindReplace):
+	case errors.Is(err, errNoTemplate):
 		return wait(err.Error())
 	case errors.Is(err, notifyq.ErrBacklogFull):
 		return wait("tenant: has reached its backlog limit")

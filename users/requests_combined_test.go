@@ -1,6 +1,8 @@
 package users_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/fstest"
@@ -199,4 +201,74 @@ func TestRequestWithReplaceSparesLaterJobs(t *testing.T) {
 	a.request("newest", "ann", `"group": "g", "replace": true`)
 	require.Equal(t, []string{"ann@example.com [newest]"}, a.run(0))
 	require.Empty(t, a.run(2*time.Hour), "an earlier request's jobs are replaced, although they are newer than the request")
+}
+
+func TestRequestWithReplaceFollowsTheOrderOfWriting(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+
+	for name, via := range map[string]users.Via{
+		"alone":         {Channel: email},
+		"with fallback": {Channel: email, Fallback: sms, FallbackAfter: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, users.Via{Channel: users.Inbox}, via)
+			a.put(person("ann", "ann@example.com", "+4915112345678"))
+
+			direct := news("direct", "ann")
+			direct.Group = "g"
+			direct.SendAt = time.Now().Add(time.Hour)
+			inGroup := fmt.Sprintf(`"group": "g", "sendAt": %q`, direct.SendAt.Format(time.RFC3339))
+
+			// The priorities make a worker apply the replacement last.
+			a.request("earlier", "ann", inGroup, `"priority": "HIGH"`)
+			a.request("replacing", "ann", inGroup, `"replace": true`, `"priority": "LOW"`)
+			a.notify(direct)
+			a.request("later", "ann", inGroup, `"priority": "HIGH"`)
+			require.Empty(t, a.run(0))
+			require.Empty(t, a.requests())
+
+			jobsOfANotice := a.count("notifications") / 4
+			require.Equal(t, 3*jobsOfANotice, a.count("notification_queue"))
+			require.Equal(t, 3, a.count("user_notices where scheduled_content is not null"))
+			require.Zero(t, a.count("user_notices where scheduled_content is not null and key = 'earlier'"))
+
+			want := []string{"ann@example.com [direct]", "ann@example.com [later]", "ann@example.com [replacing]"}
+			require.Equal(t, want, a.run(90*time.Minute))
+		})
+	}
+}
+
+func TestRequestWithReplaceSparesADigestOnlyForALaterItem(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", "ann@example.com"), person("bob", "bob@example.com"))
+
+	notify := func(key, to string) {
+		n := news(key, to)
+		n.Group = "g"
+		a.notify(n)
+	}
+	notify("earlier", "bob")
+	a.request("replacing", "bob", `"group": "g"`, `"replace": true`)
+	notify("later", "ann")
+
+	// The request waits while the digests are built, and their first attempts fail.
+	a.sql("update @@notice_requests set next_attempt_at = now() + interval '1 day', postponed = true")
+	working := a.worker.Providers[email]
+	a.worker.Providers[email] = notifyq.ProviderConfig{
+		Provider: notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+			return notifyq.Receipt{}, notifyq.RetryAfter(errors.New("busy"), time.Hour)
+		}),
+	}
+	a.run(time.Minute)
+	require.Equal(t, 2, a.count("notifications where digest_size = 1"))
+
+	a.sql("update @@notice_requests set next_attempt_at = now(), postponed = false")
+	a.run(0)
+
+	a.worker.Providers[email] = working
+	require.Equal(t, []string{"ann@example.com [later]", "bob@example.com [replacing]"}, a.run(2*time.Hour))
 }

@@ -2,7 +2,6 @@ package users
 
 import (
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -59,12 +58,6 @@ func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 			lists, err := c.requestedUsers(s.ctx, []string{"ann", "nobody"}, uuid.Nil)
 			require.NoError(t, err)
 			require.Len(t, lists, 1)
-		},
-		"group check": func(c *Client) {
-			var cancelled, replaced, behindReplace bool
-			row := c.queryRow(s.ctx, c.tx, groupSinceSQL, "acme", "ann", time.Now().Add(time.Hour), uuid.Nil.String(), "")
-			require.NoError(t, row.Scan(&cancelled, &replaced, &behindReplace))
-			require.True(t, behindReplace)
 		},
 		"retention": func(c *Client) {
 			deleted, err := c.pruneNotices(s.ctx)

@@ -263,7 +263,7 @@ const (
 	keyRequestsSQL   = ` from @notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text`
 	groupRequestsSQL = ` from @notice_requests r where r.group_name = $2::text and r.tenant = $1`
 	byKeySQL         = ` order by r.tenant, r.idempotency_key`
-	byGroupSQL       = ` order by r.group_name, r.tenant, r.replaces, r.created_at`
+	byGroupSQL       = ` order by r.group_name, r.tenant, r.created_at`
 
 	deleteRequestsSQL = `, free as materialized (
     select r.id from found f

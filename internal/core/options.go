@@ -47,6 +47,9 @@ type Notice struct {
 	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
 	Warn    func(text string)                         // gets a likely mistake in a template
 
+	// WrittenAt is when the application wrote the notice's request. It is zero for a call of Notify.
+	WrittenAt time.Time
+
 	// Transit is how long the notice was due before it was applied. It counts towards the expiry of its category's policy.
 	Transit time.Duration
 }

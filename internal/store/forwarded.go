@@ -141,7 +141,7 @@ func AnyArrivesInGroup(jobs []NewJob) bool {
 	return false
 }
 
-func (j *NewJob) arrivesInGroup() bool { return j.Group != "" && !j.WrittenAt.IsZero() }
+func (j *NewJob) arrivesInGroup() bool { return j.Forwarded && j.Group != "" }
 
 // A cancellation lists the group's jobs under this lock, so either it sees the new jobs, or this statement sees its time. The write
 // also fails a cancellation whose snapshot is older. See noteCancellationSQL.

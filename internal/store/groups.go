@@ -230,7 +230,7 @@ var pruneGroupsSQL = register(`
 with idle as materialized (
     select g.tenant, g.name, (g.cancelled_at > ` + oldestCancellationSQL + ` or g.cancelled_at is not null and (
                select true from @notice_requests r where r.group_name = g.name and g.tenant in (chr(10), r.tenant)
-                order by r.group_name, r.tenant, r.replaces, r.created_at limit 1)) is true as needed from @groups g
+                order by r.group_name, r.tenant, r.created_at limit 1)) is true as needed from @groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
        and (g.held_until is null or (
                select true from @user_notices n

@@ -346,7 +346,7 @@ func (s *Store) EraseRequestedAddresses(
 
 var groupHasRequestsSQL = register(`
 select (select true from @notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
-         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null`)
+         order by r.group_name, r.tenant, r.created_at limit 1) is not null`)
 
 // GroupHasRequests reports whether a request is in the group. It returns false for a role that cannot read the requests.
 func (s *Store) GroupHasRequests(ctx context.Context, q Querier, group GroupKey) (bool, error) {

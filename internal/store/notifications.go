@@ -67,8 +67,10 @@ type NewJob struct {
 	// OverCap means that the job must not be inserted; see MarkOverCap.
 	OverCap bool
 
-	// WrittenAt is when the source wrote a forwarded request. It is stored only for an item, and is not fingerprinted.
+	// WrittenAt is when the application wrote the request from which the job comes: a forwarded one, or a notice from SQL. It is
+	// not fingerprinted; see storedWrittenAt.
 	WrittenAt time.Time
+	Forwarded bool
 
 	// GroupCancelled means that a cancellation is known to cover the forwarded request. The job will end in the transaction that
 	// stores it, so it needs no room; see CancelArrivals.
@@ -314,11 +316,12 @@ var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 
 // jobWithOptionsColumns is for batches in which a job has options.
 var jobWithOptionsColumns = slices.Concat(newJobColumns, optionColumns(), columns[NewJob]{
-	{"written_at", "timestamptz", sparse(itemWrittenAt)},
+	{"written_at", "timestamptz", sparse(storedWrittenAt)},
 })
 
-func itemWrittenAt(j *NewJob) pgtype.Timestamptz {
-	if j.DigestWindow == 0 {
+// storedWrittenAt returns the time only where it is read. It orders a digest's items, and the notices of a group.
+func storedWrittenAt(j *NewJob) pgtype.Timestamptz {
+	if j.DigestWindow == 0 && (j.Forwarded || j.Group == "") {
 		return pgtype.Timestamptz{}
 	}
 	return optionalTime(j.WrittenAt)
@@ -458,7 +461,7 @@ func (j *NewJob) dueAt(created time.Time) time.Time {
 // storedSendAt schedules a forwarded item without SendAt for the time when it was written, because digests take their items in
 // the order of scheduled_at. That time must precede the expiry, even if the source's clock is ahead.
 func (j *NewJob) storedSendAt() time.Time {
-	if j.DigestWindow == 0 || !j.SendAt.IsZero() {
+	if !j.Forwarded || j.DigestWindow == 0 || !j.SendAt.IsZero() {
 		return j.SendAt
 	}
 	if !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(j.WrittenAt) {

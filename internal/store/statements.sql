@@ -4724,7 +4724,7 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
 
 -- name: store.groupHasRequestsSQL
 select (select true from "notifyq".notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
-         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null;
+         order by r.group_name, r.tenant, r.created_at limit 1) is not null;
 
 -- name: store.groupOperationSQL
 insert into "notifyq".operations (id, what, tenant, group_name, actor, reason) overriding system value
@@ -7157,7 +7157,7 @@ with idle as materialized (
                       max(substring(w.name from '^forward_max_age_days ([0-9]{1,6})$')::integer))
                  from "notifyq".worker_options w where starts_with(w.name, 'forward_max_age_days ')) or g.cancelled_at is not null and (
                select true from "notifyq".notice_requests r where r.group_name = g.name and g.tenant in (chr(10), r.tenant)
-                order by r.group_name, r.tenant, r.replaces, r.created_at limit 1)) is true as needed from "notifyq".groups g
+                order by r.group_name, r.tenant, r.created_at limit 1)) is true as needed from "notifyq".groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
        and (g.held_until is null or (
                select true from "notifyq".user_notices n
@@ -11469,10 +11469,7 @@ savepoint notifyq_group;
 -- name: users.groupSinceSQL
 select exists (select from "notifyq".groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
        exists (select from (select n.key, n.created_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
-                where n.key <> $5::text and n.created_at > $3),
-       (select true from "notifyq".notice_requests r
-         where r.group_name = $2 and r.tenant = $1 and r.replaces and r.created_at < $3 and r.outcome is null
-         order by r.group_name, r.tenant, r.replaces, r.created_at limit 1) is not null;
+                where n.key <> $5::text and n.created_at > $3);
 
 -- name: users.hasManyNoticesSQL
 select true from "notifyq".user_notices n where n.tenant = $1 order by n.ref, n.key offset 200 limit 1;
@@ -11601,14 +11598,20 @@ select u.id, c.address
  cross join lateral (select u.id from "notifyq".users u where u.ref = c.ref offset 0) u;
 
 -- name: users.laterJobsSQL
-select g.unchanged, array(
-           select j.id::text
-             from (select j.id, j.created_at, j.idempotency_key, j.fallback_for from "notifyq".notifications j
-                    where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $3::uuid and j.digest_size is null
-                    order by j.group_name, j.id offset 0) j,
-                  coalesce((select p.idempotency_key from "notifyq".notifications p where p.id = j.fallback_for), j.idempotency_key) k (key)
-            where strpos(k.key, $5::text) = 0 or g.unchanged and j.created_at > $4::timestamptz)
-  from (select not exists (select from "notifyq".groups g where g.tenant = $1 and g.name = $2 and g.changed_at + interval '0' >= $4) as unchanged offset 0) g;
+with later as materialized (
+    select j.id, j.digest_id
+      from (select j.id, j.digest_id, j.fallback_for from "notifyq".notifications j
+             where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $3::uuid and j.digest_size is null
+             order by j.group_name, j.id offset 0) j
+     where not exists (select from "notifyq".notifications p
+                        where p.id = coalesce(j.fallback_for, j.id)
+                          and p.written_at < $4::timestamptz and strpos(p.idempotency_key, $5::text) > 0 offset 0)
+)
+select array(select j.id::text from "notifyq".notifications j
+              where j.group_name = any(array[$2::text]) and j.tenant = $1
+                and not exists (select from "notifyq".notification_outcomes o where o.id = j.id and o.status + 0 in (2, 5) offset 0)
+              order by j.group_name),
+       array(select id::text from later union all select digest_id::text from later where digest_id is not null);
 
 -- name: users.linkSetsSQL
 with sets as materialized (
@@ -11840,7 +11843,7 @@ insert into "notifyq".user_notices (tenant, category, fingerprint, key, group_na
                            stored_at, expires_at)
 select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
        nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb,
-       case when x.scheduled <> '' then statement_timestamp() end, nullif(x.expires_at, '')::timestamptz
+       case when x.scheduled <> '' then coalesce($15::timestamptz, statement_timestamp()) end, nullif(x.expires_at, '')::timestamptz
   from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[],
               $14::text[])
        x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
@@ -12032,7 +12035,7 @@ update "notifyq".user_notices n set group_name = $2::text from found f
  where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null;
 
 -- name: users.retractGroupRequestsSQL
-with found as materialized (select r.id, r.idempotency_key, r.user_ids from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 order by r.group_name, r.tenant, r.replaces, r.created_at), free as materialized (
+with found as materialized (select r.id, r.idempotency_key, r.user_ids from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 order by r.group_name, r.tenant, r.created_at), free as materialized (
     select r.id from found f
      cross join lateral (select r.id from "notifyq".notice_requests r where r.id = f.id and num_nulls(r.new_users) = 1 for update skip locked) r
 ), gone as (
@@ -12272,7 +12275,7 @@ select x.n, c.channel, c.address, c.device, c.dead, c.registered_at, c.removed_a
  where c.removed_at is null or $3::boolean order by c.device, c.channel, c.registered_at desc;
 
 -- name: users.userGroupRequestsSQL
-select r.idempotency_key, 1 from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 and $3::text = any(r.user_ids) order by r.group_name, r.tenant, r.replaces, r.created_at;
+select r.idempotency_key, 1 from "notifyq".notice_requests r where r.group_name = $2::text and r.tenant = $1 and $3::text = any(r.user_ids) order by r.group_name, r.tenant, r.created_at;
 
 -- name: users.userKeyRequestsSQL
 select r.idempotency_key, 1 from "notifyq".notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text and $3::text = any(r.user_ids) order by r.tenant, r.idempotency_key;

@@ -76,7 +76,7 @@ begin
     -- The conditions are separate, because a statement needs its privileges even for a branch that it skips.
     if keep <> '{}' and 'ffffffff-ffff-ffff-ffff-ffffffffffff' <> all(keep) and has_table_privilege('{{.Schema}}.notice_requests', 'select') then
         perform 1 from {{.Schema}}.notice_requests r where r.group_name = of_group and r.tenant = of_tenant
-          order by r.group_name, r.tenant, r.replaces, r.created_at limit 1;
+          order by r.group_name, r.tenant, r.created_at limit 1;
         if found then
             update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
         end if;

@@ -5,7 +5,7 @@
 alter table {{.Schema}}.groups add column if not exists cancelled_at timestamptz;
 
 ---- step: add written_at to notifications ----
--- When the source wrote a forwarded digest item. It orders the items that have the same scheduled_at.
+-- When the application wrote the request from which a job comes. It orders a digest's items, and the notices of a group.
 alter table {{.Schema}}.notifications add column if not exists written_at timestamptz;
 
 ---- create above / drop below ----

@@ -30,7 +30,7 @@ create index if not exists notice_requests_due on {{.Schema}}.notice_requests (p
 create index if not exists notice_requests_postponed on {{.Schema}}.notice_requests (next_attempt_at) where ended_at is null and postponed;
 create index if not exists notice_requests_tried on {{.Schema}}.notice_requests (created_at) where ended_at is null and last_error is not null;
 create index if not exists notice_requests_key on {{.Schema}}.notice_requests (tenant, idempotency_key);
-create index if not exists notice_requests_group on {{.Schema}}.notice_requests (group_name, tenant, replaces, created_at) where group_name is not null;
+create index if not exists notice_requests_group on {{.Schema}}.notice_requests (group_name, tenant, created_at) where group_name is not null;
 create index if not exists notice_requests_new_users on {{.Schema}}.notice_requests (tenant, id) where num_nulls(new_users) = 0;
 create index if not exists notice_requests_new_ids on {{.Schema}}.notice_requests
     using gin ((array[tenant]), jsonb_path_query_array(new_users, '$[*].id')) with (fastupdate = off) where new_users is not null;
@@ -268,7 +268,7 @@ begin
     -- The conditions are separate, because a statement needs its privileges even for a branch that it skips.
     if keep <> '{}' and 'ffffffff-ffff-ffff-ffff-ffffffffffff' <> all(keep) and has_table_privilege('{{.Schema}}.notice_requests', 'select') then
         perform 1 from {{.Schema}}.notice_requests r where r.group_name = of_group and r.tenant = of_tenant
-          order by r.group_name, r.tenant, r.replaces, r.created_at limit 1;
+          order by r.group_name, r.tenant, r.created_at limit 1;
         if found then
             update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
         end if;
