@@ -147,6 +147,22 @@ func TestSystemOldDatabaseRefusesAMovedTenant(t *testing.T) {
 	require.NoError(t, errOf(m.from.queue.ForTenant("bolt").Schedule(ctx, offer())), "the tenant has returned")
 }
 
+func TestSystemWaitingRequestsMoveWithTheirTenant(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	from := newApp(t, users.Via{Channel: email})
+	from.request("stays", "ann", newAnn, `"tenant": "acme"`)
+	from.request("moves", "bob", newBob, `"tenant": "bolt"`)
+
+	to := moveOut(from, "'{bolt}'")
+
+	require.Equal(t, []string{"ann@example.com [stays]"}, from.run(0))
+	require.Equal(t, []string{"bob@example.com [moves]"}, to.run(0))
+	require.Empty(t, from.requests())
+	require.Empty(t, to.requests())
+	require.Contains(t, from.tryRequest(from.pool, newsRequest("late", "bob", `"tenant": "bolt"`)), "tenant_moved")
+}
+
 func TestSystemLateComplaintOfAMovedTenantStopsNoOther(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
