@@ -44,7 +44,8 @@ func newRestorableTenants(t *testing.T, via ...users.Via) (shop, rival *app, roo
 func (a *app) backUp() (restore func()) {
 	saved := map[string]string{}
 	for _, table := range strings.Fields(`notifications notification_queue notification_outcomes notification_attempts outbox_events finished_jobs
-		suppressions users user_contacts user_preferences user_timings user_notices tenant_usage tenant_usage_log tenant_purges tenant_limits`) {
+		suppressions users user_contacts user_preferences user_timings user_notices notice_requests
+		tenant_usage tenant_usage_log tenant_purges tenant_limits`) {
 		var rows string
 		table = a.db.Schema + "." + table
 		require.NoError(a.t, a.pool.QueryRow(a.t.Context(), "select array(select x from "+table+" x)::text").Scan(&rows))

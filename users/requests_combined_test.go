@@ -272,3 +272,36 @@ func TestRequestWithReplaceSparesADigestOnlyForALaterItem(t *testing.T) {
 	a.worker.Providers[email] = working
 	require.Equal(t, []string{"ann@example.com [later]", "bob@example.com [replacing]"}, a.run(2*time.Hour))
 }
+
+func TestReplayedErasuresCoverOnlyTheirOwnRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	signUp := func(id, address string) {
+		a.request("welcome-"+id, id, `"tenant": "shop"`, fmt.Sprintf(`"newUsers": [{"id": %q, "addresses": {"EMAIL": %q}}]`, id, address))
+	}
+
+	a.put(person("former", "ann@example.com"))
+	signUp("ann", "ann@example.com")
+	signUp("gone-1", "gone-1@example.com")
+	signUp("bob", "gone-2@example.com")
+	restore := a.backUp()
+
+	_, err := a.Erase(t.Context(), "former", op)
+	require.NoError(t, err)
+	require.Len(t, a.run(0), 3)
+	_, err = a.Erase(t.Context(), "gone-1", op)
+	require.NoError(t, err)
+	_, err = root.EraseRecipient(t.Context(), "gone-2@example.com")
+	require.NoError(t, err)
+	events := a.received()
+
+	restore()
+	require.Empty(t, replayTwice(t, root, events).Failed)
+
+	tables, err := a.db.TablesWith(t.Context(), "gone-2@")
+	require.NoError(t, err)
+	require.Empty(t, tables)
+	require.Zero(t, a.count("notice_requests where concat(user_ids, new_users) like '%gone-1%'"))
+	require.Equal(t, []string{"ann@example.com [welcome-ann]"}, a.run(0))
+}

@@ -6401,15 +6401,17 @@ with pairs as (
     union all select e.recipient_key, e.user_id, e.tenant, e.created_at from "notifyq".outbox_events e
     union all select e.recipient_key, e.user_id, (select w.tenant from "notifyq".tenant_endpoints w where w.id = e.endpoint_id), e.created_at
                 from "notifyq".webhook_deliveries e
-    union all select null, u.id, r.tenant, r.created_at from "notifyq".notice_requests r, unnest(r.user_ids) u (id)
+), requested as (
+    select null, u.id, r.tenant, r.created_at from "notifyq".notice_requests r, unnest(r.user_ids) u (id)
     union all select a.address #>> '{}', u.value ->> 'id', r.tenant, r.created_at
                 from "notifyq".notice_requests r cross join jsonb_array_elements(r.new_users) u left join jsonb_path_query(u.value, '$.addresses.*') a (address) on true
 )
-select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since)
-  from pairs p, lateral (values ('address', p.address), ('user', p.user_id)) x (kind, name)
- where $1::boolean and x.name <> '' group by 1, 2, 3
+select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since), p.in_request
+  from (select *, false as in_request from pairs union all select *, true from requested) p,
+       lateral (values ('address', p.address), ('user', p.user_id)) x (kind, name)
+ where $1::boolean and x.name <> '' group by 1, 2, 3, 6
 union all
-select x.kind, x.name, u.tenant, u.id, null
+select x.kind, x.name, u.tenant, u.id, null, false
   from "notifyq".users u, lateral (values ('profile', u.ref::text), ('user', u.id)) x (kind, name);
 
 -- name: store.narrowHoldsSQL
