@@ -1,4 +1,5 @@
 # The API, the workers and the migration of one release. Change them with an overlay, as README.md describes.
+# With USERS=true, also set the variables in examples/kubernetes/users.yaml.
 #
 # They require PostgreSQL, the image in your registry, and these objects:
 #
@@ -96,7 +97,7 @@ spec:
             - {name: METRICS_PORT, value: "9090"} # /metrics needs no key, so the Service does not expose it
             - {name: DOCS, value: "false"}
             - {name: PROVIDER, value: http} # as on the workers, so that the API can validate jobs; it needs no credentials
-            # A restore replays these events. With USERS=true, also set USERS_TOKEN_KEYS from a secret.
+            # A restore replays these events.
             - {name: REPORT_EVENTS, value: "true"}
             - {name: RESTORE_EVENTS, value: "true"}
             - {name: GOMEMLIMIT, value: 450MiB} # slightly below the container's memory limit
@@ -169,14 +170,12 @@ spec:
           env:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: notifyq-database, key: url}}
-            # With USERS=true, use 10, because the worker then reads users through this pool.
             - {name: DATABASE_POOL_MAX, value: "3"} # plus 1 for health checks, 3 for delivery, 1 for the rate limit and 2 for webhooks
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
             - {name: WORKER_CONCURRENCY, value: "20"}
             - {name: WORKER_SHUTDOWN_TIMEOUT_MS, value: "15000"}
             - {name: PROVIDER, value: http}
-            - {name: PROVIDER_TIMEOUT_MS, value: "10000"}
             - name: PROVIDER_URL
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: provider-url}}
             # If this URL has a private address, as a Service does, also list its range in WEBHOOK_ALLOW_CIDRS.

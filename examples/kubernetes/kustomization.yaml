@@ -1,9 +1,12 @@
 # An overlay to copy into your own repository. See deploy/README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
+
+# Give each installation its own namespace. A name prefix is not enough, because the Service would select the pods of both.
 namespace: notifyq
 
 resources:
+  # Remove this entry if other applications share the namespace. It restricts their pods, and "kubectl delete -k" deletes them.
   - namespace.yaml
   # Replace RELEASE with a release's tag or commit. Change it again to upgrade.
   - https://github.com/notifyq/notifyq//deploy?ref=RELEASE
@@ -15,6 +18,10 @@ images:
 
 patches:
   - path: settings.yaml
+  # The Job's name changes with each release, so select it by its label.
+  - path: migration.yaml
+    target: {kind: Job, labelSelector: app.kubernetes.io/component=migrate}
+  # - path: users.yaml
 
 # If another tool creates these objects, remove their entries.
 secretGenerator:

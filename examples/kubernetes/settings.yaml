@@ -1,4 +1,8 @@
-# Each variable replaces the base's variable of that name, or is added. See docs/reference/settings.md.
+# Each variable is added, or merged with the base's variable of that name. See docs/reference/settings.md.
+#
+# A variable cannot have both a value and a secret. To switch between them, set the other field to null:
+#
+#   - {name: WEBHOOK_URL, value: "https://shop.example.com/hooks", valueFrom: null}
 apiVersion: apps/v1
 kind: Deployment
 metadata:

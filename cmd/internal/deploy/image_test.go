@@ -88,7 +88,7 @@ func TestImageUsesTheModulesGoVersion(t *testing.T) {
 func TestImageIsBuiltWithoutSecretsAndHistory(t *testing.T) {
 	t.Parallel()
 	ignored := strings.Split(read(t, ".dockerignore"), "\n")
-	for _, name := range []string{".git", ".env*", "**/.env*"} {
+	for _, name := range []string{".git", ".env*", "**/.env*", "**/secrets"} {
 		require.Contains(t, ignored, name)
 	}
 }

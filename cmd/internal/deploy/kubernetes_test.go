@@ -73,8 +73,13 @@ type variable struct {
 
 func manifests(t *testing.T) map[string]manifest {
 	t.Helper()
+	return manifestsIn(t, "deploy/kubernetes.yaml")
+}
+
+func manifestsIn(t *testing.T, file string) map[string]manifest {
+	t.Helper()
 	found := make(map[string]manifest)
-	documents := yaml.NewDecoder(strings.NewReader(read(t, "deploy/kubernetes.yaml")))
+	documents := yaml.NewDecoder(strings.NewReader(read(t, file)))
 	for {
 		var m manifest
 		err := documents.Decode(&m)
@@ -93,6 +98,7 @@ var secrets = map[string]string{
 	"notifyq-database/url":          "postgres://u:p@db/notifyq?sslmode=verify-full",
 	"notifyq-migration/url":         "postgres://u:p@db/notifyq?sslmode=verify-full",
 	"notifyq-api/keys":              "0123456789abcdef:shop:schedule+read",
+	"notifyq-api/users-token-keys":  "ZGVtby1vbmx5LXJlcGxhY2UtaXQtMTIzNDU2Nzg5MCE=",
 	"notifyq-worker/provider-url":   "https://gateway.example.com/deliver",
 	"notifyq-worker/webhook-url":    "https://shop.example.com/hooks",
 	"notifyq-worker/webhook-secret": "whsec_ZGVtby1vbmx5LXJlcGxhY2UtaXQtMTIzNDU2Nzg5MCE=",
