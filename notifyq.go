@@ -189,7 +189,7 @@ type Job struct {
 	Provider       string // name of the provider last called, if the channel has several
 
 	// Warning describes a probable mistake, or a part of the request that was not followed. A result of Schedule can
-	// have one too. https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md lists the cases.
+	// have one too. https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md gives examples.
 	Warning string
 
 	LockedBy       string // ID of the worker that holds the lease; informational only
