@@ -58,6 +58,10 @@ type fanOut struct {
 
 	expireAfter time.Duration // the policy's expiry, if an inbox item or a chosen digest needs it
 
+	// A request with Replace cancels what was written before this one; see findFirstRequest.
+	firstRequestID uuid.UUID
+	firstWrittenAt time.Time
+
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
 	fallbackSets    []*fallbackSet

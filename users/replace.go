@@ -22,7 +22,8 @@ import (
 // created_at is when the application wrote the notice, which for a request is before a worker applies it.
 const (
 	newestVersionSQL = `
-select n.key <> $3, n.due_at from (select n.key, n.due_at from @user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
+select n.key <> $3, n.due_at, max(n.created_at) over ()
+  from (select n.key, n.due_at, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
  order by n.due_at desc limit 1`
 
 	addVersionSQL = `
@@ -30,14 +31,24 @@ insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_
 values ($1, $2::uuid, $3, $2::uuid, '', '', $5::timestamptz, $4::timestamptz)
 on conflict (tenant, ref, key) do nothing
 returning true`
+
+	// $4 and $5 are the ref and the key of the notice's version. Once that exists, further pages do not read each other.
+	firstRequestSQL = `
+select r.id, r.created_at
+  from (select r.id, r.created_at, r.group_name, r.replaces, r.outcome` + keyRequestsSQL + byKeySQL + ` offset 0) r
+ where r.group_name = $3::text and r.replaces and r.outcome is null
+   and not exists (select from @user_notices n where n.tenant = $1 and n.ref = $4::uuid and n.key = $5::text)
+ order by r.created_at limit 1`
 )
 
 // addVersion sets f.replaces and f.outdated. The group stays locked until the transaction ends.
+//
+// An outdated request adds its version too, or else the notice's next page would count as its first call.
 func (f *fanOut) addVersion(ctx context.Context) error {
 	c := f.client
 	n := f.notice
 	isRepeat := len(f.toNotify) == 0 && len(f.knownUsers) > 0
-	if !n.Replace || isRepeat || f.outdated != notSkipped {
+	if !n.Replace || isRepeat {
 		return nil
 	}
 
@@ -47,13 +58,13 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 
 	ref, key := n.version()
 	var hasOther bool
-	var newest time.Time
-	err := c.queryRow(ctx, f.unit, newestVersionSQL, c.tenant, ref, key).Scan(&hasOther, &newest)
+	var newest, lastWritten time.Time
+	err := c.queryRow(ctx, f.unit, newestVersionSQL, c.tenant, ref, key).Scan(&hasOther, &newest, &lastWritten)
 	if err != nil {
 		return err
 	}
 	if hasOther {
-		f.outdated = skipReplaced
+		f.outdated = cmp.Or(f.origin.outdated, skipReplaced)
 	}
 
 	// Some users already have the notice, so this is not its first call, even if retention has deleted its version.
@@ -61,17 +72,41 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return nil
 	}
 
-	// Versions are ordered by due_at, so this one must be due after the newest.
+	if err := f.findFirstRequest(ctx); err != nil {
+		return err
+	}
+
+	// Versions are ordered by due_at, so this one is due after the newest, unless it was written before that.
 	due := latestTime(f.lastDue(), newest.Add(time.Microsecond))
-	err = c.queryRow(ctx, f.unit, addVersionSQL, c.tenant, ref, key, due, cmp.Or(f.origin.writtenAt, f.now)).Scan(&f.replaces)
+	superseded := !f.firstWrittenAt.IsZero() && lastWritten.After(f.firstWrittenAt)
+	if superseded {
+		due = newest.Add(-time.Microsecond)
+	}
+
+	err = c.queryRow(ctx, f.unit, addVersionSQL, c.tenant, ref, key, due, cmp.Or(f.firstWrittenAt, f.now)).Scan(&f.replaces)
 	if err != nil {
 		return err
 	}
 
-	if f.replaces {
-		f.outdated = notSkipped
+	if f.replaces && !superseded {
+		f.outdated = f.origin.outdated
 	}
 	return nil
+}
+
+// findFirstRequest finds the request from whose time a notice replaces. Workers apply a notice's pages in any order.
+func (f *fanOut) findFirstRequest(ctx context.Context) error {
+	if f.origin.writtenAt.IsZero() {
+		return nil
+	}
+
+	f.firstRequestID = f.origin.requestID
+	f.firstWrittenAt = f.origin.writtenAt
+
+	c := f.client
+	ref, key := f.notice.version()
+	row := c.queryRow(ctx, f.unit, firstRequestSQL, c.tenant, f.notice.Key, f.notice.Group, ref, key)
+	return row.Scan(&f.firstRequestID, &f.firstWrittenAt)
 }
 
 // version returns the ref and the key of the notice's version.
@@ -106,7 +141,7 @@ func (f *fanOut) groupKey() store.GroupKey {
 // replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored. A request also spares what the
 // application has written after it.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
-	items := store.ItemFilter{GroupKey: f.groupKey(), StoredBefore: f.origin.writtenAt}
+	items := store.ItemFilter{GroupKey: f.groupKey(), StoredBefore: f.firstWrittenAt}
 	if _, err := f.client.store.DropScheduledItems(ctx, f.unit, items, f.notice.Key); err != nil {
 		return err
 	}
@@ -143,11 +178,11 @@ select array(select j.id::text from @notifications j
 
 func (f *fanOut) replaceEarlierJobs(ctx context.Context) error {
 	var first uuid.UUID
-	copy(first[:8], f.origin.requestID[:])
+	copy(first[:8], f.firstRequestID[:])
 
 	var unfinished, later []string
 	c := f.client
-	row := c.queryRow(ctx, f.unit, laterJobsSQL, c.tenant, f.notice.Group, first.String(), f.origin.writtenAt, wire.NoticeInfix)
+	row := c.queryRow(ctx, f.unit, laterJobsSQL, c.tenant, f.notice.Group, first.String(), f.firstWrittenAt, wire.NoticeInfix)
 	if err := row.Scan(&unfinished, &later); err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		}
 		a.usersStored = true
 	}
-	if len(a.request.To) == 0 {
+	if len(a.request.To) == 0 && !a.request.Replaces {
 		return nil
 	}
 

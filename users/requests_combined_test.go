@@ -305,3 +305,63 @@ func TestReplayedErasuresCoverOnlyTheirOwnRequests(t *testing.T) {
 	require.Zero(t, a.count("notice_requests where concat(user_ids, new_users) like '%gone-1%'"))
 	require.Equal(t, []string{"ann@example.com [welcome-ann]"}, a.run(0))
 }
+
+func TestPagedRequestReplacesFromItsFirstPage(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
+	a.put(person("ann", "ann@example.com"), person("bob", "bob@example.com"))
+
+	direct := news("direct", "ann")
+	direct.Group = "g"
+
+	// The priorities make a worker apply the second page first.
+	a.request("paged", "ann", `"group": "g"`, `"replace": true`, `"priority": "LOW"`)
+	a.notify(direct)
+	a.request("between", "ann", `"group": "g"`)
+	a.request("paged", "bob", `"group": "g"`, `"replace": true`, `"priority": "HIGH"`)
+	require.Empty(t, a.run(0))
+
+	want := []string{"ann@example.com [between]", "ann@example.com [direct]", "ann@example.com [paged]", "bob@example.com [paged]"}
+	require.Equal(t, want, a.run(2*time.Hour))
+}
+
+func TestLatePageOfAReplacedRequestCancelsNothing(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+
+	for name, latePriority := range map[string]string{"in order": "LOW", "late page first": "HIGH"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
+			a.put(person("ann", "ann@example.com"), person("bob", "bob@example.com"))
+
+			newer := news("newer", "ann")
+			newer.Group = "g"
+			newer.Replace = true
+
+			a.request("older", "ann", `"group": "g"`, `"replace": true`)
+			a.notify(newer)
+			a.request("older", "bob", `"group": "g"`, `"replace": true`, fmt.Sprintf(`"priority": %q`, latePriority))
+			require.Empty(t, a.run(0))
+
+			newer.To = []string{"bob"}
+			a.notify(newer)
+			require.Equal(t, []string{"ann@example.com [newer]", "bob@example.com [newer]"}, a.run(2*time.Hour))
+		})
+	}
+}
+
+func TestRequestForNobodyStillReplaces(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Delay: time.Hour})
+	a.request("old", "ann", newAnn, `"group": "g"`)
+	require.Empty(t, a.run(0))
+
+	const request = `{"idempotencyKey": "new", "category": "news", "to": [], "data": {"text": "new"}, "group": "g", "replace": true}`
+	require.Empty(t, a.tryRequest(a.pool, request))
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+	require.Empty(t, a.run(2*time.Hour))
+}

@@ -257,7 +257,7 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 
 // The statements of an erasure wait for a worker that is applying the request. What that stores is then erased like other data.
 //
-// A request that has nobody left is deleted, because its data may be about the user. One that only brings other users loses its data.
+// A request that has nobody left is deleted, because its data may be about the user. One that only brings other users loses its notice.
 // A refusal loses its rule, which may quote the user or the data.
 var (
 	eraseRequestedUserSQL = register(`
@@ -275,6 +275,7 @@ with mine as materialized (
 )
 update @notice_requests r
    set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end,
+       replaces = r.replaces and m.user_ids <> '{}',
        last_error = case when r.outcome = 'refused' then split_part(r.last_error, ':', 1) || ': [erased]' else r.last_error end
   from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null)`)
 

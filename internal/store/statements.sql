@@ -3574,6 +3574,7 @@ with mine as materialized (
 )
 update "notifyq".notice_requests r
    set user_ids = m.user_ids, new_users = m.new_users, options = case when m.user_ids = '{}' then '{}' else r.options end,
+       replaces = r.replaces and m.user_ids <> '{}',
        last_error = case when r.outcome = 'refused' then split_part(r.last_error, ':', 1) || ': [erased]' else r.last_error end
   from mine m where r.id = any(array[m.id]) and (m.user_ids <> '{}' or m.new_users is not null);
 
@@ -11423,6 +11424,13 @@ with contacts as (
 )
 delete from "notifyq".users u where u.ref = $2::uuid;
 
+-- name: users.firstRequestSQL
+select r.id, r.created_at
+  from (select r.id, r.created_at, r.group_name, r.replaces, r.outcome from "notifyq".notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text order by r.tenant, r.idempotency_key offset 0) r
+ where r.group_name = $3::text and r.replaces and r.outcome is null
+   and not exists (select from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid and n.key = $5::text)
+ order by r.created_at limit 1;
+
 -- name: users.forgetContactsSQL
 with old as materialized (
     select c.tenant, c.ref, c.channel, c.canonical
@@ -11744,7 +11752,8 @@ select count(*) from changed;
 select m.tenant from "notifyq".moved_users m where m.ref = $1::uuid;
 
 -- name: users.newestVersionSQL
-select n.key <> $3, n.due_at from (select n.key, n.due_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
+select n.key <> $3, n.due_at, max(n.created_at) over ()
+  from (select n.key, n.due_at, n.created_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $2::uuid offset 0) n
  order by n.due_at desc limit 1;
 
 -- name: users.noticeCategorySQL
