@@ -175,6 +175,7 @@ CREATE TABLE groups (
     held_from      timestamptz,
     held_until     timestamptz,
     cancelled_at   timestamptz,
+    replaced_at    timestamptz,
 
     CONSTRAINT groups_pkey PRIMARY KEY (tenant, name)
 );

@@ -547,6 +547,11 @@ func (f *fanOut) planUser(user *addressee) error {
 	if user.item != nil && f.avoidsCap(store.CapInboxItems) {
 		f.dropItem(user)
 	}
+
+	// The user would have had the notice before its group ended, so a repeat must not send it.
+	if f.origin.stopsJobs() {
+		user.reached = true
+	}
 	return nil
 }
 

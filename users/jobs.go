@@ -53,6 +53,9 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	if f.outdated != notSkipped {
 		return f.outdated
 	}
+	if f.origin.jobsReplaced {
+		return skipReplaced
+	}
 
 	due := cmp.Or(user.sendAt, f.now).Add(via.Delay)
 

@@ -182,7 +182,7 @@ type origin struct {
 	requestID   uuid.UUID
 	writtenAt   time.Time
 	expireAfter time.Duration // of the category's policy
-	outdated    skipReason    // its group has been replaced or cancelled since
+	groupChanges
 }
 
 // storeNotice stores a valid notice, and returns the attempt that succeeded.

@@ -305,6 +305,11 @@ func (c *Client) replayWithdrawal(ctx context.Context, q store.Querier, r *withd
 		dueFrom = r.event.DueFrom.Format(time.RFC3339Nano)
 	}
 
+	before := r.event.At
+	if stored := r.event.StoredBefore; !stored.IsZero() && stored.Before(before) {
+		before = stored
+	}
+
 	var tombstones columns
 	for _, hash := range r.Refs {
 		var cleared, reused bool
@@ -312,7 +317,7 @@ func (c *Client) replayWithdrawal(ctx context.Context, q store.Querier, r *withd
 
 		key := r.keys[hash]
 		if key != "" {
-			args := append([]any{c.tenant, key, dueFrom, r.event.At, group}, r.moreArgs...)
+			args := append([]any{c.tenant, key, dueFrom, before, group}, r.moreArgs...)
 			if err := c.queryRow(ctx, q, r.clear, args...).Scan(&cleared, &reused, &due); err != nil {
 				return false, err
 			}

@@ -209,33 +209,45 @@ func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.U
 	return lists, err
 }
 
+// groupChanges says what has happened to a notice's group since its request was written.
+type groupChanges struct {
+	outdated     skipReason // it was cancelled, or replaced by a notice
+	jobsReplaced bool       // it was replaced by a job, which leaves inbox items alone
+	heldItems    bool       // it was cancelled after a pause that would have held the notice's items
+}
+
+func (g groupChanges) stopsJobs() bool { return g.outdated != notSkipped || g.jobsReplaced }
+
 // $4 and $5 are the ref and the key of the notice's version; see replace.go.
 const groupSinceSQL = `
-select exists (select from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
+select coalesce(bool_or(g.cancelled_at > $3::timestamptz), false), coalesce(bool_or(g.held_until > $3), false),
+       coalesce(bool_or(g.replaced_at > $3), false),
        exists (select from (select n.key, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
-                where n.key <> $5::text and n.created_at > $3)`
+                where n.key <> $5::text and n.created_at > $3)
+  from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text`
 
-// outdated returns what has ended the notice's group since the request was written, if anything has. The statements of
-// b run first, in the same round trip. tx must have forced plans.
-func (a *application) outdated(ctx context.Context, tx pgx.Tx, b *pgx.Batch, notice *Notice) (skipReason, error) {
+// readGroupChanges runs the statements of b first, in the same round trip. tx must have forced plans.
+func (a *application) readGroupChanges(ctx context.Context, tx pgx.Tx, b *pgx.Batch, notice *Notice) (groupChanges, error) {
 	c := a.client
 	ref, key := notice.version()
 
-	var cancelled, replaced bool
+	var changes groupChanges
+	var cancelled, held, replaced bool
 	b.Queue(c.qualify(groupSinceSQL), c.tenant, notice.Group, a.request.CreatedAt, ref, key).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&cancelled, &replaced)
+		return row.Scan(&cancelled, &held, &changes.jobsReplaced, &replaced)
 	})
-
-	err := tx.SendBatch(ctx, b).Close()
-	switch {
-	case err != nil:
-		return notSkipped, err
-	case cancelled:
-		return skipCancelled, nil
-	case replaced:
-		return skipReplaced, nil
+	if err := tx.SendBatch(ctx, b).Close(); err != nil {
+		return groupChanges{}, err
 	}
-	return notSkipped, nil
+
+	switch {
+	case cancelled:
+		changes.outdated = skipCancelled
+		changes.heldItems = held
+	case replaced:
+		changes.outdated = skipReplaced
+	}
+	return changes, nil
 }
 
 const (
@@ -254,7 +266,7 @@ func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Noti
 		b.Queue(groupSavepointSQL)
 
 		var err error
-		from.outdated, err = a.outdated(ctx, tx, b, notice)
+		from.groupChanges, err = a.readGroupChanges(ctx, tx, b, notice)
 		if err != nil {
 			return nil, err
 		}
@@ -294,11 +306,11 @@ func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice,
 	b := &pgx.Batch{}
 	a.client.store.QueueCancellationLocks(b, f.groupKey())
 
-	outdated, err := a.outdated(ctx, tx, b, notice)
+	changes, err := a.readGroupChanges(ctx, tx, b, notice)
 	if err != nil {
 		return nil, err
 	}
-	if outdated != notSkipped {
+	if changes != from.groupChanges {
 		return nil, errGroupChanged
 	}
 	return f, nil

@@ -365,3 +365,77 @@ func TestRequestForNobodyStillReplaces(t *testing.T) {
 	require.Empty(t, a.requests())
 	require.Empty(t, a.run(2*time.Hour))
 }
+
+func TestJobWithReplaceKeepsTheScheduledItemOfARequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.request("old", "ann", newAnn, `"group": "g"`, fmt.Sprintf(`"sendAt": %q`, time.Now().Add(time.Hour).Format(time.RFC3339)))
+
+	job := mail("new", "ann@example.com")
+	job.Group = "g"
+	job.Replace = true
+	_, err := a.queue.Schedule(t.Context(), job)
+	require.NoError(t, err)
+
+	require.Equal(t, []string{"ann@example.com new"}, a.run(0))
+	require.Equal(t, 1, a.count("user_notices where scheduled_content is not null"))
+	require.Empty(t, a.run(2*time.Hour))
+}
+
+func TestRepeatOfACancelledRequestSendsNothing(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.request("offer", "ann", newAnn, `"group": "g"`)
+	_, err := a.queue.Group("g").Cancel(t.Context(), op)
+	require.NoError(t, err)
+	require.Empty(t, a.run(0))
+
+	a.request("offer", "ann", `"group": "g"`)
+	a.request("another", "ann", `"group": "g"`)
+	require.Equal(t, []string{"ann@example.com [another]"}, a.run(0))
+	require.Empty(t, a.requests())
+}
+
+func TestCancellationOfAPausedGroupCoversTheItemsOfRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	group := a.queue.Group("g")
+
+	err := group.Pause(t.Context(), op)
+	require.NoError(t, err)
+	a.request("held", "ann", newAnn, `"group": "g"`)
+	_, err = group.Cancel(t.Context(), op)
+	require.NoError(t, err)
+
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+	require.Zero(t, a.count("user_notices where num_nonnulls(content, scheduled_content) > 0"))
+}
+
+func TestReplayedReplacementSparesALaterPage(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox})
+	a.put(person("ann"), person("bob"))
+
+	page := news("pages", "ann")
+	page.Group = "g"
+	page.SendAt = time.Now().Add(time.Hour)
+	a.notify(page)
+	a.request("replacing", "ann", `"tenant": "shop"`, `"group": "g"`, `"replace": true`)
+	page.To = []string{"bob"}
+	a.notify(page)
+
+	const scheduled = "user_notices where scheduled_content is not null"
+	restore := a.backUp()
+	a.run(0)
+	require.Equal(t, 1, a.count(scheduled))
+	events := a.received()
+
+	restore()
+	require.Empty(t, replayTwice(t, root, events).Failed)
+	require.Equal(t, 1, a.count(scheduled))
+}

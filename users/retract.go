@@ -386,7 +386,7 @@ func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retrac
 		return Retracted{}, err
 	}
 
-	if err := c.store.WriteWithdrawal(ctx, q, c.tenant, retraction.Group, keys, time.Time{}); err != nil {
+	if err := c.store.WriteWithdrawal(ctx, q, c.tenant, retraction.Group, keys, time.Time{}, time.Time{}); err != nil {
 		return Retracted{}, err
 	}
 

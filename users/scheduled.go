@@ -192,7 +192,7 @@ func (f *fanOut) itemExpiry(user *addressee) string {
 func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	scheduled := user.sendAt.After(f.now.Add(clockSkew))
 	pastExpiry := !user.expiresAt.IsZero() && !user.expiresAt.After(f.now)
-	waits := scheduled || f.paused
+	waits := scheduled || f.paused || f.origin.heldItems
 	needsConsentNow := !scheduled || via.OptIn
 	expired := pastExpiry && f.notice.Local && (via.Expire || !f.notice.SendAt.IsZero())
 

@@ -225,10 +225,11 @@ func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupK
 // An idle row stays for a day, so that a replacement with an older snapshot still conflicts with it. It also stays
 // while inbox items may need its last pause.
 //
-// A row whose cancellation may still cover a request is renewed for another day. Skipping it would make every run read it again.
+// A row whose cancellation or replacement may still cover a request is renewed for another day. Skipping it would make every run
+// read it again.
 var pruneGroupsSQL = register(`
 with idle as materialized (
-    select g.tenant, g.name, (g.cancelled_at > ` + oldestCancellationSQL + ` or g.cancelled_at is not null and (
+    select g.tenant, g.name, (g.cancelled_at > ` + oldestCancellationSQL + ` or num_nonnulls(g.cancelled_at, g.replaced_at) > 0 and (
                select true from @notice_requests r where r.group_name = g.name and g.tenant in (chr(10), r.tenant)
                 order by r.group_name, r.tenant, r.created_at limit 1)) is true as needed from @groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'

@@ -139,7 +139,7 @@ func (s *Store) dropItems(
 	}
 
 	for _, d := range byTenant {
-		if err := s.WriteWithdrawal(ctx, tx, d.tenant, filter.Name, d.keys, d.dueFrom); err != nil {
+		if err := s.WriteWithdrawal(ctx, tx, d.tenant, filter.Name, d.keys, d.dueFrom, filter.StoredBefore); err != nil {
 			return 0, err
 		}
 		total += d.items

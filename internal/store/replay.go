@@ -151,14 +151,14 @@ func (k *Secret) tombstoneCipher() cipher.Block {
 }
 
 // WriteWithdrawal writes the restore events for retracted notices. With dueFrom, only their scheduled items were removed.
-// group is empty for a retraction by key.
-func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group string, keys []string, dueFrom time.Time) error {
+// group is empty for a retraction by key. storedBefore may be zero.
+func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group string, keys []string, dueFrom, storedBefore time.Time) error {
 	if len(keys) == 0 {
 		return nil
 	}
 
 	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
-		base := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, DueFrom: dueFrom.UTC()}
+		base := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, DueFrom: dueFrom.UTC(), StoredBefore: storedBefore.UTC()}
 		return secret.WithdrawalEvents(base, group, keys)
 	})
 }

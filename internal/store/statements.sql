@@ -7158,7 +7158,7 @@ with idle as materialized (
     select g.tenant, g.name, (g.cancelled_at > (
                select statement_timestamp() - interval '24 hours' * greatest(7,
                       max(substring(w.name from '^forward_max_age_days ([0-9]{1,6})$')::integer))
-                 from "notifyq".worker_options w where starts_with(w.name, 'forward_max_age_days ')) or g.cancelled_at is not null and (
+                 from "notifyq".worker_options w where starts_with(w.name, 'forward_max_age_days ')) or num_nonnulls(g.cancelled_at, g.replaced_at) > 0 and (
                select true from "notifyq".notice_requests r where r.group_name = g.name and g.tenant in (chr(10), r.tenant)
                 order by r.group_name, r.tenant, r.created_at limit 1)) is true as needed from "notifyq".groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
@@ -11477,9 +11477,11 @@ select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet
 savepoint notifyq_group;
 
 -- name: users.groupSinceSQL
-select exists (select from "notifyq".groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text and g.cancelled_at > $3::timestamptz),
+select coalesce(bool_or(g.cancelled_at > $3::timestamptz), false), coalesce(bool_or(g.held_until > $3), false),
+       coalesce(bool_or(g.replaced_at > $3), false),
        exists (select from (select n.key, n.created_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
-                where n.key <> $5::text and n.created_at > $3);
+                where n.key <> $5::text and n.created_at > $3)
+  from "notifyq".groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text;
 
 -- name: users.hasManyNoticesSQL
 select true from "notifyq".user_notices n where n.tenant = $1 order by n.ref, n.key offset 200 limit 1;

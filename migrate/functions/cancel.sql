@@ -78,7 +78,7 @@ begin
         perform 1 from {{.Schema}}.notice_requests r where r.group_name = of_group and r.tenant = of_tenant
           order by r.group_name, r.tenant, r.created_at limit 1;
         if found then
-            update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
+            update {{.Schema}}.groups set replaced_at = greatest(replaced_at, moment) where tenant = of_tenant and name = of_group;
         end if;
     end if;
 

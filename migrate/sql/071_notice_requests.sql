@@ -36,6 +36,10 @@ create index if not exists notice_requests_new_ids on {{.Schema}}.notice_request
     using gin ((array[tenant]), jsonb_path_query_array(new_users, '$[*].id')) with (fastupdate = off) where new_users is not null;
 create index if not exists notice_requests_ended on {{.Schema}}.notice_requests (ended_at) where ended_at is not null;
 
+---- step: add replaced_at to groups ----
+-- When a job last replaced the group while it had requests. Those that were written before then store no jobs.
+alter table {{.Schema}}.groups add column if not exists replaced_at timestamptz;
+
 ---- step: grant notice_requests ----
 -- The roles that run notifyq's code get the privileges that they have on preferences. A role for reports gets none.
 do $$
@@ -270,7 +274,7 @@ begin
         perform 1 from {{.Schema}}.notice_requests r where r.group_name = of_group and r.tenant = of_tenant
           order by r.group_name, r.tenant, r.created_at limit 1;
         if found then
-            update {{.Schema}}.groups set cancelled_at = greatest(cancelled_at, moment) where tenant = of_tenant and name = of_group;
+            update {{.Schema}}.groups set replaced_at = greatest(replaced_at, moment) where tenant = of_tenant and name = of_group;
         end if;
     end if;
 
@@ -312,4 +316,5 @@ end $$;
 drop function {{.Schema}}.notify_json(jsonb);
 drop function {{.Schema}}.check_new_users(jsonb);
 drop function {{.Schema}}.text_rule(text, integer, boolean);
+alter table {{.Schema}}.groups drop column replaced_at;
 drop table {{.Schema}}.notice_requests;

@@ -98,6 +98,7 @@ type RestoreWebhook struct {
 	NoticeHashes  []string   `json:"noticeHashes,omitempty" doc:"Keyed hashes of up to 500 notices' keys"`
 	GroupHash     string     `json:"groupHash,omitempty" doc:"A keyed hash of the notices' group"`
 	DueFrom       *time.Time `json:"dueFrom,omitempty" doc:"Only the inbox items that were scheduled for this time or later were removed"`
+	StoredBefore  *time.Time `json:"storedBefore,omitempty" doc:"Only the inbox items that were written before this time were removed"`
 }
 
 // ApplicationWebhook carries an event that the application sent to a tenant.

@@ -105,6 +105,9 @@ type Event struct {
 
 	// DueFrom limits a withdrawal to the inbox items that were scheduled for this time or later. A retraction has none.
 	DueFrom time.Time `json:"dueFrom,omitzero"`
+
+	// StoredBefore limits it further, to the items that were written before this time.
+	StoredBefore time.Time `json:"storedBefore,omitzero"`
 }
 
 // AboutJob reports whether e says how a job ended.

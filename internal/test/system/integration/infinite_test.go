@@ -72,7 +72,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @finished_jobs (job_id, finished_at) values ($1, now())`, ids[2])
 	b.exec(`insert into @holds values ('EMAIL', true, 5, '', '', 0, 'failing', true, $1, 0, 0, now(), now(), now(), now() + interval '1 hour')`, ids[0])
 	b.exec(`insert into @groups values ('', 'g', now(), now())`)
-	b.exec(`update @groups set resumed_at = now(), held_from = now(), held_until = now(), cancelled_at = now()`)
+	b.exec(`update @groups set resumed_at = now(), held_from = now(), held_until = now(), cancelled_at = now(), replaced_at = now()`)
 	b.exec(`insert into @provider_rates values ('EMAIL', 'ses', now())`)
 	b.exec(`insert into @tenant_rates values (1, 0, now(), now(), now(), 'acme')`)
 	b.setNews(quietNights)
