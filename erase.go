@@ -495,7 +495,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 // writeErasureEvent lists every spelling, because a backup may have only one. A replay erases the first that it finds.
 func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string) error {
 	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
-		event := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil, WithUser: c.options.SkipRequests}
+		event := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil}
 		if tenant != nil {
 			event.Tenant = *tenant
 		}

@@ -8,7 +8,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -85,8 +84,7 @@ func (names hashedNames) erasedName(event *journal.Event, hashes ...string) stri
 	for _, hash := range hashes {
 		for _, n := range names[hash] {
 			inTenant := event.AllTenants || n.Tenant == event.Tenant
-			spared := n.InRequest && event.WithUser
-			if inTenant && !spared && n.User == "" && n.Since.Before(event.At) {
+			if inTenant && n.User == "" && n.Since.Before(event.At) {
 				return n.Text
 			}
 		}
@@ -430,7 +428,6 @@ func (r *replay) applyErasures(ctx context.Context) error {
 			return false, nil
 		}
 
-		c = c.with(core.Options{ReplayedAt: event.At, SkipRequests: event.WithUser})
 		if !event.AllTenants {
 			c = c.ForTenant(event.Tenant)
 		}

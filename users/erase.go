@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -245,7 +246,7 @@ func (c *Client) eraseUnshared(ctx context.Context, id string, addresses []strin
 	// Discard the warnings about an address's earlier owners, who are meant to remain.
 	quietCtx, _ := c.queue.WithWarnings(ctx)
 
-	// A request that still has the address brings another user, such as a new account of the same person.
+	// The user leaves the requests last, so that a repeat after an error still finds the addresses.
 	queue := c.queueWith(core.Options{SkipCopies: true, SkipRequests: true})
 	for _, address := range addresses {
 		shared, err := c.isShared(ctx, id, address)
@@ -287,8 +288,17 @@ func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased no
 // isShared reports whether erasing an address would erase a contact or a job of another user. That user may have it on another
 // channel, may have had it earlier, or may have a spelling with the same ClientConfig.RecipientKey. It returns true with an error.
 func (c *Client) isShared(ctx context.Context, id, address string) (bool, error) {
+	// Requests come first, because a worker could store a user from one meanwhile.
+	requested, err := c.isRequestedForAnother(ctx, id, address)
+	if err != nil {
+		return true, err
+	}
+	if requested {
+		return true, nil
+	}
+
 	var shared bool
-	err := c.read(ctx, "erase user", func(q store.Querier) error {
+	err = c.read(ctx, "erase user", func(q store.Querier) error {
 		return c.queryRow(ctx, q, addressInUseSQL, c.tenant, c.core.Canonicals(address)).Scan(&shared)
 	})
 	if err != nil {
@@ -314,4 +324,19 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 			return false, nil
 		}
 	}
+}
+
+// isRequestedForAnother reports whether a request brings another user with the address, such as a new account of the same person.
+func (c *Client) isRequestedForAnother(ctx context.Context, id, address string) (bool, error) {
+	forms := c.core.Canonicals(address)
+	matches := func(text string) bool {
+		return slices.ContainsFunc(c.core.Canonicals(text), func(form string) bool { return slices.Contains(forms, form) })
+	}
+
+	var found []store.RequestedAddress
+	err := c.read(ctx, "erase user", func(q store.Querier) (err error) {
+		found, err = c.store.RequestedAddresses(ctx, q, &c.tenant, time.Time{}, matches)
+		return err
+	})
+	return slices.ContainsFunc(found, func(a store.RequestedAddress) bool { return a.User != id }), err
 }

@@ -109,10 +109,12 @@ func TestErasureSparesASignUpWithTheSameAddress(t *testing.T) {
 	a := newApp(t, byMail...)
 	a.put(person("former", "ann@example.com"))
 	a.request("welcome", "ann", newAnn)
-
-	_, err := a.Erase(t.Context(), "former", op)
+	_, err := a.queue.Schedule(t.Context(), mail("code", "ann@example.com"))
 	require.NoError(t, err)
-	require.Equal(t, []string{"ann@example.com [welcome]"}, a.run(0))
+
+	_, err = a.Erase(t.Context(), "former", op)
+	require.NoError(t, err)
+	require.Equal(t, []string{"ann@example.com [welcome]", "ann@example.com code"}, a.run(0))
 }
 
 func TestErasureCoversTheAddressesOfAUserWhoIsOnlyInARequest(t *testing.T) {

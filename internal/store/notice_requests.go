@@ -294,7 +294,7 @@ update @notice_requests r
 
 func registerRequestedAddresses(inTenant string) statement {
 	return register(`
-select r.id, a.key, a.value
+select r.id, u.value ->> 'id', a.key, a.value
   from (select r.id, r.created_at, r.new_users from @notice_requests r
          where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
@@ -307,38 +307,48 @@ func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user
 	return err
 }
 
-// EraseRequestedAddresses removes the addresses that match from the new users of requests. A nil tenant selects all.
-func (s *Store) EraseRequestedAddresses(
-	ctx context.Context, tx Querier, tenant *string, before time.Time, matches func(address string) bool,
-) error {
-	type requested struct {
-		id      pgtype.UUID
-		channel string
-		address string
-	}
+// RequestedAddress is an address of a user whom a request has yet to store.
+type RequestedAddress struct {
+	Request uuid.UUID
+	User    string
+	Channel string
+	Address string
+}
 
+// RequestedAddresses returns those that match. A nil tenant selects all. Unless before is zero, it ignores newer requests.
+func (s *Store) RequestedAddresses(
+	ctx context.Context, q Querier, tenant *string, before time.Time, matches func(address string) bool,
+) ([]RequestedAddress, error) {
 	find := requestedAddressesSQL
 	if tenant != nil {
 		find = tenantRequestedAddressesSQL
 	}
 
-	var next requested
-	var found []requested
-	err := s.Query(ctx, tx, s.sql(find), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{&next.id, &next.channel, &next.address}, func() error {
-			if matches(next.address) {
+	var next RequestedAddress
+	var found []RequestedAddress
+	err := s.Query(ctx, q, s.sql(find), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&next.Request), &next.User, &next.Channel, &next.Address}, func() error {
+			if matches(next.Address) {
 				found = append(found, next)
 			}
 			return nil
 		})
 		return err
 	})
+	return found, err
+}
+
+// EraseRequestedAddresses removes the result of RequestedAddresses from its requests.
+func (s *Store) EraseRequestedAddresses(
+	ctx context.Context, tx Querier, tenant *string, before time.Time, matches func(address string) bool,
+) error {
+	found, err := s.RequestedAddresses(ctx, tx, tenant, before, matches)
 	if err != nil {
 		return err
 	}
 
 	for _, r := range found {
-		if _, err := tx.Exec(ctx, s.sql(eraseRequestedAddressSQL), r.id, r.channel, r.address); err != nil {
+		if _, err := tx.Exec(ctx, s.sql(eraseRequestedAddressSQL), pgUUID(r.Request), r.Channel, r.Address); err != nil {
 			return err
 		}
 	}

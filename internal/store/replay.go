@@ -449,8 +449,6 @@ type Name struct {
 	Tenant string
 	User   string // the ID, if the name is from a stored user's row
 	Since  time.Time
-
-	InRequest bool // the name is from a notice request
 }
 
 // No index has the hashes, so this reads whole tables. chr(10) stands for all tenants.
@@ -463,23 +461,21 @@ with pairs as (
     union all select e.recipient_key, e.user_id, e.tenant, e.created_at from @outbox_events e
     union all select e.recipient_key, e.user_id, (select w.tenant from @tenant_endpoints w where w.id = e.endpoint_id), e.created_at
                 from @webhook_deliveries e
-), requested as (
-    select null, u.id, r.tenant, r.created_at from @notice_requests r, unnest(r.user_ids) u (id)
+    union all select null, u.id, r.tenant, r.created_at from @notice_requests r, unnest(r.user_ids) u (id)
     union all select a.address #>> '{}', u.value ->> 'id', r.tenant, r.created_at
                 from @notice_requests r cross join jsonb_array_elements(r.new_users) u left join jsonb_path_query(u.value, '$.addresses.*') a (address) on true
 )
-select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since), p.in_request
-  from (select *, false as in_request from pairs union all select *, true from requested) p,
-       lateral (values ('` + NameAddress + `', p.address), ('` + NameUser + `', p.user_id)) x (kind, name)
- where $1::boolean and x.name <> '' group by 1, 2, 3, 6
+select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since)
+  from pairs p, lateral (values ('` + NameAddress + `', p.address), ('` + NameUser + `', p.user_id)) x (kind, name)
+ where $1::boolean and x.name <> '' group by 1, 2, 3
 union all
-select x.kind, x.name, u.tenant, u.id, null, false
+select x.kind, x.name, u.tenant, u.id, null
   from @users u, lateral (values ('` + NameProfile + `', u.ref::text), ('` + NameUser + `', u.id)) x (kind, name)`)
 
 // EachName visits the names of stored users. With all, it also visits those in jobs and other data.
 func (s *Store) EachName(ctx context.Context, tx Querier, all bool, visit func(Name)) error {
 	var n Name
-	targets := []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}, &n.InRequest}
+	targets := []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}}
 	return s.scanAll(ctx, tx, namesSQL, []any{all}, targets, func() { visit(n) })
 }
 

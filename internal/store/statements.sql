@@ -6402,17 +6402,15 @@ with pairs as (
     union all select e.recipient_key, e.user_id, e.tenant, e.created_at from "notifyq".outbox_events e
     union all select e.recipient_key, e.user_id, (select w.tenant from "notifyq".tenant_endpoints w where w.id = e.endpoint_id), e.created_at
                 from "notifyq".webhook_deliveries e
-), requested as (
-    select null, u.id, r.tenant, r.created_at from "notifyq".notice_requests r, unnest(r.user_ids) u (id)
+    union all select null, u.id, r.tenant, r.created_at from "notifyq".notice_requests r, unnest(r.user_ids) u (id)
     union all select a.address #>> '{}', u.value ->> 'id', r.tenant, r.created_at
                 from "notifyq".notice_requests r cross join jsonb_array_elements(r.new_users) u left join jsonb_path_query(u.value, '$.addresses.*') a (address) on true
 )
-select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since), p.in_request
-  from (select *, false as in_request from pairs union all select *, true from requested) p,
-       lateral (values ('address', p.address), ('user', p.user_id)) x (kind, name)
- where $1::boolean and x.name <> '' group by 1, 2, 3, 6
+select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since)
+  from pairs p, lateral (values ('address', p.address), ('user', p.user_id)) x (kind, name)
+ where $1::boolean and x.name <> '' group by 1, 2, 3
 union all
-select x.kind, x.name, u.tenant, u.id, null, false
+select x.kind, x.name, u.tenant, u.id, null
   from "notifyq".users u, lateral (values ('profile', u.ref::text), ('user', u.id)) x (kind, name);
 
 -- name: store.narrowHoldsSQL
@@ -9204,7 +9202,7 @@ select exists (select from "notifyq".worker_options w where w.name = 'request_ev
        (array(select f.job_id from "notifyq".finished_jobs f order by f.job_id limit $1))[1];
 
 -- name: store.requestedAddressesSQL
-select r.id, a.key, a.value
+select r.id, u.value ->> 'id', a.key, a.value
   from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
@@ -10873,7 +10871,7 @@ select j.provider
  limit $4;
 
 -- name: store.tenantRequestedAddressesSQL
-select r.id, a.key, a.value
+select r.id, u.value ->> 'id', a.key, a.value
   from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
          where r.tenant = $1 and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a

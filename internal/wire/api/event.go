@@ -81,7 +81,6 @@ type RestoreWebhook struct {
 	TenantHash    string     `json:"tenantHash,omitempty" doc:"Ties the event to this installation"`
 	UserHash      string     `json:"userHash,omitempty" doc:"A keyed hash of the user's ID"`
 	ProfileHash   string     `json:"profileHash,omitempty" doc:"Tells a stored user from a later one with the same ID"`
-	WithUser      bool       `json:"withUser,omitempty" doc:"The address was erased as part of a user"`
 	Channel       string     `json:"channel,omitempty"`
 	Category      string     `json:"category,omitempty" doc:"Absent for all categories"`
 	Enabled       bool       `json:"enabled,omitempty" doc:"The user opted in"`

@@ -94,9 +94,6 @@ type Event struct {
 	// ProfileHash differs between a stored user and a later one with the same ID.
 	ProfileHash string `json:"profileHash,omitempty"`
 
-	// WithUser means that the address was erased as part of a user. A notice request that has it brings another user.
-	WithUser bool `json:"withUser,omitempty"`
-
 	// Device means that the contact is a device token, which has one owner or none.
 	Device bool `json:"device,omitempty"`
 

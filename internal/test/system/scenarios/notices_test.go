@@ -200,7 +200,7 @@ func (r *runner) notify(ctx context.Context, options step) error {
 		return r.sendFromSQL(ctx, s, options, n)
 	}
 
-	return r.checkNotice(ctx, s, n, false, func() (noticeResult, error) {
+	return r.checkNotice(ctx, s, n, groupEnd{}, func() (noticeResult, error) {
 		result, err := r.callNotify(ctx, s, n)
 		return noticeResult{Result: result, direct: true}, err
 	})
@@ -212,9 +212,8 @@ type noticeResult struct {
 	direct bool
 }
 
-// checkNotice compares the result of send with the ledger. Each job becomes a request. An outdated notice's group has been cancelled or
-// replaced since it was written.
-func (r *runner) checkNotice(ctx context.Context, s step, n users.Notice, outdated bool, send func() (noticeResult, error)) error {
+// checkNotice compares the result of send with the ledger. Each job becomes a request.
+func (r *runner) checkNotice(ctx context.Context, s step, n users.Notice, end groupEnd, send func() (noticeResult, error)) error {
 	now, begin := r.current(), r.mark()
 	category := now.category(s.text("category"))
 	backlog, err := r.backlogOf(ctx, s, begin)
@@ -247,7 +246,7 @@ func (r *runner) checkNotice(ctx context.Context, s step, n users.Notice, outdat
 		r.reach("a retracted notice is repeated")
 		return nil
 	}
-	outdated = outdated || n.Replace && len(n.To) > 0 && r.replace(ctx, s)
+	outdated := end.outdated || n.Replace && len(n.To) > 0 && r.replace(ctx, s)
 	if outdated && len(result.Jobs) > 0 {
 		return errors.New("it created jobs although it was replaced")
 	}
@@ -255,7 +254,7 @@ func (r *runner) checkNotice(ctx context.Context, s step, n users.Notice, outdat
 	for _, u := range fresh {
 		own := filter(added, func(req *request) bool { return userOf(req.step) == u })
 		item := category.has("inbox") && n.Channels == nil && !n.Sensitive && (s.has("ahead") && !outdated || !s.has("ahead") && !now.forbidsChannel(u, n.Category, "INBOX"))
-		if held := !s.has("ahead") && now.pausesGroupOf(s); held && outdated {
+		if held := !s.has("ahead") && (end.held || now.pausesGroupOf(s)); held && outdated {
 			item = false
 		} else if item && held {
 			r.note(ctx, "scheduled %v key=%s category=%s group=%s due=%d", u, n.Key, n.Category, n.Group, r.mark().at.Add(-time.Minute).UnixMilli())
@@ -264,7 +263,7 @@ func (r *runner) checkNotice(ctx context.Context, s step, n users.Notice, outdat
 		} else if item {
 			r.note(ctx, "item %v key=%s", u, n.Key)
 		}
-		if item || own != nil { // otherwise a repeat may still reach the user
+		if item || own != nil || end.outdated { // otherwise a repeat may still reach the user
 			r.note(ctx, "notified %v key=%s", u, n.Key)
 		}
 		if !outdated {

@@ -86,8 +86,15 @@ type sqlRequest struct {
 	stored   bool
 	versions int // how often its group had been replaced when it was stored
 
-	withdrawn bool // a step has covered it, so it waits no longer
-	outdated  bool // its group was cancelled or replaced
+	withdrawn    bool // a step has covered it, so it waits no longer
+	losesNewUser bool // the current step erases one of its new users
+	groupEnd
+}
+
+// groupEnd says what has happened to a notice's group since the notice was written.
+type groupEnd struct {
+	outdated bool // it was cancelled or replaced
+	held     bool // it was paused until its cancellation
 }
 
 // newUser returns the step that would store one of the request's users.
@@ -222,12 +229,14 @@ func (r *runner) applyBefore(ctx context.Context, next step) error {
 func (r *runner) notePassing(q *sqlRequest, s step) {
 	erased := func(id string) bool { return s.verb == "erase-user" && userOf(s) == user{q.text("tenant"), id} }
 
+	q.losesNewUser = slices.ContainsFunc(q.newUsers, erased)
 	switch {
 	case s.verb == "purge":
 		r.waiting = nil
 		r.reach("a purge overtakes a request")
 	case q.has("group") && cancelsWholeGroup(s, q.step):
 		q.outdated = true
+		q.held = r.current().pausesGroupOf(q.step)
 		r.reach("a cancellation overtakes a request from SQL")
 	case slices.ContainsFunc(q.notice.To, erased):
 		q.notice.To = slices.DeleteFunc(slices.Clone(q.notice.To), erased)
@@ -235,6 +244,28 @@ func (r *runner) notePassing(q *sqlRequest, s step) {
 		q.withdrawn = len(q.notice.To) == 0
 		r.reach("an erasure overtakes a request")
 	}
+}
+
+// isRequested reports whether the waiting request brings a user with an address.
+func (r *runner) isRequested(tenant, channel, to string) bool {
+	q := r.waiting
+	return q != nil && len(q.newUsers) > 0 && q.text("tenant") == tenant && q.newUser(q.newUsers[0]).text(channel) == to
+}
+
+// atRequestedAddress returns the jobs without a user that an erasure may find through the waiting request's new user.
+func (r *runner) atRequestedAddress() (jobs []uuid.UUID) {
+	q := r.waiting
+	if q == nil || !q.losesNewUser || len(q.newUsers) > 0 { // the other new users share the address
+		return nil
+	}
+
+	for _, req := range filter(r.requests, func(req *request) bool { return req.text("tenant") == q.text("tenant") && !req.has("user") }) {
+		for _, channel := range channels {
+			found, _ := r.atAddress(req, channel, q.options.text("new-users"))
+			jobs = append(jobs, found...)
+		}
+	}
+	return jobs
 }
 
 // retractWaiting returns the keys that a retraction finds in the waiting request, one for each user.
@@ -269,7 +300,7 @@ func (r *runner) applyRequest(ctx context.Context, q *sqlRequest) error {
 		r.overtaken = append(r.overtaken, q.notice.Key)
 	}
 
-	return r.checkNotice(ctx, q.step, q.notice, q.outdated, func() (noticeResult, error) {
+	return r.checkNotice(ctx, q.step, q.notice, q.groupEnd, func() (noticeResult, error) {
 		if !q.stored {
 			if err := r.callNotifyJSON(ctx, q.body(), pgx.Tx.Commit); err != nil {
 				return noticeResult{}, err
