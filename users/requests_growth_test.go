@@ -75,14 +75,18 @@ func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 		return 0
 	})
 
+	// The GIN index intersects the tenant's entries with those of the user's ID. A page holds thousands of them.
+	requests := level.Size(12_000, 100_000)
+	morePages := map[string]int{"requested users": (requests - 12_000) / 4000}
+
 	check := func(stage string) {
 		for name, call := range calls {
 			pages := s.pagesRead("@notice_requests", call)
-			assert.Less(t, pages, 25, "%s, %s", name, stage)
+			assert.Less(t, pages, 25+morePages[name], "%s, %s", name, stage)
 		}
 	}
 
-	exec(unrelatedRequestsSQL, level.Size(12_000, 100_000))
+	exec(unrelatedRequestsSQL, requests)
 	check("analyzed when empty")
 
 	exec(`analyze @notice_requests`)
