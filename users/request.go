@@ -50,7 +50,9 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		}
 		a.usersStored = true
 	}
-	if len(a.request.To) == 0 && !a.request.Replaces {
+
+	// Erasing a request's last recipient also removes its options, which leaves nothing to check.
+	if len(a.request.To) == 0 && string(a.request.Options) == "{}" && !a.request.Replaces {
 		return nil
 	}
 

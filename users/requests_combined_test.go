@@ -441,3 +441,18 @@ func TestReplayedReplacementSparesALaterPage(t *testing.T) {
 	require.Empty(t, replayTwice(t, root, events).Failed)
 	require.Equal(t, 1, a.count(scheduled))
 }
+
+func TestRequestWithoutRecipientsIsCheckedUnlessTheyWereErased(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	require.Empty(t, a.tryRequest(a.pool, `{"idempotencyKey": "empty", "category": "news", "to": [], "channels": ["FAX"]}`))
+	a.request("invite", "ann", newBob, `"template": "missing"`)
+	_, err := a.Erase(t.Context(), "ann", op)
+	require.NoError(t, err)
+
+	require.Empty(t, a.run(0))
+	require.Len(t, a.requests(), 1)
+	require.Contains(t, a.requests()[0], "empty refused channels[0]")
+	require.Equal(t, 1, a.count("users where id = 'bob'"))
+}
