@@ -58,7 +58,7 @@ type fanOut struct {
 
 	expireAfter time.Duration // the policy's expiry, if an inbox item or a chosen digest needs it
 
-	// A request with Replace cancels what was written before this one; see findFirstRequest.
+	// A notice with Replace cancels what was written before this request, if it has one; see deferFirstRequest.
 	firstRequestID uuid.UUID
 	firstWrittenAt time.Time
 

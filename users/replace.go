@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
@@ -32,6 +33,8 @@ values ($1, $2::uuid, $3, $2::uuid, '', '', $5::timestamptz, $4::timestamptz)
 on conflict (tenant, ref, key) do nothing
 returning true`
 
+	seesRequestsSQL = `select coalesce(has_table_privilege(to_regclass('@notice_requests'), 'select'), false)`
+
 	// $4 and $5 are the ref and the key of the notice's version. Once that exists, further pages do not read each other.
 	firstRequestSQL = `
 select r.id, r.created_at
@@ -52,8 +55,14 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return nil
 	}
 
+	// A role with its own list of grants may lack the table of requests.
+	var seesRequests bool
+	f.unit.Defer(c.qualify(seesRequestsSQL), nil, scanInto(&seesRequests))
 	if err := c.store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
 		return err
+	}
+	if seesRequests {
+		f.deferFirstRequest()
 	}
 
 	ref, key := n.version()
@@ -70,10 +79,6 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	// Some users already have the notice, so this is not its first call, even if retention has deleted its version.
 	if len(f.toNotify) < len(f.knownUsers) {
 		return nil
-	}
-
-	if err := f.findFirstRequest(ctx); err != nil {
-		return err
 	}
 
 	// Versions are ordered by due_at, so this one is due after the newest, unless it was written before that.
@@ -94,19 +99,24 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	return nil
 }
 
-// findFirstRequest finds the request from whose time a notice replaces. Workers apply a notice's pages in any order.
-func (f *fanOut) findFirstRequest(ctx context.Context) error {
-	if f.origin.writtenAt.IsZero() {
-		return nil
-	}
-
+// deferFirstRequest finds the request from whose time a notice replaces. Workers apply a notice's pages in any order, and a direct
+// call with the same key can overtake them all.
+func (f *fanOut) deferFirstRequest() {
 	f.firstRequestID = f.origin.requestID
 	f.firstWrittenAt = f.origin.writtenAt
 
 	c := f.client
 	ref, key := f.notice.version()
-	row := c.queryRow(ctx, f.unit, firstRequestSQL, c.tenant, f.notice.Key, f.notice.Group, ref, key)
-	return row.Scan(&f.firstRequestID, &f.firstWrittenAt)
+	args := []any{c.tenant, f.notice.Key, f.notice.Group, ref, key}
+	f.unit.Defer(c.qualify(firstRequestSQL), args, scanInto(&f.firstRequestID, &f.firstWrittenAt))
+}
+
+// scanInto leaves the targets unchanged if there is no row.
+func scanInto(targets ...any) func(pgx.Rows) error {
+	return func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, targets, func() error { return nil })
+		return err
+	}
 }
 
 // version returns the ref and the key of the notice's version.
@@ -145,7 +155,7 @@ func (f *fanOut) replaceGroup(ctx context.Context) error {
 	if _, err := f.client.store.DropScheduledItems(ctx, f.unit, items, f.notice.Key); err != nil {
 		return err
 	}
-	if !f.origin.writtenAt.IsZero() {
+	if !f.firstWrittenAt.IsZero() {
 		return f.replaceEarlierJobs(ctx)
 	}
 

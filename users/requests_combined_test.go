@@ -456,3 +456,48 @@ func TestRequestWithoutRecipientsIsCheckedUnlessTheyWereErased(t *testing.T) {
 	require.Contains(t, a.requests()[0], "empty refused channels[0]")
 	require.Equal(t, 1, a.count("users where id = 'bob'"))
 }
+
+func TestDirectRepeatOfAWaitingReplacementSparesLaterJobs(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+	notify := func(key string, replace bool) {
+		n := news(key, "ann")
+		n.Group = "g"
+		n.Replace = replace
+		a.notify(n)
+	}
+
+	notify("earlier", false)
+	a.request("replacing", "ann", `"group": "g"`, `"replace": true`)
+	notify("later", false)
+	notify("replacing", true)
+
+	require.Equal(t, []string{"ann@example.com [later]", "ann@example.com [replacing]"}, a.run(0))
+	require.Empty(t, a.requests())
+}
+
+func TestReplaceNeedsNoPrivilegeOnRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+	role := restricted(t, a.db)
+	a.sql("revoke all on @@notice_requests from " + role)
+
+	tx := a.begin()
+	_, err := tx.Exec(t.Context(), "set local role "+role)
+	require.NoError(t, err)
+
+	for _, key := range []string{"old", "new"} {
+		n := news(key, "ann")
+		n.Group = "g"
+		n.Replace = true
+		_, err := a.In(tx).Notify(t.Context(), n)
+		require.NoError(t, err)
+	}
+
+	require.NoError(t, tx.Commit(t.Context()))
+	require.Equal(t, []string{"ann@example.com [new]"}, a.run(0))
+}

@@ -12115,6 +12115,9 @@ select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing
  cross join lateral (select * from "notifyq".users u where u.ref = x.ref offset 0) u
  where ($4::boolean or x.tenant = $1::text) and (u.tenant, u.id) > ($1::text, $2::text) order by u.tenant, u.id limit $3;
 
+-- name: users.seesRequestsSQL
+select coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
+
 -- name: users.setCategorySQL
 insert into "notifyq".user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition;
 
