@@ -109,6 +109,8 @@ type Replayed struct {
 // # Changes
 //
 //   - A sent job counts as usage on the day it was sent.
+//   - A notice from SQL that waits in the backup keeps the events of its jobs. A worker later stores those jobs with new
+//     IDs, and ends them as the events say in the same transaction.
 //   - If no event has a dead letter's reason, [ReasonAmbiguous] is assumed for an at-most-once job.
 //   - An opt-out without a [TopicSuppressionAdded] event is stored as a hash. Removals by time are not replayed. A
 //     removed suppression leaves no record, so a later call that has only the older opt-out applies it again.
@@ -130,7 +132,8 @@ type Replayed struct {
 //
 // An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been
 // paused. That also happens if the backup has as many candidates as the digest had items, or more, because one was then
-// cancelled or left out. Items that moved to a user's new address, or that SendNow sent early, need request events.
+// cancelled or left out. Items that moved to a user's new address, that SendNow sent early, or whose notice from SQL
+// waits in the backup need request events.
 //
 // [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
@@ -150,6 +153,7 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		events:   history.Events,
 		users:    c.users.Get().Directory,
 		warnings: map[string]bool{},
+		keptJobs: map[uuid.UUID]bool{},
 	}
 
 	unclear, warning := history.ListUnclear()
@@ -242,6 +246,12 @@ type replay struct {
 	users    core.Restorer // nil without package users
 	warnings map[string]bool
 
+	// keptJobs has the jobs whose events a request of notify_json keeps. The value is true if this call has added one.
+	keptJobs map[uuid.UUID]bool
+
+	// requestTx is set if a worker replays those events, in the transaction that applies their request.
+	requestTx store.Querier
+
 	// hasPreferences means that events name the users who opted in. Otherwise, the users of the address are assumed to have.
 	hasPreferences bool
 }
@@ -270,6 +280,7 @@ func (r *replay) run(ctx context.Context) error {
 
 	// Erasures and purges come last, because they delete what the others need or add.
 	steps := []func(context.Context) error{
+		r.keepEventsOfRequests,
 		r.applyJobOutcomes,
 		r.applyWithdrawals,
 		r.applyPreferences,

@@ -148,6 +148,11 @@ func isCancellation(event *journal.Event) bool {
 	return event.Outcome == store.RequestCancelled || (event.Outcome == store.RequestUnknown && !slices.Contains(failures, event.Reason))
 }
 
+// isAutomatic reports whether a worker has cancelled a job with this reason, because of its recipient or its fallback.
+func isAutomatic(reason string) bool {
+	return reason == ReasonSuppressed || reason == store.ReasonUnreachable || reason == ReasonFallbackStarted
+}
+
 func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
 	ids := slices.SortedFunc(maps.Keys(jobs), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
 	return slices.Collect(slices.Chunk(ids, replayBatch))
@@ -158,7 +163,7 @@ func (r *replay) changeJobs(
 	ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error,
 ) error {
 	changed := map[uuid.UUID]bool{}
-	err := r.client.inTx(ctx, func(q store.Querier) error {
+	err := r.inTx(ctx, func(q store.Querier) error {
 		clear(changed) // the transaction may be retried
 		return change(q, changed)
 	})
@@ -167,11 +172,16 @@ func (r *replay) changeJobs(
 	}
 
 	for _, id := range ids {
+		applied, found := changed[id]
+		if !found {
+			applied, found = r.keptJobs[id]
+		}
+
 		var missing error
-		if _, found := changed[id]; !found {
+		if !found {
 			missing = ErrNotFound
 		}
-		_ = r.countResult(counts, id, changed[id], missing) // neither stops the replay
+		_ = r.countResult(counts, id, applied, missing) // neither stops the replay
 	}
 	return nil
 }
@@ -188,9 +198,7 @@ func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) e
 			for _, job := range jobs {
 				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
 				reason := reasons[job.ID]
-				automatic := reason == ReasonSuppressed || reason == store.ReasonUnreachable || reason == ReasonFallbackStarted
-
-				changed[job.ID] = job.Queued && (!job.Follower || !automatic)
+				changed[job.ID] = job.Queued && (!job.Follower || !isAutomatic(reason))
 				if changed[job.ID] {
 					byReason[reason] = append(byReason[reason], job.ID)
 				}
@@ -214,11 +222,7 @@ func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) e
 
 // endCalls marks the jobs of calls as sent or dead-lettered.
 func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
-	var waiting []store.WaitingItem
-	err := r.client.inTx(ctx, func(q store.Querier) (err error) {
-		waiting, err = r.client.store.WaitingItems(ctx, q)
-		return err
-	})
+	waiting, err := r.waitingItems(ctx, calls)
 	if err != nil {
 		return err
 	}
@@ -251,6 +255,20 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	}
 
 	return nil
+}
+
+// waitingItems returns the items that the digests among calls may have had. A request's events name all of its items.
+func (r *replay) waitingItems(ctx context.Context, calls replayedCalls) (waiting []store.WaitingItem, err error) {
+	if r.requestTx != nil {
+		named := slices.Concat(slices.Collect(maps.Values(calls.items))...)
+		return r.client.store.WaitingItemsAmong(ctx, r.requestTx, named)
+	}
+
+	err = r.inTx(ctx, func(q store.Querier) (err error) {
+		waiting, err = r.client.store.WaitingItems(ctx, q)
+		return err
+	})
+	return waiting, err
 }
 
 // lostDigests has the digests that were built after the backup, by their IDs.
@@ -331,4 +349,106 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 		}
 		return nil
 	})
+}
+
+// keepEventsOfRequests stores events in the requests of notify_json that will create their jobs again; see package journal.
+func (r *replay) keepEventsOfRequests(ctx context.Context) error {
+	missing, err := r.findEventsOfRequests(ctx)
+	if err != nil {
+		return err
+	}
+
+	for request, events := range missing {
+		texts := make([]string, len(events))
+		for i, event := range events {
+			texts[i] = event.Text
+		}
+
+		var stored bool
+		err := r.inTx(ctx, func(q store.Querier) (err error) {
+			stored, err = r.client.store.AddReplayedEvents(ctx, q, request, texts)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
+		if !stored { // a running worker has applied it
+			continue
+		}
+		for _, event := range events {
+			r.noteKept(event.Original, true)
+		}
+	}
+	return nil
+}
+
+// findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.
+func (r *replay) findEventsOfRequests(ctx context.Context) (map[uuid.UUID][]journal.RequestEvent, error) {
+	var events []*journal.Event
+	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) {
+		events = append(events, withoutOperatorsReason(event))
+	}
+
+	finder := journal.NewRequestFinder(events)
+	missing := map[uuid.UUID][]journal.RequestEvent{}
+
+	eachRequest := func(visit func(*journal.Request)) error {
+		return r.inTx(ctx, func(q store.Querier) error { return r.client.store.EachRequest(ctx, q, visit) })
+	}
+
+	if err := eachRequest(finder.Add); err != nil {
+		return nil, err
+	}
+	if !finder.FoundAny() {
+		return missing, nil
+	}
+
+	err := eachRequest(func(request *journal.Request) {
+		slices.Sort(request.Events)
+		for _, event := range finder.EventsOf(request) {
+			if _, kept := slices.BinarySearch(request.Events, event.Text); kept {
+				r.noteKept(event.Original, false)
+			} else {
+				missing[request.ID] = append(missing[request.ID], event)
+			}
+		}
+	})
+	return missing, err
+}
+
+// withoutOperatorsReason removes text that may name a person, because no erasure would find it in a request.
+func withoutOperatorsReason(event *journal.Event) *journal.Event {
+	omitted := event.Reason == store.OmittedRead || event.Reason == store.OmittedRetracted
+	if !isCancellation(event) || omitted || isAutomatic(event.Reason) {
+		return event
+	}
+
+	clone := *event
+	clone.Reason = ""
+	return &clone
+}
+
+func (r *replay) noteKept(event *journal.Event, added bool) {
+	for _, id := range []uuid.UUID{event.JobID, event.Subject()} {
+		r.keptJobs[id] = r.keptJobs[id] || added
+	}
+}
+
+// replayJobs implements core.Client.ReplayJobs.
+func (c *Client) replayJobs(ctx context.Context, tx store.Querier, events []journal.Event) error {
+	r := &replay{
+		client:    c,
+		events:    events,
+		warnings:  map[string]bool{},
+		requestTx: tx,
+	}
+	return r.applyJobOutcomes(ctx)
+}
+
+func (r *replay) inTx(ctx context.Context, do func(q store.Querier) error) error {
+	if r.requestTx != nil {
+		return do(r.requestTx)
+	}
+	return r.client.inTx(ctx, do)
 }

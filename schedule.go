@@ -296,6 +296,9 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 			if job.DigestWindow == 0 { // a digest that a user has chosen keeps its hour
 				job.Transit = notice.Transit
 			}
+			if notice.Tails != nil {
+				job.Tail = notice.Tails[i]
+			}
 		}
 		if forwarded == nil {
 			return job, err

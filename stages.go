@@ -29,6 +29,7 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // validateRecipient runs the first stage at scheduling, for every job.
@@ -261,6 +262,10 @@ func (cc coreClient) KnownChannels(ctx context.Context) ([]string, error) {
 
 func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
 	return cc.client.warnOfCopies(ctx, tenant, user, recipients)
+}
+
+func (cc coreClient) ReplayJobs(ctx context.Context, tx store.Querier, events []journal.Event) error {
+	return cc.client.replayJobs(ctx, tx, events)
 }
 
 func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }

@@ -257,6 +257,7 @@ CREATE TABLE notice_requests (
     options         jsonb NOT NULL,
     outcome         text,
     last_error      text,
+    replayed_events text[],
 
     CONSTRAINT notice_requests_pkey PRIMARY KEY (id),
     CONSTRAINT notice_requests_end CHECK ((outcome IS NULL) = (ended_at IS NULL)),

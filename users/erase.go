@@ -288,13 +288,22 @@ func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased no
 // isShared reports whether erasing an address would erase a contact or a job of another user. That user may have it on another
 // channel, may have had it earlier, or may have a spelling with the same ClientConfig.RecipientKey. It returns true with an error.
 func (c *Client) isShared(ctx context.Context, id, address string) (bool, error) {
-	// Requests come first, because a worker could store a user from one meanwhile.
-	requested, err := c.isRequestedForAnother(ctx, id, address)
+	requested, err := c.otherRequestedUsers(ctx, id, address)
 	if err != nil {
 		return true, err
 	}
-	if requested {
+
+	// A replay must store no user, whose own erasure it would then miss. If the address was erased, that has its own event.
+	if len(requested) > 0 && !c.replayedAt.IsZero() {
 		return true, nil
+	}
+
+	// Only a stored user counts, because a request may bring one who exists already or is invalid.
+	for _, other := range requested {
+		err := c.addRequestedUser(ctx, other)
+		if err != nil && !errors.Is(err, notifyq.ErrTenantPurging) && !errors.Is(err, notifyq.ErrTenantMoved) {
+			return true, err
+		}
 	}
 
 	var shared bool
@@ -326,8 +335,8 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 	}
 }
 
-// isRequestedForAnother reports whether a request brings another user with the address, such as a new account of the same person.
-func (c *Client) isRequestedForAnother(ctx context.Context, id, address string) (bool, error) {
+// otherRequestedUsers returns the users whom waiting requests bring with the address, such as a new account of the same person.
+func (c *Client) otherRequestedUsers(ctx context.Context, id, address string) ([]string, error) {
 	forms := c.core.Canonicals(address)
 	matches := func(text string) bool {
 		return slices.ContainsFunc(c.core.Canonicals(text), func(form string) bool { return slices.Contains(forms, form) })
@@ -338,5 +347,12 @@ func (c *Client) isRequestedForAnother(ctx context.Context, id, address string) 
 		found, err = c.store.RequestedAddresses(ctx, q, &c.tenant, time.Time{}, matches)
 		return err
 	})
-	return slices.ContainsFunc(found, func(a store.RequestedAddress) bool { return a.User != id }), err
+
+	var others []string
+	for _, requested := range found {
+		if requested.User != id && !requested.Refused {
+			others = append(others, requested.User)
+		}
+	}
+	return distinct(others), err
 }

@@ -8,9 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // This file chooses and stores the jobs of a notice.
@@ -137,6 +140,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 			return err
 		}
 
+		notice.Tails = f.tailsOf(waiting[:len(batch)])
 		results, err := queue.ScheduleManyTx(ctx, f.unit, batch)
 		if err != nil {
 			return err
@@ -154,6 +158,23 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	}
 
 	return f.linkSets(ctx)
+}
+
+// tailsOf lets a replay recognize the jobs of a request. It omits an address, because that may have changed since a backup.
+func (f *fanOut) tailsOf(jobs []plannedJob) []journal.Tail {
+	if f.origin.requestID == uuid.Nil {
+		return nil
+	}
+
+	tails := make([]journal.Tail, len(jobs))
+	for i, job := range jobs {
+		contact := string(job.contact.channel)
+		if job.contact.device {
+			contact += "\n" + job.contact.address
+		}
+		tails[i] = journal.RequestTail(f.origin.requestID, job.user.ID, contact)
+	}
+	return tails
 }
 
 // contentSharer returns a function that stores each text once, because each locale and channel has the same texts.

@@ -4,6 +4,7 @@ package users
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
 
@@ -34,7 +36,7 @@ type application struct {
 
 	known       []notifyq.Channel // see channel
 	usersStored bool
-	hasJobs     bool
+	jobs        []uuid.UUID // with their fallbacks
 	err         error
 }
 
@@ -67,12 +69,11 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 
-	from := origin{requestID: a.request.ID, writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
 	var f *fanOut
-	if notice.Group == "" {
-		f, err = a.notify(ctx, notice, from)
+	if a.request.ReplayedEvents == nil {
+		f, err = a.store(ctx, tx, notice)
 	} else {
-		f, err = a.notifyInGroup(ctx, tx, notice, from)
+		f, err = a.storeAndReplay(ctx, tx, notice)
 	}
 	if err != nil {
 		return err
@@ -83,6 +84,35 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return errUnreached
 	}
 	return nil
+}
+
+func (a *application) store(ctx context.Context, tx pgx.Tx, notice *Notice) (*fanOut, error) {
+	from := origin{requestID: a.request.ID, writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
+	if notice.Group == "" {
+		return a.notify(ctx, notice, from)
+	}
+	return a.notifyInGroup(ctx, tx, notice, from)
+}
+
+// storeAndReplay also ends the jobs that had ended before a restore. After an error, it leaves no job that could be sent again.
+func (a *application) storeAndReplay(ctx context.Context, tx pgx.Tx, notice *Notice) (*fanOut, error) {
+	if _, err := tx.Exec(ctx, savepointSQL); err != nil {
+		return nil, err
+	}
+
+	f, err := a.store(ctx, tx, notice)
+	if err == nil {
+		err = a.replayEvents(ctx, tx)
+	}
+	return f, cmp.Or(endSavepoint(ctx, tx, err != nil), err)
+}
+
+func (a *application) replayEvents(ctx context.Context, tx pgx.Tx) error {
+	events, err := journal.ReadRequestEvents(a.request.ReplayedEvents, a.jobs)
+	if err != nil {
+		return err
+	}
+	return a.client.core.ReplayJobs(ctx, tx, events)
 }
 
 // lacksTemplate reports whether another process may be able to render a notice that this one cannot.
@@ -114,7 +144,7 @@ func (a *application) notify(ctx context.Context, notice *Notice, from origin) (
 	if err != nil {
 		return nil, err
 	}
-	a.hasJobs = len(f.jobIDs) > 0
+	a.jobs = slices.Concat(f.jobIDs, f.fallbackIDs)
 
 	unknown := f.unknownUsers()
 	if len(unknown) == 0 || f.retracted {
@@ -141,7 +171,7 @@ func (a *application) notify(ctx context.Context, notice *Notice, from origin) (
 	if err != nil {
 		return nil, err
 	}
-	a.hasJobs = a.hasJobs || len(f.jobIDs) > 0
+	a.jobs = slices.Concat(a.jobs, f.jobIDs, f.fallbackIDs)
 	return f, nil
 }
 
@@ -253,9 +283,9 @@ func (a *application) readGroupChanges(ctx context.Context, tx pgx.Tx, b *pgx.Ba
 }
 
 const (
-	groupSavepointSQL        = `savepoint notifyq_group`
-	undoGroupSavepointSQL    = `rollback to ` + groupSavepointSQL
-	releaseGroupSavepointSQL = `release ` + groupSavepointSQL
+	savepointSQL        = `savepoint notifyq_request`
+	undoSavepointSQL    = `rollback to ` + savepointSQL
+	releaseSavepointSQL = `release ` + savepointSQL
 )
 
 var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile")
@@ -265,7 +295,7 @@ var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile"
 func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
 	for {
 		b := &pgx.Batch{}
-		b.Queue(groupSavepointSQL)
+		b.Queue(savepointSQL)
 
 		var err error
 		from.groupChanges, err = a.readGroupChanges(ctx, tx, b, notice)
@@ -274,7 +304,7 @@ func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Noti
 		}
 
 		f, tryErr := a.tryInGroup(ctx, tx, notice, from)
-		if err := endGroupSavepoint(ctx, tx, tryErr != nil); err != nil {
+		if err := endSavepoint(ctx, tx, tryErr != nil); err != nil {
 			return nil, err
 		}
 		if !errors.Is(tryErr, errGroupChanged) {
@@ -283,16 +313,16 @@ func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Noti
 	}
 }
 
-// endGroupSavepoint always releases the savepoint. A request that is deleted within one gets a multixact ID, and every claim then
+// endSavepoint always releases the savepoint. A request that is deleted within one gets a multixact ID, and every claim then
 // reads its dead row until the next vacuum.
-func endGroupSavepoint(ctx context.Context, tx pgx.Tx, undo bool) error {
+func endSavepoint(ctx context.Context, tx pgx.Tx, undo bool) error {
 	if undo {
-		if _, err := tx.Exec(ctx, undoGroupSavepointSQL); err != nil {
+		if _, err := tx.Exec(ctx, undoSavepointSQL); err != nil {
 			return err
 		}
 	}
 
-	_, err := tx.Exec(ctx, releaseGroupSavepointSQL)
+	_, err := tx.Exec(ctx, releaseSavepointSQL)
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -115,6 +116,53 @@ func TestErasureSparesASignUpWithTheSameAddress(t *testing.T) {
 	_, err = a.Erase(t.Context(), "former", op)
 	require.NoError(t, err)
 	require.Equal(t, []string{"ann@example.com [welcome]", "ann@example.com code"}, a.run(0))
+}
+
+func TestErasureSparesNoAddressForAUserWhoWillNotGetIt(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for name, prepare := range map[string]func(a *app){
+		"exists": func(a *app) {
+			a.put(person("ann", "other@example.com"))
+			a.request("welcome", "ann", newAnn)
+		},
+		"is invalid": func(a *app) {
+			a.request("welcome", "ann", strings.Replace(newAnn, `"name": "Ann"`, `"timeZone": "Nowhere"`, 1))
+		},
+		"was refused": func(a *app) {
+			a.request("welcome", "ann", newAnn)
+			a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now(), last_error = 'x'`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, byMail...)
+			a.put(person("former", "ann@example.com"))
+			prepare(a)
+			_, err := a.queue.Schedule(t.Context(), mail("code", "ann@example.com"))
+			require.NoError(t, err)
+
+			erased, err := a.Erase(t.Context(), "former", op)
+			require.NoError(t, err)
+			require.Equal(t, 1, erased.Cancelled)
+			require.Zero(t, a.count("notifications n where n::text like '%ann@%'"))
+			require.Zero(t, a.count("user_contacts c where c::text like '%ann@%'"))
+		})
+	}
+}
+
+func TestErasureStoresNoUserInAPurgedTenant(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("former", "ann@example.com"))
+	a.request("welcome", "ann", inShop, newAnn)
+	_, err := root.PurgeTenant(t.Context(), "shop", op)
+	require.NoError(t, err)
+
+	_, err = a.Erase(t.Context(), "former", op)
+	require.NoError(t, err)
+	require.Zero(t, a.count("users"))
 }
 
 func TestErasureCoversTheAddressesOfAUserWhoIsOnlyInARequest(t *testing.T) {
@@ -305,7 +353,8 @@ func TestReplayedErasuresCoverOnlyTheirOwnRequests(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, tables)
 	require.Zero(t, a.count("notice_requests where concat(user_ids, new_users) like '%gone-1%'"))
-	require.Equal(t, []string{"ann@example.com [welcome-ann]"}, a.run(0))
+	require.Empty(t, a.run(0), "the welcome was sent before the restore")
+	require.Equal(t, 1, a.count("notifications where recipient = 'ann@example.com'"))
 }
 
 func TestPagedRequestReplacesFromItsFirstPage(t *testing.T) {

@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"time"
+
+	"github.com/notifyq/notifyq/internal/wire/journal"
+)
 
 // Options change what a client's public methods do; see [With]. The zero value changes nothing.
 type Options struct {
@@ -52,6 +56,9 @@ type Notice struct {
 
 	// Transit is how long the notice was due before it was applied. It counts towards the expiry of its category's policy.
 	Transit time.Duration
+
+	// Tails has one for each job of the batch, if the notice comes from a request.
+	Tails []journal.Tail
 }
 
 // Forwarded is what package forward knows about one notification of a batch.

@@ -112,7 +112,7 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 
 	kind := insertKind{tenant: job.Tenant != "", hasOptions: job.HasOptions()}
 	subqueue := s.largeGroups.subqueue(job)
-	args = jobCols.scalarArgs(job, newIDTail(index), optionalTime(job.storedSendAt()), micros(job.Delay), job.LimitsChecked, subqueue)
+	args = jobCols.scalarArgs(job, newIDTail(job, index), optionalTime(job.storedSendAt()), micros(job.Delay), job.LimitsChecked, subqueue)
 	return s.sql(insertOneSQL[kind]), args
 }
 
@@ -187,7 +187,7 @@ func (s *Store) insertValues(ctx context.Context, q Querier, job *NewJob, index 
 	// Compute the times and the ID, as insertTemplate does in SQL.
 	result.setTimes(job)
 	result.ID = FirstIDAt(result.CreatedAt)
-	_, _ = hex.Decode(result.ID[8:], []byte(newIDTail(index))) // it is valid
+	_, _ = hex.Decode(result.ID[8:], []byte(newIDTail(job, index))) // it is valid
 
 	inserted, err := s.insertJobRows(ctx, q, job, &result, subqueue)
 	if err != nil {
@@ -240,9 +240,10 @@ func (s *Store) insertJobRows(ctx context.Context, q Querier, job *NewJob, resul
 	return true, err
 }
 
-func newIDTail(index int) string {
+func newIDTail(job *NewJob, index int) string {
 	var random [idRandomBytes]byte
 	_, _ = rand.Read(random[:]) // never fails
+	job.applyTail(random[:])
 	return idTail(index, random[:])
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // The outcomes with which a request stays in the table.
@@ -51,6 +53,8 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
+	ReplayedEvents []string // see journal.ReadRequestEvents
+
 	CreatedAt   time.Time
 	DueAt       time.Time
 	Now         time.Time     // by the database's clock
@@ -79,7 +83,7 @@ type NoticeClaim struct {
 // The nested loop stops at its first row, so the later ranges lock nothing.
 var claimNoticeSQL = register(`
 select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
-       n.new_users::text, n.options::text, n.failures, n.created_at, n.next_attempt_at, statement_timestamp(),
+       n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
        coalesce(` + expireAfterSQL + `, 0),
        exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
@@ -245,6 +249,7 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 		&r.NewUsers,
 		&r.Options,
 		&r.Failures,
+		&r.ReplayedEvents,
 		timeScanner{&r.CreatedAt},
 		timeScanner{&r.DueAt},
 		&r.Now,
@@ -294,8 +299,8 @@ update @notice_requests r
 
 func registerRequestedAddresses(inTenant string) statement {
 	return register(`
-select r.id, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.new_users from @notice_requests r
+select r.id, r.outcome is not null, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.created_at, r.outcome, r.new_users from @notice_requests r
          where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true)`)
@@ -310,6 +315,7 @@ func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user
 // RequestedAddress is an address of a user whom a request has yet to store.
 type RequestedAddress struct {
 	Request uuid.UUID
+	Refused bool
 	User    string
 	Channel string
 	Address string
@@ -327,7 +333,8 @@ func (s *Store) RequestedAddresses(
 	var next RequestedAddress
 	var found []RequestedAddress
 	err := s.Query(ctx, q, s.sql(find), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&next.Request), &next.User, &next.Channel, &next.Address}, func() error {
+		targets := []any{(*[16]byte)(&next.Request), &next.Refused, &next.User, &next.Channel, &next.Address}
+		_, err := pgx.ForEachRow(rows, targets, func() error {
 			if matches(next.Address) {
 				found = append(found, next)
 			}
@@ -353,6 +360,33 @@ func (s *Store) EraseRequestedAddresses(
 		}
 	}
 	return nil
+}
+
+var (
+	everyRequestSQL = register(`select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events from @notice_requests r`)
+
+	addReplayedEventsSQL = register(`update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1`)
+)
+
+// EachRequest visits the requests of all tenants. A role that cannot read them gets none.
+func (s *Store) EachRequest(ctx context.Context, tx Querier, visit func(*journal.Request)) error {
+	var readable bool
+	if err := tx.QueryRow(ctx, s.sql(mayReadNoticesSQL)).Scan(&readable); err != nil {
+		return err
+	}
+	if !readable {
+		return nil
+	}
+
+	var r journal.Request
+	targets := []any{(*[16]byte)(&r.ID), &r.Tenant, &r.Key, &r.Users, &r.Events}
+	return s.scanAll(ctx, tx, everyRequestSQL, nil, targets, func() { visit(&r) })
+}
+
+// AddReplayedEvents stores events for the worker that applies a request. It reports whether the request still exists.
+func (s *Store) AddReplayedEvents(ctx context.Context, tx Querier, request uuid.UUID, events []string) (bool, error) {
+	tag, err := tx.Exec(ctx, s.sql(addReplayedEventsSQL), pgUUID(request), events)
+	return tag.RowsAffected() > 0, err
 }
 
 var groupHasRequestsSQL = register(`

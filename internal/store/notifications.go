@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // NewJob is one notification to insert, checked by the caller.
@@ -78,6 +79,9 @@ type NewJob struct {
 
 	// ID is set only for digests, and then for the whole batch.
 	ID uuid.UUID
+
+	// Tail, unless it is zero, replaces the random part of the job's ID.
+	Tail journal.Tail
 }
 
 // Fault is a validation failure that depends on the database's clock.
@@ -340,7 +344,7 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 		token,
 		handoff.Worker,
 		micros(handoff.Lease),
-		idTails(resultIndexes),
+		idTails(jobs, resultIndexes),
 		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.storedSendAt()) }).array(jobs),
 		sparse(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.Delay)) }).array(jobs),
 		jobs[0].LimitsChecked,
@@ -351,15 +355,25 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 const idRandomBytes = 6
 
 // idTails generates the idTail of each new job.
-func idTails(resultIndexes []int) any {
+func idTails(jobs []NewJob, resultIndexes []int) any {
 	random := make([]byte, idRandomBytes*len(resultIndexes))
 	_, _ = rand.Read(random) // never fails
+	for i := range jobs {
+		jobs[i].applyTail(random[i*idRandomBytes:])
+	}
 
 	return column(resultIndexes, func(index *int) pgtype.Text {
 		tail := idTail(*index, random[:idRandomBytes])
 		random = random[idRandomBytes:]
 		return text(tail)
 	})
+}
+
+// applyTail overwrites the random part of the job's ID, if the job has a Tail.
+func (j *NewJob) applyTail(random []byte) {
+	if j.Tail != (journal.Tail{}) {
+		copy(random, j.Tail[:])
+	}
 }
 
 func fingerprints(jobs []NewJob) any {

@@ -409,13 +409,20 @@ type WaitingItem struct {
 	ExpiresAt   time.Time
 }
 
-var waitingItemsSQL = register(`
+var (
+	waitingItemsSQL      = registerWaitingItems("")
+	waitingItemsAmongSQL = registerWaitingItems(" and n.id = any($1::uuid[])")
+)
+
+func registerWaitingItems(filter string) statement {
+	return register(`
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
        {address} || ' ' || `+endpointSQL+`, coalesce(n.group_name, ''), n.scheduled_at, `+expirySQL+`
   from @notifications n cross join lateral (select n.channel) b
- where n.digest_window_us is not null and n.digest_id is null
+ where n.digest_window_us is not null and n.digest_id is null`+filter+`
    and exists (select from @notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)
  order by n.scheduled_at, n.id`, "{address}", digestAddress("n.recipient"))
+}
 
 // WaitingItems returns all unfinished items, in the order in which digests take them.
 func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, error) {
@@ -423,23 +430,30 @@ func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, er
 		return nil, err
 	}
 
-	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, func(row pgx.CollectableRow) (WaitingItem, error) {
-		var item WaitingItem
-		err := row.Scan(
-			&item.Item,
-			&item.Tenant,
-			&item.User,
-			&item.Channel,
-			&item.RecipientKey,
-			&item.Category,
-			&item.Key,
-			&item.Address,
-			&item.Group,
-			timeScanner{&item.ScheduledAt},
-			timeScanner{&item.ExpiresAt},
-		)
-		return item, err
-	})
+	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, scanWaitingItem)
+}
+
+// WaitingItemsAmong is like WaitingItems, but reads only the given jobs.
+func (s *Store) WaitingItemsAmong(ctx context.Context, tx Querier, ids []uuid.UUID) ([]WaitingItem, error) {
+	return collect(ctx, tx, s.sql(waitingItemsAmongSQL), []any{uuids(ids)}, scanWaitingItem)
+}
+
+func scanWaitingItem(row pgx.CollectableRow) (WaitingItem, error) {
+	var item WaitingItem
+	err := row.Scan(
+		&item.Item,
+		&item.Tenant,
+		&item.User,
+		&item.Channel,
+		&item.RecipientKey,
+		&item.Category,
+		&item.Key,
+		&item.Address,
+		&item.Group,
+		timeScanner{&item.ScheduledAt},
+		timeScanner{&item.ExpiresAt},
+	)
+	return item, err
 }
 
 // Name is an address, a user's ID or a stored user's ref, with the time since which a tenant's data has had it.

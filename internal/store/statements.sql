@@ -303,6 +303,9 @@ insert into "notifyq".worker_options (name) select name from mark on conflict do
 insert into "notifyq".report_rejections as r (tenant, provider, since, last_at) values ($1, $2, statement_timestamp(), statement_timestamp())
 on conflict (tenant, provider) do update set last_at = excluded.last_at where excluded.last_at - r.last_at >= interval '1 minute';
 
+-- name: store.addReplayedEventsSQL
+update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1;
+
 -- name: store.addSensitiveSQL
 update "notifyq".notification_queue q set sensitive_payload = p.payload
   from unnest($1::uuid[], $2::json[]) as p(id, payload)
@@ -1646,7 +1649,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
 
 -- name: store.claimNoticeSQL
 select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
-       n.new_users::text, n.options::text, n.failures, n.created_at, n.next_attempt_at, statement_timestamp(),
+       n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
        coalesce(case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
@@ -3739,6 +3742,9 @@ select k.tenant, k.ref::text, k.channel, k.canonical, k.device from "notifyq".us
 
 -- name: store.everyNoticeKeySQL
 select distinct n.key from "notifyq".user_notices n where octet_length(n.category) > 0;
+
+-- name: store.everyRequestSQL
+select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events from "notifyq".notice_requests r;
 
 -- name: store.evidenceSQL
 select x.id, r.proofs > 0, coalesce(r.provider_id, ''),
@@ -9202,8 +9208,8 @@ select exists (select from "notifyq".worker_options w where w.name = 'request_ev
        (array(select f.job_id from "notifyq".finished_jobs f order by f.job_id limit $1))[1];
 
 -- name: store.requestedAddressesSQL
-select r.id, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
+select r.id, r.outcome is not null, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.created_at, r.outcome, r.new_users from "notifyq".notice_requests r
          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
@@ -10871,8 +10877,8 @@ select j.provider
  limit $4;
 
 -- name: store.tenantRequestedAddressesSQL
-select r.id, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
+select r.id, r.outcome is not null, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.created_at, r.outcome, r.new_users from "notifyq".notice_requests r
          where r.tenant = $1 and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
@@ -11099,6 +11105,22 @@ with recursive walk (order_key, id, waiting) as (
 select coalesce(array_agg(id) filter (where waiting), '{}'), coalesce(array_agg(order_key) filter (where waiting), '{}'),
        case when count(*) = $2 then max(order_key::text collate "C")::uuid end
   from heads;
+
+-- name: store.waitingItemsAmongSQL
+select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
+       case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
+                    then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second')
+  from "notifyq".notifications n cross join lateral (select n.channel) b
+ where n.digest_window_us is not null and n.digest_id is null and n.id = any($1::uuid[])
+   and exists (select from "notifyq".notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)
+ order by n.scheduled_at, n.id;
 
 -- name: store.waitingItemsSQL
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
@@ -11470,9 +11492,6 @@ select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet
   from unnest($4::text[]) u (ref)
  cross join lateral (select * from "notifyq".user_timings t where t.tenant = $1 and t.ref = u.ref::uuid offset 0) t
  where t.category in ('', $5::text);
-
--- name: users.groupSavepointSQL
-savepoint notifyq_group;
 
 -- name: users.groupSinceSQL
 select coalesce(bool_or(g.cancelled_at > $3::timestamptz), false), coalesce(bool_or(g.held_until > $3), false),
@@ -11861,11 +11880,11 @@ select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uu
 on conflict (tenant, ref, key) do nothing
 returning ref;
 
--- name: users.releaseGroupSavepointSQL
-release savepoint notifyq_group;
-
 -- name: users.releaseProbeSavepointSQL
 release savepoint notifyq_marks;
+
+-- name: users.releaseSavepointSQL
+release savepoint notifyq_request;
 
 -- name: users.releaseTokenSQL
 update "notifyq".user_contacts c set removed_at = statement_timestamp(), subscription = null where c.canonical = $3 and c.tenant || '' = $1 and c.device::int = 1
@@ -12107,6 +12126,9 @@ with found as materialized (
 select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
   from found group by key;
 
+-- name: users.savepointSQL
+savepoint notifyq_request;
+
 -- name: users.searchUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing
   from (select * from (select u.ref, u.tenant from "notifyq".users u where u.id = any(array[$5::text]) and octet_length(u.id) > 0 order by u.id offset 0) u
@@ -12262,11 +12284,11 @@ returning true;
 -- name: users.turnChannelOnSQL
 delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.');
 
--- name: users.undoGroupSavepointSQL
-rollback to savepoint notifyq_group;
-
 -- name: users.undoProbeSavepointSQL
 rollback to savepoint notifyq_marks;
+
+-- name: users.undoSavepointSQL
+rollback to savepoint notifyq_request;
 
 -- name: users.ungroupedSQL
 select true from "notifyq".user_notices n where n.tenant = $1 and n.content is not null and n.group_name is null limit 1;

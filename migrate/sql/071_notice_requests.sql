@@ -3,6 +3,7 @@
 ---- step: create notice_requests ----
 -- A request waits until a worker applies and deletes it. One that was refused, or that reached nobody, stays with its outcome.
 -- options has the members of the request that have no column. new_users is null once those users are stored.
+-- replayed_events says how the request's jobs had ended before the database was restored.
 -- A postponed request is kept out of notice_requests_due, so that claims need not read past it.
 create table if not exists {{.Schema}}.notice_requests (
     id              uuid        primary key,
@@ -23,6 +24,7 @@ create table if not exists {{.Schema}}.notice_requests (
     options         jsonb       not null,
     outcome         text,
     last_error      text,
+    replayed_events text[],
     constraint notice_requests_outcome check (outcome in ('refused', 'unreached')),
     constraint notice_requests_end check ((outcome is null) = (ended_at is null))
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000);

@@ -246,16 +246,47 @@ func (r *runner) notePassing(q *sqlRequest, s step) {
 	}
 }
 
-// isRequested reports whether the waiting request brings a user with an address.
-func (r *runner) isRequested(tenant, channel, to string) bool {
+// unstoredUsers returns the steps that would store those of the waiting request's new users who do not exist.
+func (r *runner) unstoredUsers() (steps []step) {
 	q := r.waiting
-	return q != nil && len(q.newUsers) > 0 && q.text("tenant") == tenant && q.newUser(q.newUsers[0]).text(channel) == to
+	if q == nil {
+		return nil
+	}
+
+	for _, id := range q.newUsers {
+		if s := q.newUser(id); !r.current().knows(userOf(s)) {
+			steps = append(steps, s)
+		}
+	}
+	return steps
+}
+
+// isRequested reports whether the waiting request would store a user with an address.
+func (r *runner) isRequested(tenant, channel, to string) bool {
+	return slices.ContainsFunc(r.unstoredUsers(), func(s step) bool { return s.text("tenant") == tenant && s.text(channel) == to })
+}
+
+// noteUsersOfErasure notes the new users that an erasure has stored, because they share an address with the erased one.
+func (r *runner) noteUsersOfErasure(ctx context.Context) error {
+	for _, s := range r.unstoredUsers() {
+		_, err := r.usersOf(userOf(s)).Get(ctx, userOf(s).id)
+		if errors.Is(err, notifyq.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		r.keepSharedOptOuts(ctx, s)
+		r.noteUser(ctx, s)
+	}
+	return nil
 }
 
 // atRequestedAddress returns the jobs without a user that an erasure may find through the waiting request's new user.
 func (r *runner) atRequestedAddress() (jobs []uuid.UUID) {
 	q := r.waiting
-	if q == nil || !q.losesNewUser || len(q.newUsers) > 0 { // the other new users share the address
+	if q == nil || !q.losesNewUser || len(r.unstoredUsers()) > 0 { // the other new users share the address
 		return nil
 	}
 

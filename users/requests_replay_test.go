@@ -1,0 +1,180 @@
+package users_test
+
+// These tests restore a backup in which a request of notify_json still waits.
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/users"
+)
+
+const inShop = `"tenant": "shop"`
+
+func TestReplayedRequestSendsOnlyWhatWasNotSent(t *testing.T) {
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push}, users.Via{Channel: email, Delay: time.Hour})
+	a.put(person("bob", "bob@example.com"))
+	a.addDevice("bob", "phone")
+	a.addDevice("bob", "tablet")
+	a.request("welcome", "ann,bob", inShop, newAnn)
+	restore := a.backUp()
+
+	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+		if d.Recipient == "tablet" {
+			return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
+		}
+		return notifyq.Receipt{}, nil
+	}
+	require.Len(t, a.run(0), 2)
+	events := a.received()
+
+	restore()
+	require.Equal(t, counts{Applied: 1}, replayTwice(t, root, events).Sent)
+	require.Equal(t, []string{"tablet [welcome]"}, a.run(0))
+	require.Equal(t, []string{"ann@example.com [welcome]", "bob@example.com [welcome]"}, a.run(2*time.Hour))
+	require.Equal(t, 2, a.count("user_notices where content is not null"))
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'reported'"))
+	require.Empty(t, a.requests())
+}
+
+func TestVendorsLogCoversARequestWhoseUserIsStoredAfterTheReplay(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.request("hello", "ann", inShop, `"group": "campaign"`)
+	a.request("other", "ann", inShop)
+	restore := a.backUp()
+
+	a.put(person("ann", "ann@example.com"))
+	a.sql(`delete from @@notice_requests where idempotency_key = 'other'`)
+	require.Len(t, a.run(0), 1)
+
+	restore()
+	log := strings.NewReader(a.provider.Deliveries()[0].Key.String())
+	replayed, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: log, Operation: op})
+	require.NoError(t, err)
+	require.Equal(t, notifyq.Replayed{Sent: counts{Applied: 1}}, replayed)
+
+	a.put(person("ann", "moved@example.com"))
+	require.Equal(t, []string{"moved@example.com [other]"}, a.run(0))
+}
+
+func TestReplayCoversEveryRequestWithTheSameKey(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("ann", "ann@example.com"), person("bob", "bob@example.com"))
+	a.request("hello", "ann", inShop)
+	a.request("hello", "bob,ann", inShop)
+	restore := a.backUp()
+
+	a.sql(`delete from @@notice_requests where 'bob' = any(user_ids)`)
+	require.Len(t, a.run(0), 1)
+	events := a.received()
+
+	restore()
+	require.Equal(t, counts{Applied: 1}, replayTwice(t, root, events).Sent)
+	a.sql(`delete from @@notice_requests where 'bob' <> all(user_ids)`)
+	require.Equal(t, []string{"bob@example.com [hello]"}, a.run(0))
+}
+
+func TestReplayedRequestKeepsItsFallbacksOutcome(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: push, Fallback: email, FallbackAfter: time.Hour})
+	for _, id := range []string{"ann", "bob"} {
+		a.put(person(id, id+"@example.com"))
+		a.addDevice(id, id+"-phone")
+	}
+	a.request("hello", "ann,bob", inShop)
+	restore := a.backUp()
+
+	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+		if d.Recipient == "bob-phone" {
+			return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
+		}
+		return notifyq.Receipt{}, nil
+	}
+	require.Equal(t, []string{"ann-phone [hello]", "bob-phone [hello]", "bob@example.com [hello]"}, a.run(0))
+	events := a.received()
+
+	restore()
+	require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).Sent)
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.run(2*time.Hour))
+	require.Zero(t, a.count("notification_queue"))
+}
+
+func TestReplayedRequestsJoinTheirSentDigest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", "ann@example.com"), person("bob", "bob@example.com"))
+	a.notify(news("direct", "ann"))
+	a.request("first", "ann,bob", inShop)
+	a.request("second", "ann,bob", inShop)
+	restore := a.backUp()
+
+	require.Empty(t, a.run(0))
+	require.Len(t, a.run(time.Hour), 2)
+	events := a.received()
+
+	restore()
+	require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).Sent)
+	a.start(10 * time.Millisecond)
+	a.await(0, "notice_requests")
+	require.Equal(t, 5, a.count("notifications where digest_id is not null"))
+	require.Zero(t, a.count("notification_queue"))
+	require.Len(t, a.provider.Deliveries(), 2)
+}
+
+func TestReplayedRequestKeepsACancellationAndAnUnknownOutcome(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email, Delay: time.Minute})
+	a.put(person("ann", "ann@example.com"), person("bob", "bob@example.com"))
+	a.request("hello", "ann,bob", inShop)
+	restore := a.backUp()
+
+	require.Empty(t, a.run(0))
+	page, err := a.queue.List(t.Context(), notifyq.ListParams{Search: "ann@example.com"})
+	require.NoError(t, err)
+	_, err = a.queue.Cancel(t.Context(), page.Jobs[0].ID, notifyq.Operation{Actor: "test", Reason: "asked by Annabel"})
+	require.NoError(t, err)
+
+	a.sql(`update @@notification_queue set on_ambiguous = on_ambiguous | 1; update @@notifications set on_ambiguous = on_ambiguous | 1`)
+	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no reply"))
+	}
+	require.Len(t, a.run(time.Hour), 1)
+	events := a.received()
+
+	restore()
+	replayed := replayTwice(t, root, events)
+	require.Equal(t, counts{Applied: 1}, replayed.Cancelled)
+	require.Equal(t, counts{Applied: 1}, replayed.DeadLettered)
+	require.Zero(t, a.count("notice_requests r where r::text like '%Annabel%'"))
+
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.run(time.Hour))
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'ambiguous'"))
+}
+
+func TestRequestWithDamagedEventsStoresNoJob(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.request("welcome", "ann", newAnn)
+	a.sql(`update @@notice_requests set replayed_events = '{damaged}'`)
+
+	require.Empty(t, a.run(0))
+	require.Equal(t, 1, a.count("notice_requests where failures = 1"))
+	require.Zero(t, a.count("notifications"))
+}
