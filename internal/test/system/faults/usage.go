@@ -57,6 +57,8 @@ func (p *process) get(ctx context.Context, path string) (status int, body []byte
 		return 0, nil, err
 	}
 
+	// The server would keep its compressors in a pool, and each adds megabytes to the GC's target.
+	request.Header.Set("Accept-Encoding", "identity")
 	request.Close = true
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
