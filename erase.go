@@ -342,7 +342,11 @@ func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string
 	}
 
 	return c.inTx(ctx, func(q store.Querier) error {
-		return c.store.EraseRequestedAddresses(ctx, q, tenant, c.options.ReplayedAt, matches)
+		found, err := c.store.RequestedAddresses(ctx, q, tenant, c.options.ReplayedAt, matches)
+		if err != nil {
+			return err
+		}
+		return c.store.EraseRequestedAddresses(ctx, q, found)
 	})
 }
 

@@ -110,7 +110,8 @@ type Replayed struct {
 //
 //   - A sent job counts as usage on the day it was sent.
 //   - A notice from SQL that waits in the backup keeps the events of its jobs. A worker later stores those jobs with new
-//     IDs, and ends them as the events say in the same transaction.
+//     IDs, and ends them as the events say in the same transaction. Their events then have new IDs too, and their usage
+//     counts on that day.
 //   - If no event has a dead letter's reason, [ReasonAmbiguous] is assumed for an at-most-once job.
 //   - An opt-out without a [TopicSuppressionAdded] event is stored as a hash. Removals by time are not replayed. A
 //     removed suppression leaves no record, so a later call that has only the older opt-out applies it again.

@@ -26,6 +26,14 @@ type replayedCalls struct {
 	omitted map[uuid.UUID]store.Omissions
 }
 
+func newReplayedCalls() replayedCalls {
+	return replayedCalls{
+		at:      map[uuid.UUID]time.Time{},
+		unknown: map[uuid.UUID]bool{},
+		items:   map[uuid.UUID][]uuid.UUID{},
+	}
+}
+
 // omissionsIn returns the items that each digest was sent without. They are cancelled, while its other items are sent.
 func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omissions {
 	sent := map[uuid.UUID]bool{}
@@ -56,6 +64,28 @@ func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omis
 
 // applyJobOutcomes ends the jobs that were cancelled, sent or dead-lettered after the backup.
 func (r *replay) applyJobOutcomes(ctx context.Context) error {
+	calls, err := r.applyCancellations(ctx)
+	if err != nil {
+		return err
+	}
+	if len(calls.at) == 0 {
+		return nil
+	}
+
+	var waiting []store.WaitingItem
+	err = r.inTx(ctx, func(q store.Querier) (err error) {
+		waiting, err = r.client.store.WaitingItems(ctx, q)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	return r.endCalls(ctx, calls, waiting)
+}
+
+// applyCancellations comes first, so that no cancelled item is taken for part of a digest. It returns the calls that remain to end.
+func (r *replay) applyCancellations(ctx context.Context) (replayedCalls, error) {
 	requests := r.latestRequests()
 	calls := r.findCalls()
 	calls.omitted = omissionsIn(requests)
@@ -75,15 +105,7 @@ func (r *replay) applyJobOutcomes(ctx context.Context) error {
 		}
 	}
 
-	// Cancellations come first, so that no cancelled item is taken for part of a digest.
-	if err := r.cancelJobs(ctx, reasons); err != nil {
-		return err
-	}
-
-	if len(calls.at) == 0 {
-		return nil
-	}
-	return r.endCalls(ctx, calls)
+	return calls, r.cancelJobs(ctx, reasons)
 }
 
 // latestRequests returns each job's request event with the highest sequence number.
@@ -99,12 +121,7 @@ func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
 
 // findCalls returns the jobs that were sent or may have been. It counts the other failures as ignored.
 func (r *replay) findCalls() replayedCalls {
-	calls := replayedCalls{
-		at:      map[uuid.UUID]time.Time{},
-		unknown: map[uuid.UUID]bool{},
-		items:   map[uuid.UUID][]uuid.UUID{},
-	}
-
+	calls := newReplayedCalls()
 	failures := map[uuid.UUID]*journal.Event{}
 	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
 		id := event.Subject()
@@ -221,12 +238,7 @@ func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) e
 }
 
 // endCalls marks the jobs of calls as sent or dead-lettered.
-func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
-	waiting, err := r.waitingItems(ctx, calls)
-	if err != nil {
-		return err
-	}
-
+func (r *replay) endCalls(ctx context.Context, calls replayedCalls, waiting []store.WaitingItem) error {
 	restorer := digest.NewRestorer(waiting)
 	for _, ids := range replayBatches(calls.at) {
 		var sent, unknown []uuid.UUID
@@ -255,20 +267,6 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	}
 
 	return nil
-}
-
-// waitingItems returns the items that the digests among calls may have had. A request's events name all of its items.
-func (r *replay) waitingItems(ctx context.Context, calls replayedCalls) (waiting []store.WaitingItem, err error) {
-	if r.requestTx != nil {
-		named := slices.Concat(slices.Collect(maps.Values(calls.items))...)
-		return r.client.store.WaitingItemsAmong(ctx, r.requestTx, named)
-	}
-
-	err = r.inTx(ctx, func(q store.Querier) (err error) {
-		waiting, err = r.client.store.WaitingItems(ctx, q)
-		return err
-	})
-	return waiting, err
 }
 
 // lostDigests has the digests that were built after the backup, by their IDs.
@@ -400,9 +398,6 @@ func (r *replay) findEventsOfRequests(ctx context.Context) (map[uuid.UUID][]jour
 	if err := eachRequest(finder.Add); err != nil {
 		return nil, err
 	}
-	if !finder.FoundAny() {
-		return missing, nil
-	}
 
 	err := eachRequest(func(request *journal.Request) {
 		slices.Sort(request.Events)
@@ -419,8 +414,8 @@ func (r *replay) findEventsOfRequests(ctx context.Context) (map[uuid.UUID][]jour
 
 // withoutOperatorsReason removes text that may name a person, because no erasure would find it in a request.
 func withoutOperatorsReason(event *journal.Event) *journal.Event {
-	omitted := event.Reason == store.OmittedRead || event.Reason == store.OmittedRetracted
-	if !isCancellation(event) || omitted || isAutomatic(event.Reason) {
+	known := []string{store.OmittedRead, ReasonRetracted, ReasonReplaced, ReasonGroupCancelled, ReasonFallbackUnused, ReasonCategoryLimit}
+	if !isCancellation(event) || isAutomatic(event.Reason) || slices.Contains(known, event.Reason) {
 		return event
 	}
 
@@ -435,15 +430,81 @@ func (r *replay) noteKept(event *journal.Event, added bool) {
 	}
 }
 
-// replayJobs implements core.Client.ReplayJobs.
-func (c *Client) replayJobs(ctx context.Context, tx store.Querier, events []journal.Event) error {
+// replayRequest implements core.Client.ReplayRequest.
+func (c *Client) replayRequest(ctx context.Context, tx store.Querier, texts []string, jobs []uuid.UUID) error {
+	events, err := journal.ReadRequestEvents(texts, jobs)
+	if err != nil {
+		return err
+	}
+
 	r := &replay{
 		client:    c,
 		events:    events,
 		warnings:  map[string]bool{},
 		requestTx: tx,
 	}
-	return r.applyJobOutcomes(ctx)
+
+	calls, err := r.applyCancellations(ctx)
+	if err != nil {
+		return err
+	}
+
+	waiting, err := c.store.WaitingItemsAmong(ctx, tx, jobs)
+	if err != nil {
+		return err
+	}
+	return r.endCalls(ctx, calls.ofNewJobs(jobs, waiting), waiting)
+}
+
+// ofNewJobs returns the calls that end a request's new jobs. A user's later choice may have made a job an item, or the reverse.
+func (c replayedCalls) ofNewJobs(jobs []uuid.UUID, waiting []store.WaitingItem) replayedCalls {
+	callOf := map[uuid.UUID]uuid.UUID{}
+	for id, items := range c.items {
+		for _, item := range items {
+			callOf[item] = id
+		}
+	}
+
+	isNew := map[uuid.UUID]bool{}
+	for _, job := range jobs {
+		isNew[job] = true
+	}
+
+	isItem := map[uuid.UUID]bool{}
+	for _, item := range waiting {
+		isItem[item.Item] = true
+	}
+
+	calls := newReplayedCalls()
+	calls.omitted = c.omitted
+
+	for _, job := range jobs {
+		old := job
+		if id, ok := callOf[job]; ok && !isNew[id] { // a fallback has its own call
+			old = id
+		}
+
+		at, called := c.at[old]
+		if !called {
+			continue
+		}
+		certain, dead := c.unknown[old]
+
+		id := job
+		if isItem[job] {
+			id = old
+			if old == job || dead { // another request may have restored the digest, whose redrive would lack this item
+				id = digest.IDFor(job)
+			}
+			calls.items[id] = append(calls.items[id], job)
+		}
+
+		calls.at[id] = at
+		if dead {
+			calls.unknown[id] = certain
+		}
+	}
+	return calls
 }
 
 func (r *replay) inTx(ctx context.Context, do func(q store.Querier) error) error {

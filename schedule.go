@@ -297,7 +297,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 				job.Transit = notice.Transit
 			}
 			if notice.Tails != nil {
-				job.Tail = notice.Tails[i]
+				job.SetTails(notice.Tails[i].Job, notice.Tails[i].Fallback)
 			}
 		}
 		if forwarded == nil {

@@ -19,6 +19,7 @@ import (
 	"encoding/json"
 	"log/slog"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -29,7 +30,6 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
-	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // validateRecipient runs the first stage at scheduling, for every job.
@@ -264,8 +264,8 @@ func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user stri
 	return cc.client.warnOfCopies(ctx, tenant, user, recipients)
 }
 
-func (cc coreClient) ReplayJobs(ctx context.Context, tx store.Querier, events []journal.Event) error {
-	return cc.client.replayJobs(ctx, tx, events)
+func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events []string, jobs []uuid.UUID) error {
+	return cc.client.replayRequest(ctx, tx, events, jobs)
 }
 
 func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }

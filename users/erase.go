@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
@@ -243,31 +244,56 @@ func (c *Client) eraseUnshared(ctx context.Context, id string, addresses []strin
 	// The caller's reason may name the user, and erasing an address would leave that name in the audit log.
 	op.Reason = "address of an erased user"
 
+	for _, address := range addresses {
+		if err := c.eraseIfUnshared(ctx, id, address, op, total); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Client) eraseIfUnshared(ctx context.Context, id, address string, op notifyq.Operation, total *notifyq.Erased) error {
+	// Requests come first, because a worker could store a user from one meanwhile.
+	requested, unused, err := c.isRequestedForAnother(ctx, id, address)
+	if err != nil {
+		return err
+	}
+	if requested {
+		return nil
+	}
+
+	shared, err := c.isShared(ctx, id, address)
+	if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
+		return err
+	}
+	if shared {
+		return nil
+	}
+
 	// Discard the warnings about an address's earlier owners, who are meant to remain.
 	quietCtx, _ := c.queue.WithWarnings(ctx)
 
 	// The user leaves the requests last, so that a repeat after an error still finds the addresses.
 	queue := c.queueWith(core.Options{SkipCopies: true, SkipRequests: true})
-	for _, address := range addresses {
-		shared, err := c.isShared(ctx, id, address)
-		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
-			return err
-		}
-		if shared {
-			continue
-		}
 
-		// A failed erasure also returns its counts so far.
-		erased, err := queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
-		c.addErased(ctx, total, erased)
+	// A failed erasure also returns its counts so far.
+	erased, err := queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
+	c.addErased(ctx, total, erased)
 
-		// A national number is refused if it matches several countries, so it is shared too.
-		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
-			return err
-		}
+	// A national number is refused if it matches several countries, so it is shared too.
+	if errors.Is(err, notifyq.ErrInvalid) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if len(unused) == 0 {
+		return nil
 	}
 
-	return nil
+	return c.atomically(ctx, "erase user", func(q store.Querier) error {
+		return c.store.EraseRequestedAddresses(ctx, q, unused)
+	})
 }
 
 // addErased adds the result of an address's erasure to total.
@@ -288,26 +314,8 @@ func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased no
 // isShared reports whether erasing an address would erase a contact or a job of another user. That user may have it on another
 // channel, may have had it earlier, or may have a spelling with the same ClientConfig.RecipientKey. It returns true with an error.
 func (c *Client) isShared(ctx context.Context, id, address string) (bool, error) {
-	requested, err := c.otherRequestedUsers(ctx, id, address)
-	if err != nil {
-		return true, err
-	}
-
-	// A replay must store no user, whose own erasure it would then miss. If the address was erased, that has its own event.
-	if len(requested) > 0 && !c.replayedAt.IsZero() {
-		return true, nil
-	}
-
-	// Only a stored user counts, because a request may bring one who exists already or is invalid.
-	for _, other := range requested {
-		err := c.addRequestedUser(ctx, other)
-		if err != nil && !errors.Is(err, notifyq.ErrTenantPurging) && !errors.Is(err, notifyq.ErrTenantMoved) {
-			return true, err
-		}
-	}
-
 	var shared bool
-	err = c.read(ctx, "erase user", func(q store.Querier) error {
+	err := c.read(ctx, "erase user", func(q store.Querier) error {
 		return c.queryRow(ctx, q, addressInUseSQL, c.tenant, c.core.Canonicals(address)).Scan(&shared)
 	})
 	if err != nil {
@@ -335,24 +343,66 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 	}
 }
 
-// otherRequestedUsers returns the users whom waiting requests bring with the address, such as a new account of the same person.
-func (c *Client) otherRequestedUsers(ctx context.Context, id, address string) ([]string, error) {
+// isRequestedForAnother reports whether a request will store another user with the address, such as a new account of the same
+// person. If not, unused has the address in the requests that were refused, or whose user exists.
+func (c *Client) isRequestedForAnother(ctx context.Context, id, address string) (_ bool, unused []store.RequestedAddress, err error) {
 	forms := c.core.Canonicals(address)
 	matches := func(text string) bool {
 		return slices.ContainsFunc(c.core.Canonicals(text), func(form string) bool { return slices.Contains(forms, form) })
 	}
 
 	var found []store.RequestedAddress
-	err := c.read(ctx, "erase user", func(q store.Querier) (err error) {
+	err = c.read(ctx, "erase user", func(q store.Querier) (err error) {
 		found, err = c.store.RequestedAddresses(ctx, q, &c.tenant, time.Time{}, matches)
 		return err
 	})
+	if err != nil {
+		return false, nil, err
+	}
 
-	var others []string
-	for _, requested := range found {
-		if requested.User != id && !requested.Refused {
-			others = append(others, requested.User)
+	for _, r := range slices.DeleteFunc(found, func(r store.RequestedAddress) bool { return r.User == id }) {
+		rows, err := c.waitingUsers(ctx, r.Request, id)
+		switch {
+		case errors.Is(err, notifyq.ErrInvalid), errors.Is(err, notifyq.ErrTenantPurging), errors.Is(err, notifyq.ErrTenantMoved):
+			// The request keeps the address, because a worker with other settings may accept it.
+		case err != nil:
+			return false, nil, err
+		case slices.ContainsFunc(rows, func(row *userRow) bool { return row.ID == r.User && !row.stored }):
+			return true, nil, nil
+		default:
+			unused = append(unused, r)
 		}
 	}
-	return distinct(others), err
+	return false, unused, nil
+}
+
+const waitingUsersSQL = `select r.new_users::text from @notice_requests r where r.id = $1::uuid and r.outcome is null and num_nulls(r.new_users) = 0`
+
+// waitingUsers validates the new users of a request that still waits, as a worker would.
+func (c *Client) waitingUsers(ctx context.Context, request uuid.UUID, except string) ([]*userRow, error) {
+	var list string
+	err := c.read(ctx, "erase user", func(q store.Querier) error {
+		return c.queryRow(ctx, q, waitingUsersSQL, request.String()).Scan(&list)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if list == "" {
+		return nil, nil
+	}
+
+	a := &application{client: c}
+	all, err := a.decodeUsers(ctx, []byte(list))
+	if err != nil {
+		return nil, err
+	}
+
+	all = slices.DeleteFunc(all, func(user User) bool { return user.ID == except })
+	rows, err := c.checkUsers(all, func(int) string { return "" })
+	if err != nil {
+		return nil, err
+	}
+
+	err = c.read(ctx, "erase user", func(q store.Querier) error { return c.compareUsers(ctx, q, rows) })
+	return rows, cmp.Or(err, rowErrors(rows))
 }

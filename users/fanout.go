@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // A fanOut is one transaction of Notify. Its number of statements does not depend on the number of users, until the jobs
@@ -86,6 +87,8 @@ type addressee struct {
 	jobs      []plannedJob
 	keyedJobs int // jobs that have been given a key
 	reached   bool
+
+	tails map[string]journal.Tail // see tailsOf
 
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload

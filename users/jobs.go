@@ -160,21 +160,41 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	return f.linkSets(ctx)
 }
 
-// tailsOf lets a replay recognize the jobs of a request. It omits an address, because that may have changed since a backup.
-func (f *fanOut) tailsOf(jobs []plannedJob) []journal.Tail {
+// tailsOf lets a replay recognize the jobs of a request.
+func (f *fanOut) tailsOf(jobs []plannedJob) []core.Tails {
 	if f.origin.requestID == uuid.Nil {
 		return nil
 	}
 
-	tails := make([]journal.Tail, len(jobs))
+	tails := make([]core.Tails, len(jobs))
 	for i, job := range jobs {
-		contact := string(job.contact.channel)
-		if job.contact.device {
-			contact += "\n" + job.contact.address
+		user := job.user
+		if user.tails == nil {
+			user.tails = journal.RequestTails(f.origin.requestID, user.ID, user.contactNames())
 		}
-		tails[i] = journal.RequestTail(f.origin.requestID, job.user.ID, contact)
+
+		tails[i].Job = user.tails[job.contact.name()]
+		if job.fallbacks != nil {
+			tails[i].Fallback = user.tails[job.fallbacks[0].name()]
+		}
 	}
 	return tails
+}
+
+func (a *addressee) contactNames() []string {
+	names := make([]string, len(a.contacts))
+	for i := range a.contacts {
+		names[i] = a.contacts[i].name()
+	}
+	return names
+}
+
+// name tells a user's contacts apart. It omits an address, because that may have changed since a backup.
+func (c *contact) name() string {
+	if c.device {
+		return string(c.channel) + "\n" + c.address
+	}
+	return string(c.channel)
 }
 
 // contentSharer returns a function that stores each text once, because each locale and channel has the same texts.

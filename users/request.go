@@ -18,7 +18,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
 
@@ -102,17 +101,9 @@ func (a *application) storeAndReplay(ctx context.Context, tx pgx.Tx, notice *Not
 
 	f, err := a.store(ctx, tx, notice)
 	if err == nil {
-		err = a.replayEvents(ctx, tx)
+		err = a.client.core.ReplayRequest(ctx, tx, a.request.ReplayedEvents, a.jobs)
 	}
 	return f, cmp.Or(endSavepoint(ctx, tx, err != nil), err)
-}
-
-func (a *application) replayEvents(ctx context.Context, tx pgx.Tx) error {
-	events, err := journal.ReadRequestEvents(a.request.ReplayedEvents, a.jobs)
-	if err != nil {
-		return err
-	}
-	return a.client.core.ReplayJobs(ctx, tx, events)
 }
 
 // lacksTemplate reports whether another process may be able to render a notice that this one cannot.
@@ -466,19 +457,27 @@ func requestedTime(field, text string) (time.Time, error) {
 
 // addUsers stores those users of a JSON array that do not exist.
 func (a *application) addUsers(ctx context.Context, list []byte) error {
-	requested, err := decodeColumn[[]requestedUser]("NewUsers", list)
+	all, err := a.decodeUsers(ctx, list)
 	if err != nil {
 		return err
+	}
+	return a.client.addUsers(ctx, all)
+}
+
+func (a *application) decodeUsers(ctx context.Context, list []byte) ([]User, error) {
+	requested, err := decodeColumn[[]requestedUser]("NewUsers", list)
+	if err != nil {
+		return nil, err
 	}
 
 	all := make([]User, len(requested))
 	for i := range requested {
 		all[i], err = a.decodeUser(ctx, fmt.Sprintf("NewUsers[%d].", i), &requested[i])
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return a.client.addUsers(ctx, all)
+	return all, nil
 }
 
 func (a *application) decodeUser(ctx context.Context, prefix string, requested *requestedUser) (user User, err error) {

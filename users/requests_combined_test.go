@@ -110,6 +110,7 @@ func TestErasureSparesASignUpWithTheSameAddress(t *testing.T) {
 	a := newApp(t, byMail...)
 	a.put(person("former", "ann@example.com"))
 	a.request("welcome", "ann", newAnn)
+	a.request("invalid", "ann", strings.Replace(newAnn, `"name": "Ann"`, `"timeZone": "Nowhere"`, 1))
 	_, err := a.queue.Schedule(t.Context(), mail("code", "ann@example.com"))
 	require.NoError(t, err)
 
@@ -146,12 +147,14 @@ func TestErasureSparesNoAddressForAUserWhoWillNotGetIt(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, 1, erased.Cancelled)
 			require.Zero(t, a.count("notifications n where n::text like '%ann@%'"))
-			require.Zero(t, a.count("user_contacts c where c::text like '%ann@%'"))
+			if name != "is invalid" { // no worker has decided that yet
+				a.requireGone("ann@example.com")
+			}
 		})
 	}
 }
 
-func TestErasureStoresNoUserInAPurgedTenant(t *testing.T) {
+func TestErasureFinishesBesideASignUpInAPurgedTenant(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a, root := newRestorable(t)

@@ -4,6 +4,7 @@ package users_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,23 @@ import (
 
 const inShop = `"tenant": "shop"`
 
+func (a *app) refuse(recipients ...string) {
+	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+		if slices.Contains(recipients, d.Recipient) {
+			return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
+		}
+		return notifyq.Receipt{}, nil
+	}
+}
+
+// loseReplies makes the stored jobs dead letters with an unknown outcome, once they are attempted.
+func (a *app) loseReplies() {
+	a.sql(`update @@notification_queue set on_ambiguous = on_ambiguous | 1; update @@notifications set on_ambiguous = on_ambiguous | 1`)
+	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no reply"))
+	}
+}
+
 func TestReplayedRequestSendsOnlyWhatWasNotSent(t *testing.T) {
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push}, users.Via{Channel: email, Delay: time.Hour})
@@ -26,12 +44,7 @@ func TestReplayedRequestSendsOnlyWhatWasNotSent(t *testing.T) {
 	a.request("welcome", "ann,bob", inShop, newAnn)
 	restore := a.backUp()
 
-	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
-		if d.Recipient == "tablet" {
-			return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
-		}
-		return notifyq.Receipt{}, nil
-	}
+	a.refuse("tablet")
 	require.Len(t, a.run(0), 2)
 	events := a.received()
 
@@ -89,24 +102,20 @@ func TestReplayedRequestKeepsItsFallbacksOutcome(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, users.Via{Channel: push, Fallback: email, FallbackAfter: time.Hour})
-	for _, id := range []string{"ann", "bob"} {
+	for _, id := range []string{"ann", "bob", "cy"} {
 		a.put(person(id, id+"@example.com"))
 		a.addDevice(id, id+"-phone")
 	}
-	a.request("hello", "ann,bob", inShop)
+	a.request("hello", "ann,bob,cy", inShop)
 	restore := a.backUp()
 
-	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
-		if d.Recipient == "bob-phone" {
-			return notifyq.Receipt{}, notifyq.Permanent(errors.New("refused"))
-		}
-		return notifyq.Receipt{}, nil
-	}
-	require.Equal(t, []string{"ann-phone [hello]", "bob-phone [hello]", "bob@example.com [hello]"}, a.run(0))
+	a.refuse("bob-phone", "cy-phone")
+	require.Len(t, a.run(0), 5)
+	require.NoError(t, a.RemoveDevice(t.Context(), "cy", users.Device{Channel: push, Token: "cy-phone"})) // the email is then no fallback
 	events := a.received()
 
 	restore()
-	require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).Sent)
+	require.Equal(t, counts{Applied: 3}, replayTwice(t, root, events).Sent)
 	require.Empty(t, a.run(0))
 	require.Empty(t, a.run(2*time.Hour))
 	require.Zero(t, a.count("notification_queue"))
@@ -149,10 +158,7 @@ func TestReplayedRequestKeepsACancellationAndAnUnknownOutcome(t *testing.T) {
 	_, err = a.queue.Cancel(t.Context(), page.Jobs[0].ID, notifyq.Operation{Actor: "test", Reason: "asked by Annabel"})
 	require.NoError(t, err)
 
-	a.sql(`update @@notification_queue set on_ambiguous = on_ambiguous | 1; update @@notifications set on_ambiguous = on_ambiguous | 1`)
-	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
-		return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no reply"))
-	}
+	a.loseReplies()
 	require.Len(t, a.run(time.Hour), 1)
 	events := a.received()
 
@@ -165,6 +171,67 @@ func TestReplayedRequestKeepsACancellationAndAnUnknownOutcome(t *testing.T) {
 	require.Empty(t, a.run(0))
 	require.Empty(t, a.run(time.Hour))
 	require.Equal(t, 1, a.count("notification_outcomes where reason = 'ambiguous'"))
+}
+
+func TestReplayedRequestIsNotSentAgainAtAnotherFrequency(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, offersDigests)
+	a.put(person("ann", annMail), person("bob", bobMail))
+	a.choose("ann", email, users.Daily)
+	a.request("hello", "ann,bob", inShop)
+	restore := a.backUp()
+
+	require.Len(t, append(a.run(0), a.run(25*time.Hour)...), 2)
+	a.choose("ann", email, users.Immediately)
+	a.choose("bob", email, users.Daily)
+	events := a.received()
+
+	restore()
+	require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).Sent)
+	require.Empty(t, append(a.run(0), a.run(25*time.Hour)...))
+	require.Zero(t, a.count("notification_queue"))
+}
+
+func TestReplayedRequestsKeepTheItemsOfAnUnsettledDigest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", annMail), person("bob", bobMail))
+	a.request("first", "ann,bob", inShop)
+	a.request("second", "ann,bob", inShop)
+	restore := a.backUp()
+
+	require.Empty(t, a.run(0))
+	a.loseReplies()
+	require.Len(t, a.run(time.Hour), 2)
+	events := a.received()
+
+	restore()
+	a.provider.Answer = nil
+	require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).DeadLettered)
+
+	calls := a.provider.Deliveries()
+	toBob := calls[slices.IndexFunc(calls, func(d notifyq.Delivery) bool { return d.Recipient == bobMail })]
+	replayed, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(toBob.Key.String()), Operation: op})
+	require.NoError(t, err)
+	require.Equal(t, counts{Applied: 1}, replayed.Sent)
+	require.Empty(t, a.run(0))
+	require.Equal(t, notifyq.StatusSent, a.job(toBob.Key).Status)
+
+	page, err := a.queue.List(t.Context(), notifyq.ListParams{})
+	require.NoError(t, err)
+	for _, job := range page.Jobs {
+		if job.Status == notifyq.StatusDeadLettered {
+			_, err := a.queue.Redrive(t.Context(), job.ID, op)
+			require.NoError(t, err)
+		}
+	}
+
+	sent := strings.Join(a.run(time.Hour), " ")
+	require.Contains(t, sent, "[first]")
+	require.Contains(t, sent, "[second]")
+	require.NotContains(t, sent, bobMail)
 }
 
 func TestRequestWithDamagedEventsStoresNoJob(t *testing.T) {

@@ -57,8 +57,14 @@ type Notice struct {
 	// Transit is how long the notice was due before it was applied. It counts towards the expiry of its category's policy.
 	Transit time.Duration
 
-	// Tails has one for each job of the batch, if the notice comes from a request.
-	Tails []journal.Tail
+	// Tails has an entry for each job of the batch, if the notice comes from a request.
+	Tails []Tails
+}
+
+// Tails has the ends of the IDs of a job and its fallback.
+type Tails struct {
+	Job      journal.Tail
+	Fallback journal.Tail
 }
 
 // Forwarded is what package forward knows about one notification of a batch.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"encoding/hex"
 	"time"
 
 	"github.com/google/uuid"
@@ -51,6 +52,14 @@ var fallbackColumns = columns[fallbackRow]{
 	{"packed", "boolean", perItem(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Packed != nil, Valid: true} })},
 	{"templated", "boolean", perItem(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Templated, Valid: f.Templated} })},
 	{"expiry", "timestamptz", perItem(func(f *fallbackRow) pgtype.Timestamptz { return optionalTime(f.ExpiresAt) })},
+	{"tail", "text", perItem((*fallbackRow).hexTail)},
+}
+
+func (f *fallbackRow) hexTail() pgtype.Text {
+	if !f.hasTail() {
+		return pgtype.Text{}
+	}
+	return text(hex.EncodeToString(f.tail[:]))
 }
 
 func (f *fallbackRow) sensitivePayload() string {
@@ -64,7 +73,8 @@ func (f *fallbackRow) sensitivePayload() string {
 var addFallbacksSQL = register(`
 with queued as (
     update @notification_queue q set on_ambiguous = q.on_ambiguous | 2
-      from (select f.*, (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+      from (select f.*, (left(f.job::text, 24)
+                         || coalesce(f.tail, lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0')))::uuid as id
               from (select {unnested}) f offset 0) f
      where q.id = any(array[f.job])
     returning f.*, q.next_attempt_at, q.subqueue

@@ -299,8 +299,8 @@ update @notice_requests r
 
 func registerRequestedAddresses(inTenant string) statement {
 	return register(`
-select r.id, r.outcome is not null, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.outcome, r.new_users from @notice_requests r
+select r.id, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.created_at, r.new_users from @notice_requests r
          where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true)`)
@@ -315,7 +315,6 @@ func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user
 // RequestedAddress is an address of a user whom a request has yet to store.
 type RequestedAddress struct {
 	Request uuid.UUID
-	Refused bool
 	User    string
 	Channel string
 	Address string
@@ -333,7 +332,7 @@ func (s *Store) RequestedAddresses(
 	var next RequestedAddress
 	var found []RequestedAddress
 	err := s.Query(ctx, q, s.sql(find), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
-		targets := []any{(*[16]byte)(&next.Request), &next.Refused, &next.User, &next.Channel, &next.Address}
+		targets := []any{(*[16]byte)(&next.Request), &next.User, &next.Channel, &next.Address}
 		_, err := pgx.ForEachRow(rows, targets, func() error {
 			if matches(next.Address) {
 				found = append(found, next)
@@ -346,14 +345,7 @@ func (s *Store) RequestedAddresses(
 }
 
 // EraseRequestedAddresses removes the result of RequestedAddresses from its requests.
-func (s *Store) EraseRequestedAddresses(
-	ctx context.Context, tx Querier, tenant *string, before time.Time, matches func(address string) bool,
-) error {
-	found, err := s.RequestedAddresses(ctx, tx, tenant, before, matches)
-	if err != nil {
-		return err
-	}
-
+func (s *Store) EraseRequestedAddresses(ctx context.Context, tx Querier, found []RequestedAddress) error {
 	for _, r := range found {
 		if _, err := tx.Exec(ctx, s.sql(eraseRequestedAddressSQL), pgUUID(r.Request), r.Channel, r.Address); err != nil {
 			return err

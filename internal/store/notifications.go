@@ -80,8 +80,15 @@ type NewJob struct {
 	// ID is set only for digests, and then for the whole batch.
 	ID uuid.UUID
 
-	// Tail, unless it is zero, replaces the random part of the job's ID.
-	Tail journal.Tail
+	tail journal.Tail // see SetTails
+}
+
+// SetTails replaces the random parts of the IDs of the job and its fallback.
+func (j *NewJob) SetTails(own, fallback journal.Tail) {
+	j.tail = own
+	if j.Fallback != nil {
+		j.Fallback.tail = fallback.ForFallback()
+	}
 }
 
 // Fault is a validation failure that depends on the database's clock.
@@ -369,10 +376,12 @@ func idTails(jobs []NewJob, resultIndexes []int) any {
 	})
 }
 
-// applyTail overwrites the random part of the job's ID, if the job has a Tail.
+func (j *NewJob) hasTail() bool { return j.tail != journal.Tail{} }
+
+// applyTail overwrites the random part of the job's ID, if the job has a tail.
 func (j *NewJob) applyTail(random []byte) {
-	if j.Tail != (journal.Tail{}) {
-		copy(random, j.Tail[:])
+	if j.hasTail() {
+		copy(random, j.tail[:])
 	}
 }
 

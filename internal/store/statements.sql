@@ -208,8 +208,9 @@ insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::
 -- name: store.addFallbacksSQL
 with queued as (
     update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
-      from (select f.*, (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
-              from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f offset 0) f
+      from (select f.*, (left(f.job::text, 24)
+                         || coalesce(f.tail, lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0')))::uuid as id
+              from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry, unnest($11::text[]) as tail) f offset 0) f
      where q.id = any(array[f.job])
     returning f.*, q.next_attempt_at, q.subqueue
 ), primaries as (
@@ -245,8 +246,9 @@ select job, id from fallbacks;
 -- name: store.addFallbacksSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), queued as (
     update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
-      from (select f.*, (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
-              from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f offset 0) f
+      from (select f.*, (left(f.job::text, 24)
+                         || coalesce(f.tail, lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0')))::uuid as id
+              from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry, unnest($11::text[]) as tail) f offset 0) f
      where q.id = any(array[f.job])
     returning f.*, q.next_attempt_at, q.subqueue
 ), primaries as (
@@ -9208,8 +9210,8 @@ select exists (select from "notifyq".worker_options w where w.name = 'request_ev
        (array(select f.job_id from "notifyq".finished_jobs f order by f.job_id limit $1))[1];
 
 -- name: store.requestedAddressesSQL
-select r.id, r.outcome is not null, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.outcome, r.new_users from "notifyq".notice_requests r
+select r.id, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
@@ -10877,8 +10879,8 @@ select j.provider
  limit $4;
 
 -- name: store.tenantRequestedAddressesSQL
-select r.id, r.outcome is not null, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.outcome, r.new_users from "notifyq".notice_requests r
+select r.id, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
          where r.tenant = $1 and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
@@ -12355,3 +12357,6 @@ select w.id::text, lower(w.category), w.channel, coalesce(w.waits_for, ''),
  cross join lateral (select w.fallback_after_us > 0 and (w.waits_for = $6::text or w.for_quiet)
                             and w.primaries && array(select p.id from waiting p where p.for_quiet) as follows offset 0) f
  where w.for_digest or w.for_quiet or f.follows;
+
+-- name: users.waitingUsersSQL
+select r.new_users::text from "notifyq".notice_requests r where r.id = $1::uuid and r.outcome is null and num_nulls(r.new_users) = 0;

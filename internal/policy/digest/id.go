@@ -60,6 +60,9 @@ func partID(whole uuid.UUID, items []uuid.UUID) uuid.UUID {
 	return encodeID(store.TimeOf(whole), oldest)
 }
 
+// IDFor returns the ID of a digest that has only the item.
+func IDFor(item uuid.UUID) uuid.UUID { return partID(item, []uuid.UUID{item}) }
+
 func compareIDs(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) }
 
 // tailOf returns the last 8 bytes of a digest's ID: the UUID's variant, the checksum and the hash of the oldest item.

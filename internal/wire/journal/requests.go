@@ -4,8 +4,8 @@ package journal
 // new IDs. The last 48 bits of such an ID derive from the request, so that the old job's events can end the new job:
 //
 //	32 bits  a hash of the request's ID and the user's
-//	15 bits  more of that hash, mixed with a hash of the contact
-//	1 bit    set for a fallback, whose ID follows its primary's
+//	1 bit    set for a fallback, so that its ID follows its primary's; comparisons ignore it
+//	15 bits  more of the first hash, mixed with a hash of the contact
 //
 // A replay stores the events in the request, and the worker applies them together with it. The replay does not apply the request
 // itself, because the users, pauses and policies are repaired after it.
@@ -14,7 +14,9 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
+	"encoding/binary"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/google/uuid"
@@ -23,22 +25,49 @@ import (
 // Tail is the last part of a job's ID, which is random in other jobs.
 type Tail [6]byte
 
-func tailOf(id uuid.UUID) Tail { return Tail(id[10:]) }
+const fallbackBit = 0x80 // in the fifth byte
+
+// ForFallback returns the tail for a job that is stored as another's fallback.
+func (t Tail) ForFallback() Tail {
+	t[4] |= fallbackBit
+	return t
+}
+
+func tailOf(id uuid.UUID) Tail {
+	tail := Tail(id[10:])
+	tail[4] &^= fallbackBit
+	return tail
+}
 
 func (t Tail) userPart() [4]byte { return [4]byte(t[:]) }
 
-// RequestTail returns the tail of a request's job. contact tells the jobs of one user apart.
-func RequestTail(request uuid.UUID, user, contact string) Tail {
-	tail := userTail(request, user)
-	sum := sha256.Sum256([]byte(contact))
-	tail[4] ^= sum[0]
-	tail[5] ^= sum[1] &^ 1
-	return tail
+// RequestTails returns a different tail for each of a user's contacts.
+func RequestTails(request uuid.UUID, user string, contacts []string) map[string]Tail {
+	const slots = 1 << 15
+
+	base := userTail(request, user)
+	tails := make(map[string]Tail, len(contacts))
+	taken := make(map[uint16]bool, len(contacts))
+
+	for _, contact := range distinct(contacts) {
+		sum := sha256.Sum256([]byte(contact))
+		slot := binary.BigEndian.Uint16(sum[:]) % slots
+		for taken[slot] {
+			slot = (slot + 1) % slots
+		}
+		taken[slot] = true
+
+		tail := base
+		tail[4] ^= byte(slot >> 8)
+		tail[5] ^= byte(slot)
+		tails[contact] = tail
+	}
+	return tails
 }
 
 func userTail(request uuid.UUID, user string) Tail {
 	sum := sha256.Sum256(append(request[:], user...))
-	sum[5] &^= 1
+	sum[4] &^= fallbackBit
 	return Tail(sum[:])
 }
 
@@ -95,9 +124,6 @@ func (f *RequestFinder) Add(r *Request) {
 	}
 }
 
-// FoundAny reports whether Add has found an event.
-func (f *RequestFinder) FoundAny() bool { return len(f.found) > 0 }
-
 // RequestEvent is an event for a request to keep.
 type RequestEvent struct {
 	Original *Event
@@ -109,13 +135,40 @@ func (f *RequestFinder) EventsOf(r *Request) []RequestEvent {
 	var events []RequestEvent
 	for _, user := range distinct(r.Users) {
 		for _, found := range f.found[userNotice{tenant: r.Tenant, key: r.Key, user: user}] {
-			events = append(events, RequestEvent{Original: found.event, Text: found.textFor(userTail(r.ID, user))})
+			events = append(events, found.forUser(userTail(r.ID, user)))
+		}
+	}
+
+	// A vendor's log may prove that a digest with an unknown outcome was sent.
+	texts := slices.Clone(r.Events)
+	for _, event := range events {
+		texts = append(texts, event.Text)
+	}
+	for _, id := range unsettledCalls(texts) {
+		for _, event := range f.byUserPart[tailOf(id).userPart()] {
+			if event.Type == Sent && event.JobID == id {
+				events = append(events, newRequestEvent(event, id, uuid.Nil))
+			}
 		}
 	}
 	return events
 }
 
-func (f foundEvent) textFor(userTail Tail) string {
+// unsettledCalls returns the digests among events that may have been sent.
+func unsettledCalls(texts []string) []uuid.UUID {
+	ids := map[uuid.UUID]bool{}
+	for _, text := range texts {
+		var event Event
+		_ = json.Unmarshal([]byte(text), &event) // the worker reports a damaged one
+
+		if event.Outcome == "unknown" && tailOf(event.DecidedBy).userPart() != tailOf(event.JobID).userPart() {
+			ids[event.DecidedBy] = true
+		}
+	}
+	return slices.SortedFunc(maps.Keys(ids), compareIDs)
+}
+
+func (f foundEvent) forUser(userTail Tail) RequestEvent {
 	convert := func(id uuid.UUID) uuid.UUID {
 		if tailOf(id).userPart() == f.userTail.userPart() { // a digest's ID stays
 			subtle.XORBytes(id[10:], id[10:], f.userTail[:])
@@ -123,24 +176,27 @@ func (f foundEvent) textFor(userTail Tail) string {
 		}
 		return id
 	}
-
-	text, _ := json.Marshal(Event{ // its time was valid JSON before
-		ID:        f.event.ID,
-		Type:      f.event.Type,
-		At:        f.event.At,
-		JobID:     convert(f.event.JobID),
-		DecidedBy: convert(f.event.DecidedBy),
-		Outcome:   f.event.Outcome,
-		Sequence:  f.event.Sequence,
-		Reason:    f.event.Reason,
-	})
-	return string(text)
+	return newRequestEvent(f.event, convert(f.event.JobID), convert(f.event.DecidedBy))
 }
 
-func distinct(users []string) []string { return slices.Compact(slices.Sorted(slices.Values(users))) }
+func newRequestEvent(original *Event, job, decidedBy uuid.UUID) RequestEvent {
+	text, _ := json.Marshal(Event{ // its time was parsed from text
+		ID:        original.ID,
+		Type:      original.Type,
+		At:        original.At,
+		JobID:     job,
+		DecidedBy: decidedBy,
+		Outcome:   original.Outcome,
+		Sequence:  original.Sequence,
+		Reason:    original.Reason,
+	})
+	return RequestEvent{Original: original, Text: string(text)}
+}
 
-// ReadRequestEvents returns a request's events about its new jobs, with the IDs of those. It leaves out jobs that share a tail,
-// because a duplicate is better than a loss.
+func distinct(texts []string) []string { return slices.Compact(slices.Sorted(slices.Values(texts))) }
+
+// ReadRequestEvents returns a request's events with the IDs of its new jobs. Jobs that share a tail get no event, because a
+// duplicate is better than a loss.
 func ReadRequestEvents(texts []string, jobs []uuid.UUID) ([]Event, error) {
 	byTail := map[Tail]uuid.UUID{}
 	for _, id := range jobs {
@@ -158,11 +214,9 @@ func ReadRequestEvents(texts []string, jobs []uuid.UUID) ([]Event, error) {
 			return nil, err
 		}
 
-		event.JobID = byTail[tailOf(event.JobID)]
+		event.JobID = cmp.Or(byTail[tailOf(event.JobID)], event.JobID)
 		event.DecidedBy = cmp.Or(byTail[tailOf(event.DecidedBy)], event.DecidedBy)
-		if event.JobID != uuid.Nil {
-			history.Events = append(history.Events, event)
-		}
+		history.Events = append(history.Events, event)
 	}
 
 	history.Sort()

@@ -266,23 +266,6 @@ func (r *runner) isRequested(tenant, channel, to string) bool {
 	return slices.ContainsFunc(r.unstoredUsers(), func(s step) bool { return s.text("tenant") == tenant && s.text(channel) == to })
 }
 
-// noteUsersOfErasure notes the new users that an erasure has stored, because they share an address with the erased one.
-func (r *runner) noteUsersOfErasure(ctx context.Context) error {
-	for _, s := range r.unstoredUsers() {
-		_, err := r.usersOf(userOf(s)).Get(ctx, userOf(s).id)
-		if errors.Is(err, notifyq.ErrNotFound) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-
-		r.keepSharedOptOuts(ctx, s)
-		r.noteUser(ctx, s)
-	}
-	return nil
-}
-
 // atRequestedAddress returns the jobs without a user that an erasure may find through the waiting request's new user.
 func (r *runner) atRequestedAddress() (jobs []uuid.UUID) {
 	q := r.waiting

@@ -362,5 +362,5 @@ func (r *runner) eraseUser(ctx context.Context, s step) error {
 	if unfinished {
 		r.note(ctx, "erasing %v", u)
 	}
-	return cmp.Or(err, r.noteUsersOfErasure(ctx))
+	return err
 }
