@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -97,6 +98,9 @@ func (p Process) runCommand(ctx context.Context, flags *flag.FlagSet) int {
 	switch {
 	case command == "migrate" && flags.Arg(1) == "sql":
 		return p.migrateSQL(flags.Args()[2:]) //nolint:contextcheck // it only renders embedded files
+	case command == "migrate" && slices.Contains([]string{"-h", "-help", "--help"}, flags.Arg(flags.NArg()-1)):
+		p.usage(p.Stdout)
+		return exitOK
 	case command == "migrate" && flags.NArg() == 2:
 		return p.migrate(ctx, flags.Arg(1))
 	case command == "keys" && p.Role == settings.RoleAPI:

@@ -73,6 +73,7 @@ func TestCommandLines(t *testing.T) {
 		text string
 	}{
 		"-help": {0, "DATABASE_URL"}, "-h": {0, "Exit codes"}, "--help": {0, "healthcheck"}, "help": {0, "migrate up"},
+		"migrate -help": {0, "migrate up"}, "migrate up -h": {0, "migrate up"},
 		"-version": {0, "notifyq-worker "}, "--version": {0, "notifyq-worker "},
 		"-dev": {2, "flag provided but not defined"}, "start": {2, "unknown command"}, "migrate": {2, "unknown command"},
 		"migrate down": {2, "expected up, status or sql"}, "migrate up now": {2, "unknown command"},
