@@ -214,8 +214,11 @@ func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) e
 			byReason := map[string][]uuid.UUID{}
 			for _, job := range jobs {
 				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
+				// Any of a request's new jobs may have been such a device.
 				reason := reasons[job.ID]
-				changed[job.ID] = job.Queued && (!job.Follower || !isAutomatic(reason))
+				decidedAgain := isAutomatic(reason) && (job.Follower || r.requestTx != nil)
+
+				changed[job.ID] = job.Queued && !decidedAgain
 				if changed[job.ID] {
 					byReason[reason] = append(byReason[reason], job.ID)
 				}

@@ -121,6 +121,30 @@ func TestReplayedRequestKeepsItsFallbacksOutcome(t *testing.T) {
 	require.Zero(t, a.count("notification_queue"))
 }
 
+func TestReplayedRequestIsSentIfItsFallbackWasStillOpen(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: push, Fallback: email, FallbackAfter: time.Minute})
+	a.put(person("ann", annMail))
+	a.addDevice("ann", "tablet")
+	a.addDevice("ann", "phone")
+	a.request("hello", "ann", inShop)
+	restore := a.backUp()
+
+	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.RetryAfter(errors.New("busy"), 3*time.Hour)
+	}
+	a.run(0)
+	require.Contains(t, a.run(2*time.Minute), annMail+" [hello]")
+	require.NoError(t, a.RemoveDevice(t.Context(), "ann", users.Device{Channel: push, Token: "phone"})) // its job had the fallback
+	events := a.received()
+
+	restore()
+	a.provider.Answer = nil
+	replayTwice(t, root, events)
+	require.Equal(t, []string{"tablet [hello]"}, append(a.run(0), a.run(4*time.Hour)...))
+}
+
 func TestReplayedRequestsJoinTheirSentDigest(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
