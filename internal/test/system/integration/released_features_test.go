@@ -289,6 +289,22 @@ func (f *releasedFeatures) Publisher(url string, secrets []string) (notifyq.Publ
 	return f.webhooks, nil
 }
 
+// holdOverdueFallback pauses SMS until the waiting alert is sent. After ten years, its fallback is overdue, and the stored circuit of
+// PUSH is open, so either job could rightly come first. f may be nil.
+func (f *releasedFeatures) holdOverdueFallback() (release func()) {
+	const alert = "alert-waiting/hana/PUSH"
+	if f == nil || f.age != tenYears || f.result(alert) == "" {
+		return func() {}
+	}
+
+	ctx, op := f.t.Context(), notifyq.Operation{Actor: "test"}
+	require.NoError(f.t, f.client.PauseChannel(ctx, notifyq.ChannelSMS, op))
+	return func() {
+		f.awaitState(alert, f.result(alert))
+		require.NoError(f.t, f.client.ResumeChannel(ctx, notifyq.ChannelSMS, op))
+	}
+}
+
 // resume checks that the stored pauses have stopped their jobs so far, and ends them.
 func (f *releasedFeatures) resume() {
 	f.t.Helper()

@@ -325,7 +325,9 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job, features *releasedFe
 			require.NoError(r.t, err)
 		}
 	}
+	releaseFallback := features.holdOverdueFallback()
 	worker := r.start(cfg)
+	releaseFallback()
 	relay := r.relay(at(publisher, notifyq.Endpoint{Name: "default", Target: "of today"}))
 	if features != nil && features.version >= 61 {
 		features.unblockKeys(publisher)
