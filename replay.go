@@ -250,7 +250,7 @@ type replay struct {
 	// keptJobs has the jobs whose events a request of notify_json keeps. The value is true if this call has added one.
 	keptJobs map[uuid.UUID]bool
 
-	// requestTx is set if a worker replays those events, in the transaction that applies their request.
+	// requestTx is set while those events are replayed, in the transaction that stores their notice.
 	requestTx store.Querier
 
 	// hasPreferences means that events name the users who opted in. Otherwise, the users of the address are assumed to have.

@@ -247,12 +247,14 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls, waiting []st
 		var sent, unknown []uuid.UUID
 		digests := lostDigests{}
 		for _, id := range ids {
+			certain, dead := calls.unknown[id]
+
 			bucket, items := restorer.Take(id, calls.items[id])
 			if items != nil && !slices.Contains(items, id) {
-				digests[id] = lostDigest{bucket: bucket, items: items}
+				digests[id] = digest.Lost{ID: id, Bucket: bucket, Items: items, OnlyAtMostOnce: dead && !certain}
 			}
 
-			if _, dead := calls.unknown[id]; dead {
+			if dead {
 				unknown = append(unknown, id)
 			} else {
 				sent = append(sent, id)
@@ -273,27 +275,19 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls, waiting []st
 }
 
 // lostDigests has the digests that were built after the backup, by their IDs.
-type lostDigests map[uuid.UUID]lostDigest
-
-type lostDigest struct {
-	bucket store.DigestBucket
-	items  []uuid.UUID
-}
+type lostDigests map[uuid.UUID]digest.Lost
 
 // lockJobs stores the lost digests among ids again, and locks the jobs that then exist.
-func (r *replay) lockJobs(
-	ctx context.Context, q store.Querier, calls replayedCalls, ids []uuid.UUID, digests lostDigests,
-) ([]store.ReplayedJob, error) {
+func (r *replay) lockJobs(ctx context.Context, q store.Querier, ids []uuid.UUID, digests lostDigests) ([]store.ReplayedJob, error) {
+	var lost []digest.Lost
 	for _, id := range ids {
-		lost, ok := digests[id]
-		if !ok {
-			continue
+		if found, ok := digests[id]; ok {
+			lost = append(lost, found)
 		}
+	}
 
-		certain, dead := calls.unknown[id]
-		if err := digest.Restore(ctx, r.client.store, q, id, lost.bucket, lost.items, dead && !certain); err != nil {
-			return nil, err
-		}
+	if err := digest.Restore(ctx, r.client.store, q, lost); err != nil {
+		return nil, err
 	}
 
 	jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
@@ -307,7 +301,7 @@ func (r *replay) lockJobs(
 
 func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
 	return r.changeJobs(ctx, &r.Sent, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-		jobs, err := r.lockJobs(ctx, q, calls, ids, digests)
+		jobs, err := r.lockJobs(ctx, q, ids, digests)
 		if err != nil {
 			return err
 		}
@@ -327,7 +321,7 @@ func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.U
 
 func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
 	return r.changeJobs(ctx, &r.DeadLettered, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-		jobs, err := r.lockJobs(ctx, q, calls, ids, digests)
+		jobs, err := r.lockJobs(ctx, q, ids, digests)
 		if err != nil {
 			return err
 		}
@@ -434,15 +428,10 @@ func (r *replay) noteKept(event *journal.Event, added bool) {
 }
 
 // replayRequest implements core.Client.ReplayRequest.
-func (c *Client) replayRequest(ctx context.Context, tx store.Querier, texts []string, jobs []uuid.UUID) error {
-	events, err := journal.ReadRequestEvents(texts, jobs)
-	if err != nil {
-		return err
-	}
-
+func (c *Client) replayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
 	r := &replay{
 		client:    c,
-		events:    events,
+		events:    events.For(jobs),
 		warnings:  map[string]bool{},
 		requestTx: tx,
 	}

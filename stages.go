@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // validateRecipient runs the first stage at scheduling, for every job.
@@ -264,7 +265,7 @@ func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user stri
 	return cc.client.warnOfCopies(ctx, tenant, user, recipients)
 }
 
-func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events []string, jobs []uuid.UUID) error {
+func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
 	return cc.client.replayRequest(ctx, tx, events, jobs)
 }
 

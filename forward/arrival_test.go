@@ -498,7 +498,8 @@ func TestRestoredDigestListsRequestsInTheOrderOfWriting(t *testing.T) {
 	const address = "ann@example.test"
 	bucket := store.DigestBucket{Tenant: "acme", Channel: "EMAIL", Recipient: address, RecipientKey: address}
 	require.NoError(t, pgx.BeginFunc(t.Context(), d.db.Pool, func(tx pgx.Tx) error {
-		return digest.Restore(t.Context(), core.InterfaceOf(d.client).Store(), tx, uuid.Must(uuid.NewV7()), bucket, ids, false)
+		lost := digest.Lost{ID: uuid.Must(uuid.NewV7()), Bucket: bucket, Items: ids}
+		return digest.Restore(t.Context(), core.InterfaceOf(d.client).Store(), tx, []digest.Lost{lost})
 	}))
 	require.Equal(t, []string{"older", "newer"}, d.digest())
 }

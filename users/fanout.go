@@ -63,6 +63,9 @@ type fanOut struct {
 	firstRequestID uuid.UUID
 	firstWrittenAt time.Time
 
+	replayed replayedNotice
+	expired  error // why its request is refused, although the inbox items that users had before a restore are stored
+
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
 	fallbackSets    []*fallbackSet
@@ -166,6 +169,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return err
 	}
 
+	if err := f.loadReplayed(ctx); err != nil {
+		return err
+	}
 	if err := f.checkTimes(); err != nil {
 		return err
 	}
@@ -193,7 +199,10 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return nil
 	}
 
-	return f.storePlanned(ctx)
+	if err := f.storePlanned(ctx); err != nil {
+		return err
+	}
+	return f.endReplayedJobs(ctx)
 }
 
 // errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
@@ -306,6 +315,7 @@ const (
 select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL + `) from @user_categories c where c.name = any($1::text[])`
 
 	// audienceSQL is all that most notices need to read. It returns a row for each known user, or one with an empty ID.
+	// retracted is false for a key that has only store.ReplayedKeyMark, and null for one that has no tombstone either.
 	audienceSQL = `
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
        u.secret, n.fingerprint, n.sensitive_hash, ` + contactsSQL + `,
@@ -313,7 +323,8 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
        exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from @user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
-               exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
+               (select bool_or(m.key <> '` + store.ReplayedKeyMark + `') from @user_notices m
+                 where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
                exists (select from @category_policies p where p.category = $4 and ` + isEssentialSQL + `) as essential,
                coalesce((select p.rules ->> 'timeZone' from @category_policies p
@@ -352,6 +363,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 
 	var row addressee
 	var purging, hasTombstone bool
+	var retracted pgtype.Bool
 	var definition string
 	var contacts, preferences []string
 	var secret, earlier, hash []byte
@@ -359,7 +371,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	targets := []any{
 		&f.now,
 		&purging,
-		&f.retracted,
+		&retracted,
 		&definition,
 		&f.essential,
 		&f.policyZone,
@@ -381,7 +393,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 
 	tombstones := f.notice.tombstones()
 	tombstoneRef := tombstones[0][0]
-	tombstoneKeys := tombstones[1]
+	tombstoneKeys := append(tombstones[1], store.ReplayedKeyMark)
 	args := []any{f.client.tenant, distinct(f.notice.To), f.notice.Key, f.notice.Category, tombstoneRef, tombstoneKeys, f.notice.Group}
 
 	err := f.client.query(ctx, f.unit, audienceSQL, args, targets, func() error {
@@ -413,6 +425,9 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	f.retracted = retracted.Bool
+	f.replayed.marked = retracted.Valid
 
 	// A moved tenant has no users, so a notice that reaches anybody needs no check.
 	if len(f.knownUsers) == 0 {
@@ -481,12 +496,11 @@ func (f *fanOut) dropUnselectedContacts() error {
 // checkTimes applies the rules that a replay is exempt from, because they depend on the clock or the category.
 func (f *fanOut) checkTimes() error {
 	n := f.notice
-	if !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now) {
-		return invalid("ExpiresAt", "must be in the future")
-	}
 
-	if n.ExpiresAt.IsZero() && f.origin.expireAfter > 0 && f.transit() >= f.origin.expireAfter {
-		return invalid("Category", "has a policy whose expiry passed before a worker could apply the notice")
+	// An inbox item outlasts the expiry, so a restore must not lose it.
+	f.expired = f.checkExpiry()
+	if f.expired != nil && (!f.replayed.sent || f.origin.requestID == uuid.Nil) {
+		return f.expired
 	}
 
 	// A notice for the inbox may have no job that would refuse the time.
@@ -495,6 +509,18 @@ func (f *fanOut) checkTimes() error {
 		return invalid("SendAt", "must be at most 365 days ahead")
 	}
 
+	return nil
+}
+
+func (f *fanOut) checkExpiry() error {
+	n := f.notice
+	if !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now) {
+		return invalid("ExpiresAt", "must be in the future")
+	}
+
+	if n.ExpiresAt.IsZero() && f.origin.expireAfter > 0 && f.transit() >= f.origin.expireAfter {
+		return invalid("Category", "has a policy whose expiry passed before a worker could apply the notice")
+	}
 	return nil
 }
 
@@ -640,7 +666,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 // addRecord adds a user's row for recordNoticesSQL.
 func (f *fanOut) addRecord(rows *columns, user *addressee) {
 	var shown, scheduled string
-	if user.createdAt.After(f.now) || f.paused {
+	if user.createdAt.After(f.now) || (f.paused && !f.wasShown(user)) {
 		scheduled = string(user.item)
 	} else {
 		shown = string(user.item)

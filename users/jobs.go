@@ -59,6 +59,9 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	if f.origin.jobsReplaced {
 		return skipReplaced
 	}
+	if f.expired != nil {
+		return skipExpired
+	}
 
 	due := cmp.Or(user.sendAt, f.now).Add(via.Delay)
 
@@ -162,14 +165,14 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 
 // tailsOf lets a replay recognize the jobs of a request.
 func (f *fanOut) tailsOf(jobs []plannedJob) []core.Tails {
-	if f.origin.requestID == uuid.Nil {
+	if f.origin.requestID == uuid.Nil && f.replayed.events == nil {
 		return nil
 	}
 
 	tails := make([]core.Tails, len(jobs))
 	for i, job := range jobs {
 		user := job.user
-		if user.tails == nil {
+		if user.tails == nil && f.origin.requestID != uuid.Nil {
 			user.tails = journal.RequestTails(f.origin.requestID, user.ID, user.contactNames())
 		}
 

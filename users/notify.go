@@ -183,6 +183,8 @@ type origin struct {
 	writtenAt   time.Time
 	expireAfter time.Duration // of the category's policy
 	groupChanges
+
+	replayedEvents []string // see loadReplayed
 }
 
 // storeNotice stores a valid notice, and returns the attempt that succeeded.

@@ -367,3 +367,73 @@ func (c *Client) cancelOlderJobs(ctx context.Context, q store.Querier, jobsSQL s
 
 	return done.Cancelled > 0, nil
 }
+
+// A replayedNotice says what had become of a notice whose request waited in a backup; see package journal.
+type replayedNotice struct {
+	marked bool // see store.ReplayedKeyMark
+	events journal.RequestEvents
+	sent   bool      // one of its jobs was sent
+	sentAt time.Time // of the last one, if that is known
+}
+
+// loadReplayed reads the events that a replay has left for the notice, and gives its users' jobs the tails of those events.
+func (f *fanOut) loadReplayed(ctx context.Context) error {
+	requests, err := f.replayedRequests(ctx)
+	if err != nil {
+		return err
+	}
+
+	tails := map[journal.Tail]bool{}
+	for _, request := range requests {
+		events, err := journal.ParseRequestEvents(request.Events)
+		if err != nil {
+			return err
+		}
+		f.replayed.events = append(f.replayed.events, events...)
+
+		for _, id := range request.Users {
+			user := f.knownUsers[id]
+			if user == nil || user.tails != nil {
+				continue
+			}
+
+			user.tails = journal.RequestTails(request.ID, id, user.contactNames())
+			for _, tail := range user.tails {
+				tails[tail] = true
+			}
+		}
+	}
+
+	f.replayed.sentAt, f.replayed.sent = f.replayed.events.LastSent(tails)
+	return nil
+}
+
+// replayedRequests returns the requests with events for the notice. A replay gives each of them all events about its users.
+func (f *fanOut) replayedRequests(ctx context.Context) ([]journal.Request, error) {
+	if f.origin.replayedEvents != nil {
+		return []journal.Request{{ID: f.origin.requestID, Users: f.notice.To, Events: f.origin.replayedEvents}}, nil
+	}
+	if !f.replayed.marked {
+		return nil, nil
+	}
+
+	return f.client.store.ReplayedRequests(ctx, f.unit, f.client.tenant, f.notice.Key, f.notice.To)
+}
+
+// wasShown reports whether a user had the inbox item before a restore. A sent job proves that no pause held the notice then.
+func (f *fanOut) wasShown(user *addressee) bool {
+	if !f.replayed.sent {
+		return false
+	}
+
+	sendAt, _ := f.notice.timesIn(user.TimeZone)
+	return !f.wasScheduled(user) || !sendAt.After(f.replayed.sentAt)
+}
+
+// endReplayedJobs ends the new jobs that had ended before the restore.
+func (f *fanOut) endReplayedJobs(ctx context.Context) error {
+	if f.replayed.events == nil || f.jobIDs == nil {
+		return nil
+	}
+	return f.client.core.ReplayRequest(ctx, f.unit, f.replayed.events, slices.Concat(f.jobIDs, f.fallbackIDs))
+}

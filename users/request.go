@@ -4,7 +4,6 @@ package users
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,7 +34,7 @@ type application struct {
 
 	known       []notifyq.Channel // see channel
 	usersStored bool
-	jobs        []uuid.UUID // with their fallbacks
+	hasJobs     bool
 	err         error
 }
 
@@ -68,17 +67,15 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 
-	var f *fanOut
-	if a.request.ReplayedEvents == nil {
-		f, err = a.store(ctx, tx, notice)
-	} else {
-		f, err = a.storeAndReplay(ctx, tx, notice)
-	}
+	f, err := a.store(ctx, tx, notice)
 	if err != nil {
 		return err
 	}
 
 	a.client.resultOf(ctx, f)
+	if f.expired != nil {
+		return f.expired
+	}
 	if f.missedEverybody() {
 		return errUnreached
 	}
@@ -86,24 +83,17 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 }
 
 func (a *application) store(ctx context.Context, tx pgx.Tx, notice *Notice) (*fanOut, error) {
-	from := origin{requestID: a.request.ID, writtenAt: a.request.CreatedAt, expireAfter: a.request.ExpireAfter}
+	from := origin{
+		requestID:      a.request.ID,
+		writtenAt:      a.request.CreatedAt,
+		expireAfter:    a.request.ExpireAfter,
+		replayedEvents: a.request.ReplayedEvents,
+	}
+
 	if notice.Group == "" {
 		return a.notify(ctx, notice, from)
 	}
 	return a.notifyInGroup(ctx, tx, notice, from)
-}
-
-// storeAndReplay also ends the jobs that had ended before a restore. After an error, it leaves no job that could be sent again.
-func (a *application) storeAndReplay(ctx context.Context, tx pgx.Tx, notice *Notice) (*fanOut, error) {
-	if _, err := tx.Exec(ctx, savepointSQL); err != nil {
-		return nil, err
-	}
-
-	f, err := a.store(ctx, tx, notice)
-	if err == nil {
-		err = a.client.core.ReplayRequest(ctx, tx, a.request.ReplayedEvents, a.jobs)
-	}
-	return f, cmp.Or(endSavepoint(ctx, tx, err != nil), err)
 }
 
 // lacksTemplate reports whether another process may be able to render a notice that this one cannot.
@@ -135,7 +125,7 @@ func (a *application) notify(ctx context.Context, notice *Notice, from origin) (
 	if err != nil {
 		return nil, err
 	}
-	a.jobs = slices.Concat(f.jobIDs, f.fallbackIDs)
+	a.hasJobs = len(f.jobIDs) > 0
 
 	unknown := f.unknownUsers()
 	if len(unknown) == 0 || f.retracted {
@@ -162,7 +152,7 @@ func (a *application) notify(ctx context.Context, notice *Notice, from origin) (
 	if err != nil {
 		return nil, err
 	}
-	a.jobs = slices.Concat(a.jobs, f.jobIDs, f.fallbackIDs)
+	a.hasJobs = a.hasJobs || len(f.jobIDs) > 0
 	return f, nil
 }
 

@@ -307,7 +307,7 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 // report wakes the workers, and logs a request that needs attention. The log gets no rule, because that can quote the request.
 func (l *requestLoop) report(ctx context.Context, applied *application, result store.NoticeResult) {
 	leftToOthers := errors.Is(applied.err, errNoTemplate) && result.Retry == 0
-	if len(applied.jobs) > 0 || leftToOthers {
+	if applied.hasJobs || leftToOthers {
 		l.client.core.Wake(ctx)
 	}
 

@@ -269,3 +269,163 @@ func TestRequestWithDamagedEventsStoresNoJob(t *testing.T) {
 	require.Equal(t, 1, a.count("notice_requests where failures = 1"))
 	require.Zero(t, a.count("notifications"))
 }
+
+const shownItems = "user_notices where content is not null"
+
+func TestReplayedRequestKeepsOnlyTheItemsThatWereShown(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a.put(person("ann", annMail), users.User{ID: "bob"})
+
+	soon := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	a.request("paused", "ann,bob", inShop, `"group": "paused"`)
+	a.request("cancelled", "ann,bob", inShop, `"group": "cancelled"`)
+	a.request("held", "ann,bob", inShop, `"group": "held"`)
+	a.request("scheduled", "ann,bob", inShop, `"group": "scheduled"`, `"sendAt": "`+soon+`"`)
+	restore := a.backUp()
+
+	stopGroups := func() {
+		for _, name := range []string{"paused", "cancelled", "held"} {
+			require.NoError(t, a.queue.Group(name).Pause(t.Context(), op))
+		}
+		for _, name := range []string{"cancelled", "held", "scheduled"} {
+			_, err := a.queue.Group(name).Cancel(t.Context(), op)
+			require.NoError(t, err)
+		}
+	}
+
+	require.NoError(t, a.queue.Group("held").Pause(t.Context(), op))
+	require.Len(t, a.run(0), 2)
+	stopGroups()
+	require.Equal(t, 4, a.count(shownItems))
+	events := a.received()
+
+	// The restore comes after the time of the scheduled notice.
+	restore()
+	a.sql(`delete from @@groups`)
+	a.sql(`update @@notice_requests set created_at = created_at - interval '3 h', options = jsonb_set(options, '{sendAt}', to_jsonb(now() - interval '2 h'), false)`)
+	replayTwice(t, root, events)
+	stopGroups()
+
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+	require.Equal(t, 4, a.count(shownItems+" and key in ('paused', 'cancelled')"))
+	require.Equal(t, 4, a.count("user_notices where num_nonnulls(content, scheduled_content) > 0"))
+}
+
+func TestReplayedRequestKeepsItsItemsAfterItsExpiry(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a.put(person("ann", annMail), person("bob", bobMail))
+
+	expiry := `"expiresAt": "` + time.Now().Add(time.Hour).UTC().Format(time.RFC3339) + `"`
+	a.request("sent", "ann,bob", inShop, expiry)
+	a.request("unsent", "ann", inShop, expiry)
+	restore := a.backUp()
+
+	a.sql(`delete from @@notice_requests where idempotency_key = 'unsent'`)
+	a.refuse(bobMail)
+	require.Len(t, a.run(0), 2)
+	events := a.received()
+
+	restore()
+	a.sql(`update @@notice_requests set options = jsonb_set(options, '{expiresAt}', to_jsonb(now() - interval '1 s'))`)
+	replayTwice(t, root, events)
+
+	require.Empty(t, a.run(0))
+	require.Equal(t, []string{"sent refused expiresAt: must be in the future", "unsent refused expiresAt: must be in the future"}, a.requests())
+	require.Equal(t, 2, a.count(shownItems+" and key = 'sent'"))
+	require.Equal(t, 2, a.count(shownItems))
+}
+
+func TestRepeatAfterAReplaySendsOnlyWhatWasNotSent(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for name, repeat := range map[string]func(a *app){
+		"call": func(a *app) { a.notify(news("hello", "ann", "bob", "cy", "di")) },
+		"call in a transaction": func(a *app) {
+			tx := a.begin()
+			_, err := tx.Exec(a.t.Context(), "set local role "+restricted(a.t, a.db))
+			require.NoError(a.t, err)
+			_, err = a.In(tx).Notify(a.t.Context(), news("hello", "ann", "bob", "cy", "di"))
+			require.NoError(a.t, err)
+			require.NoError(a.t, tx.Commit(a.t.Context()))
+		},
+		"request": func(a *app) {
+			a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now(), last_error = 'x'`)
+			a.request("hello", "ann,bob,cy,di", inShop)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, rival, root := newRestorableTenants(t, users.Via{Channel: email})
+			for _, id := range []string{"ann", "bob", "cy", "di"} {
+				a.put(person(id, id+"@example.com"))
+			}
+			rival.put(person("ann", "ann@rival.example"))
+			a.request("hello", "ann,bob", inShop)
+			a.request("hello", "cy", inShop)
+			restore := a.backUp()
+
+			a.refuse(bobMail)
+			require.Len(t, a.run(0), 3)
+			events := a.received()
+
+			restore()
+			a.provider.Answer = nil
+			replayTwice(t, root, events)
+			repeat(a)
+			rival.notify(news("hello", "ann"))
+			require.Equal(t, []string{"ann@rival.example [hello]", bobMail + " [hello]", "di@example.com [hello]"}, a.run(0))
+		})
+	}
+}
+
+func TestDigestsKeyLeadsToTheRequestOfItsOldestItem(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for name, fromVendor := range map[string]bool{"events": false, "vendor's log": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, _, root := newRestorableTenants(t, users.Via{Channel: email, Digest: time.Minute})
+			a.worker.RequestEvents = false
+			a.put(person("ann", annMail), person("bob", bobMail), person("cy", "cy@example.com"))
+
+			// The backup has bob's items, and the request for the others.
+			for _, key := range []string{"first", "second"} {
+				a.request(key, "bob", inShop)
+				require.Empty(t, a.run(0))
+			}
+			a.request("hello", "ann,cy", inShop)
+			restore := a.backUp()
+
+			require.Empty(t, a.run(0))
+			a.refuse("cy@example.com")
+			require.Len(t, a.run(time.Hour), 3)
+
+			p := notifyq.ReplayParams{Events: strings.NewReader(a.received()), Operation: op}
+			if fromVendor {
+				var log strings.Builder
+				for _, d := range a.provider.Deliveries() {
+					if d.Recipient != "cy@example.com" {
+						log.WriteString(d.Key.String() + "\n")
+					}
+				}
+				p = notifyq.ReplayParams{VendorLog: strings.NewReader(log.String()), Operation: op}
+			}
+
+			restore()
+			a.provider.Answer = nil
+			replayed, err := root.Replay(t.Context(), p)
+			require.NoError(t, err)
+			require.Equal(t, counts{Applied: 2}, replayed.Sent)
+
+			require.Empty(t, a.run(0))
+			sent := a.run(time.Hour)
+			require.Len(t, sent, 1)
+			require.Contains(t, sent[0], "cy@example.com")
+		})
+	}
+}

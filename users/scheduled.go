@@ -1,6 +1,7 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"time"
@@ -192,16 +193,16 @@ func (f *fanOut) itemExpiry(user *addressee) string {
 func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	scheduled := user.sendAt.After(f.now.Add(clockSkew))
 	pastExpiry := !user.expiresAt.IsZero() && !user.expiresAt.After(f.now)
-	waits := scheduled || f.paused || f.origin.heldItems
+	waited := (f.wasScheduled(user) || f.paused || f.origin.heldItems) && !f.wasShown(user)
 	needsConsentNow := !scheduled || via.OptIn
 	expired := pastExpiry && f.notice.Local && (via.Expire || !f.notice.SendAt.IsZero())
 
 	switch {
 	case f.notice.Sensitive:
 		return skipSensitive, nil
-	case expired:
+	case expired, f.expired != nil && via.Expire:
 		return skipExpired, nil
-	case waits && f.outdated != notSkipped:
+	case (scheduled || waited) && f.outdated != notSkipped:
 		return f.outdated, nil
 	case needsConsentNow && !f.allowsChannel(user, Inbox):
 		return f.whyOff(user, Inbox), nil
@@ -226,4 +227,11 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	}
 
 	return notSkipped, nil
+}
+
+// wasScheduled reports whether a request was written before its item was due. A late worker must not show an item that the
+// group's cancellation would have removed.
+func (f *fanOut) wasScheduled(user *addressee) bool {
+	sendAt, _ := f.notice.timesIn(user.TimeZone)
+	return sendAt.After(cmp.Or(f.origin.writtenAt, f.now).Add(clockSkew))
 }

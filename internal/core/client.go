@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // Client is what a sibling package may use of a notifyq.Client, besides its public methods.
@@ -49,7 +50,7 @@ type Client interface {
 	// WarnOfCopies reports and returns the Warning of a notifyq.Erased for some recipients.
 	WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string
 	// ReplayRequest ends the new jobs of a request of notify_json as the events that the request has kept say.
-	ReplayRequest(ctx context.Context, tx store.Querier, events []string, jobs []uuid.UUID) error
+	ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error
 
 	// Canonical returns the form of a recipient that the suppression list uses.
 	Canonical(channel, recipient string) string

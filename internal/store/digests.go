@@ -15,6 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
 
 const (
@@ -54,6 +56,7 @@ type DigestItem struct {
 	MaxAttempts  int16
 	Park         bool
 	Templated    bool
+	Requested    bool // it comes from a request of notify_json
 	ScheduledAt  time.Time
 	WrittenAt    time.Time // when it was created, or written at its source
 	ExpiresAt    time.Time
@@ -294,7 +297,8 @@ with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at,
+       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true,
+       n.written_at is not null and strpos(n.idempotency_key, '` + wire.NoticeInfix + `') > 0, n.scheduled_at,
        coalesce(n.written_at, n.created_at), ` + expirySQL + `,
        greatest(n.scheduled_at, n.created_at)` + digestWindowSQL + `, statement_timestamp()
   from mine join @notifications n on n.id = any(array[mine.id])`)
@@ -314,6 +318,7 @@ func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID
 			&item.MaxAttempts,
 			&item.Park,
 			&item.Templated,
+			&item.Requested,
 			timeScanner{&item.ScheduledAt},
 			timeScanner{&item.WrittenAt},
 			timeScanner{&item.ExpiresAt},
@@ -347,10 +352,37 @@ with {end}
 update @notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & ({guarded} - 1)
   from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(ReasonDigested))
 
-// EndDigestItems ends items, which tx must have locked, as parts of a stored digest.
-func (s *Store) EndDigestItems(ctx context.Context, tx Querier, digest uuid.UUID, items []DigestItem) error {
-	ids := column(items, func(item *DigestItem) pgtype.UUID { return pgUUID(item.ID) })
-	_, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), ids, uuids(slices.Repeat([]uuid.UUID{digest}, len(items))))
+// RestoredDigest is a digest that was built after a backup.
+type RestoredDigest struct {
+	Job    NewJob
+	Items  []uuid.UUID
+	Exists bool // only its items are missing
+}
+
+// RestoreDigests stores digests, and ends their items, which tx must have locked.
+func (s *Store) RestoreDigests(ctx context.Context, tx Querier, digests []RestoredDigest) error {
+	var jobs []NewJob
+	var indexes []int
+	var items, owners []uuid.UUID
+	for _, digest := range digests {
+		if !digest.Exists {
+			indexes = append(indexes, len(jobs))
+			jobs = append(jobs, digest.Job)
+		}
+
+		for _, item := range digest.Items {
+			items = append(items, item)
+			owners = append(owners, digest.Job.ID)
+		}
+	}
+
+	if len(jobs) > 0 {
+		if _, err := s.InsertInSteps(ctx, tx, jobs, indexes); err != nil {
+			return err
+		}
+	}
+
+	_, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), uuids(items), uuids(owners))
 	return err
 }
 

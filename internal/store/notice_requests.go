@@ -4,6 +4,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -53,7 +54,7 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
-	ReplayedEvents []string // see journal.ReadRequestEvents
+	ReplayedEvents []string // see journal.ParseRequestEvents
 
 	CreatedAt   time.Time
 	DueAt       time.Time
@@ -357,17 +358,36 @@ func (s *Store) EraseRequestedAddresses(ctx context.Context, tx Querier, found [
 var (
 	everyRequestSQL = register(`select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events from @notice_requests r`)
 
-	addReplayedEventsSQL = register(`update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1`)
+	addReplayedEventsSQL = register(`
+update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1 returning r.tenant, r.idempotency_key`)
+
+	// The mark must outlast the request, which waits for as long as no worker runs.
+	markReplayedKeySQL = register(`
+insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
+values ($1, $2, '` + ReplayedKeyMark + `', $2, '', '', statement_timestamp(), statement_timestamp() + interval '365 days')
+on conflict (tenant, ref, key) do update set due_at = excluded.due_at`)
+
+	// The operator && would take quadratic time.
+	replayedRequestsSQL = register(`
+select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events
+  from (select * from @notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events is not null
+         order by r.idempotency_key, r.tenant offset 0) r
+ where exists (select unnest(r.user_ids) intersect select unnest($3::text[]))`)
 )
+
+// ReplayedKeyMark is the key of a row in user_notices that has the TombstoneRef of a notice's key. It says that a request with that
+// key may have replayed events. Notify reads those rows anyway, and may have no privilege on the requests.
+const ReplayedKeyMark = "replayed"
+
+func (s *Store) mayReadRequests(ctx context.Context, q Querier) (readable bool, err error) {
+	err = q.QueryRow(ctx, s.sql(mayReadNoticesSQL)).Scan(&readable)
+	return readable, err
+}
 
 // EachRequest visits the requests of all tenants. A role that cannot read them gets none.
 func (s *Store) EachRequest(ctx context.Context, tx Querier, visit func(*journal.Request)) error {
-	var readable bool
-	if err := tx.QueryRow(ctx, s.sql(mayReadNoticesSQL)).Scan(&readable); err != nil {
+	if readable, err := s.mayReadRequests(ctx, tx); !readable {
 		return err
-	}
-	if !readable {
-		return nil
 	}
 
 	var r journal.Request
@@ -375,10 +395,27 @@ func (s *Store) EachRequest(ctx context.Context, tx Querier, visit func(*journal
 	return s.scanAll(ctx, tx, everyRequestSQL, nil, targets, func() { visit(&r) })
 }
 
-// AddReplayedEvents stores events for the worker that applies a request. It reports whether the request still exists.
+// AddReplayedEvents stores events for the call that stores a request's notice. It reports whether the request still exists.
 func (s *Store) AddReplayedEvents(ctx context.Context, tx Querier, request uuid.UUID, events []string) (bool, error) {
-	tag, err := tx.Exec(ctx, s.sql(addReplayedEventsSQL), pgUUID(request), events)
-	return tag.RowsAffected() > 0, err
+	var tenant, key string
+	err := tx.QueryRow(ctx, s.sql(addReplayedEventsSQL), pgUUID(request), events).Scan(&tenant, &key)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+
+	_, err = tx.Exec(ctx, s.sql(markReplayedKeySQL), tenant, pgUUID(TombstoneRef(key)))
+	return true, err
+}
+
+// ReplayedRequests returns the requests that have the key, replayed events and one of the users. A role that cannot read them gets none.
+func (s *Store) ReplayedRequests(ctx context.Context, q Querier, tenant, key string, users []string) ([]journal.Request, error) {
+	if readable, err := s.mayReadRequests(ctx, q); !readable {
+		return nil, err
+	}
+	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), []any{tenant, key, users}, pgx.RowToStructByPos[journal.Request])
 }
 
 var groupHasRequestsSQL = register(`
@@ -387,12 +424,8 @@ select (select true from @notice_requests r where r.group_name = $2::text and $1
 
 // GroupHasRequests reports whether a request is in the group. It returns false for a role that cannot read the requests.
 func (s *Store) GroupHasRequests(ctx context.Context, q Querier, group GroupKey) (bool, error) {
-	var readable bool
-	if err := q.QueryRow(ctx, s.sql(mayReadNoticesSQL)).Scan(&readable); err != nil {
+	if readable, err := s.mayReadRequests(ctx, q); !readable {
 		return false, err
-	}
-	if !readable {
-		return false, nil
 	}
 
 	found, err := collectWithForcedPlan(ctx, s, q, s.sql(groupHasRequestsSQL), []any{group.Tenant, group.Name}, pgx.RowTo[bool])

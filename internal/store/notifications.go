@@ -83,10 +83,10 @@ type NewJob struct {
 	tail journal.Tail // see SetTails
 }
 
-// SetTails replaces the random parts of the IDs of the job and its fallback.
+// SetTails replaces the random parts of the IDs of the job and its fallback, unless own is zero.
 func (j *NewJob) SetTails(own, fallback journal.Tail) {
 	j.tail = own
-	if j.Fallback != nil {
+	if j.Fallback != nil && j.hasTail() {
 		j.Fallback.tail = fallback.ForFallback()
 	}
 }

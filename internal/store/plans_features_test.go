@@ -65,6 +65,10 @@ func (p *planTables) digestPlans() map[string]planned {
 		},
 		"split": {sql: p.store.sql(splitBucketsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}), reads: []string{"notifications_user", "notifications_pkey"}},
 		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{policyByKey, policyExpiry, "notification_queue_pkey", "notifications_pkey"}},
+		"among": {
+			sql: p.store.sql(waitingItemsAmongSQL), args: []any{ids},
+			reads: []string{policyByKey, policyExpiry, "notification_queue_pkey", "notifications_pkey"}, sorts: 1,
+		},
 		"place": {sql: p.store.sql(placeDigestsSQL), args: []any{ids, slices.Repeat([]time.Time{time.Now()}, len(ids))}, reads: []string{"notification_queue_pkey"}},
 		"end split": {
 			sql: p.store.sql(endSplitDigestSQL), args: []any{ids[0], ids[1]},

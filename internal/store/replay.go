@@ -410,16 +410,17 @@ type WaitingItem struct {
 }
 
 var (
-	waitingItemsSQL      = registerWaitingItems("")
-	waitingItemsAmongSQL = registerWaitingItems(" and n.id = any($1::uuid[])")
+	waitingItemsSQL      = registerWaitingItems(`@notifications n`)
+	waitingItemsAmongSQL = registerWaitingItems(
+		`unnest($1::uuid[]) x (id) cross join lateral (select * from @notifications n where n.id = x.id offset 0) n`)
 )
 
-func registerWaitingItems(filter string) statement {
+func registerWaitingItems(jobs string) statement {
 	return register(`
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
        {address} || ' ' || `+endpointSQL+`, coalesce(n.group_name, ''), n.scheduled_at, `+expirySQL+`
-  from @notifications n cross join lateral (select n.channel) b
- where n.digest_window_us is not null and n.digest_id is null`+filter+`
+  from `+jobs+` cross join lateral (select n.channel) b
+ where n.digest_window_us is not null and n.digest_id is null
    and exists (select from @notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)
  order by n.scheduled_at, n.id`, "{address}", digestAddress("n.recipient"))
 }

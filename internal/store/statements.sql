@@ -306,7 +306,7 @@ insert into "notifyq".report_rejections as r (tenant, provider, since, last_at) 
 on conflict (tenant, provider) do update set last_at = excluded.last_at where excluded.last_at - r.last_at >= interval '1 minute';
 
 -- name: store.addReplayedEventsSQL
-update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1;
+update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1 returning r.tenant, r.idempotency_key;
 
 -- name: store.addSensitiveSQL
 update "notifyq".notification_queue q set sensitive_payload = p.payload
@@ -6105,7 +6105,8 @@ with mine as materialized (
     select q.id from "notifyq".notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & 1 > 0, n.templated is true, n.scheduled_at,
+       n.priority, n.max_attempts, n.on_ambiguous & 1 > 0, n.templated is true,
+       n.written_at is not null and strpos(n.idempotency_key, '/notice:') > 0, n.scheduled_at,
        coalesce(n.written_at, n.created_at), coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
@@ -6285,6 +6286,11 @@ update "notifyq".workers w set gone_at = statement_timestamp()
 -- name: store.markParkedOnlySQL
 insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::uuid, -1, $2::text, '{}'::uuid[])
     on conflict (id, batch) do nothing;
+
+-- name: store.markReplayedKeySQL
+insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
+values ($1, $2, 'replayed', $2, '', '', statement_timestamp(), statement_timestamp() + interval '365 days')
+on conflict (tenant, ref, key) do update set due_at = excluded.due_at;
 
 -- name: store.markSecretSQL
 insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
@@ -9101,6 +9107,12 @@ select n.id, o.status is null, n.digest_window_us is not null,
   from "notifyq".notifications n left join lateral (select o.status from "notifyq".notification_outcomes o where o.id = n.id for update) o on true
  where n.id = any($1::uuid[]);
 
+-- name: store.replayedRequestsSQL
+select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events
+  from (select * from "notifyq".notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events is not null
+         order by r.idempotency_key, r.tenant offset 0) r
+ where exists (select unnest(r.user_ids) intersect select unnest($3::text[]));
+
 -- name: store.replayedSQL[0]
 select case when pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_last_wal_replay_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end,
 	        pg_catalog.pg_is_in_recovery(),
@@ -11119,8 +11131,8 @@ select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coal
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second')
-  from "notifyq".notifications n cross join lateral (select n.channel) b
- where n.digest_window_us is not null and n.digest_id is null and n.id = any($1::uuid[])
+  from unnest($1::uuid[]) x (id) cross join lateral (select * from "notifyq".notifications n where n.id = x.id offset 0) n cross join lateral (select n.channel) b
+ where n.digest_window_us is not null and n.digest_id is null
    and exists (select from "notifyq".notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)
  order by n.scheduled_at, n.id;
 
@@ -11318,7 +11330,8 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
        exists (select from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from "notifyq".user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from "notifyq".tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
-               exists (select from "notifyq".user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
+               (select bool_or(m.key <> 'replayed') from "notifyq".user_notices m
+                 where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from "notifyq".user_categories c where c.name = $4::text), '') as definition,
                exists (select from "notifyq".category_policies p where p.category = $4 and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true') as essential,
                coalesce((select p.rules ->> 'timeZone' from "notifyq".category_policies p

@@ -37,6 +37,7 @@ create index if not exists notice_requests_new_users on {{.Schema}}.notice_reque
 create index if not exists notice_requests_new_ids on {{.Schema}}.notice_requests
     using gin ((array[tenant]), jsonb_path_query_array(new_users, '$[*].id')) with (fastupdate = off) where new_users is not null;
 create index if not exists notice_requests_ended on {{.Schema}}.notice_requests (ended_at) where ended_at is not null;
+create index if not exists notice_requests_replayed on {{.Schema}}.notice_requests (idempotency_key, tenant) where replayed_events is not null;
 
 ---- step: add replaced_at to groups ----
 -- When a job last replaced the group while it had requests. Those that were written before then store no jobs.

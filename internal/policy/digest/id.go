@@ -5,12 +5,14 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // A digest's ID derives from its items, so it is the same if the digest is built again after a restore. It also lets a replay find
@@ -19,7 +21,7 @@ import (
 //	milliseconds  when the first window had ended and the last item had joined; unless it is held, the digest is built then
 //	microseconds  the number of items, less one
 //	14 bits       a checksum of all items
-//	48 bits       a hash of the oldest item, which a backup is most likely to have
+//	48 bits       a hash of the oldest item, which a backup is most likely to have; see requestedPart
 
 func newID(items []store.DigestItem) uuid.UUID {
 	firstToEnd := slices.MinFunc(items, func(a, b store.DigestItem) int { return a.WindowEnd.Compare(b.WindowEnd) })
@@ -40,7 +42,27 @@ func newID(items []store.DigestItem) uuid.UUID {
 		}
 	}
 
-	return encodeID(at, itemIDs(items)...)
+	id := encodeID(at, itemIDs(items)...)
+
+	oldest := slices.MinFunc(items, func(a, b store.DigestItem) int { return compareIDs(a.ID, b.ID) })
+	if oldest.Requested {
+		part := requestedPart(oldest.ID)
+		copy(id[10:], part[:])
+	}
+	return id
+}
+
+// requestedPart replaces the hash of an item from notify_json, because a backup may have only its request; see package journal.
+func requestedPart(item uuid.UUID) [6]byte {
+	inverted := journal.InvertTail(item)
+	return [6]byte(inverted[10:])
+}
+
+// hasChecksumOf reports whether a digest's ID confirms its items.
+func hasChecksumOf(id uuid.UUID, items []uuid.UUID) bool {
+	tail := tailOf(items...)
+	oldest := [6]byte(id[10:])
+	return bytes.Equal(tail[:2], id[8:10]) && (oldest == [6]byte(tail[2:]) || oldest == requestedPart(slices.MinFunc(items, compareIDs)))
 }
 
 // encodeID returns the ID of a digest of items, in the millisecond after the given time.
@@ -112,6 +134,7 @@ func NewRestorer(items []store.WaitingItem) *Restorer {
 
 		r.waiting[item.Item] = item
 		r.byHash[hash] = item
+		r.byHash[requestedPart(item.Item)] = item
 		r.buckets[bucket] = append(r.buckets[bucket], item)
 	}
 	return r
@@ -165,47 +188,95 @@ func (r *Restorer) inferItems(id uuid.UUID, oldest *store.WaitingItem) []uuid.UU
 	}
 
 	switch {
-	case len(due) >= size && bytes.Equal(tailOf(due[:size]...), id[8:]):
+	case len(due) >= size && hasChecksumOf(id, due[:size]):
 		// The checksum in the ID confirms that these were the items.
 		return due[:size]
-	case len(unpaused) < size || (len(unpaused) == size && bytes.Equal(tailOf(unpaused...), id[8:])):
+	case len(unpaused) < size || (len(unpaused) == size && hasChecksumOf(id, unpaused)):
 		return append(unpaused, oldest.Item)
 	}
 	return []uuid.UUID{oldest.Item}
 }
 
-// Restore ends items as parts of the digest id, and stores that digest unless it exists. With onlyAtMostOnce, it leaves the items of
-// any other digest waiting.
-func Restore(
-	ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, bucket store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool,
-) error {
-	items, err := s.LockDigestItems(ctx, tx, ids)
+// Lost is a digest that was built after a backup.
+type Lost struct {
+	ID     uuid.UUID
+	Bucket store.DigestBucket
+	Items  []uuid.UUID
+
+	// OnlyAtMostOnce leaves the items waiting unless the digest is sent at most once.
+	OnlyAtMostOnce bool
+}
+
+// Restore ends the items of digests, and stores those digests that do not exist.
+func Restore(ctx context.Context, s *store.Store, tx store.Querier, digests []Lost) error {
+	// Batches bound the payloads in memory.
+	var start, items int
+	for i := range digests {
+		items += len(digests[i].Items)
+		if items < batchItems && i < len(digests)-1 {
+			continue
+		}
+
+		if err := restoreBatch(ctx, s, tx, digests[start:i+1]); err != nil {
+			return err
+		}
+		start = i + 1
+		items = 0
+	}
+	return nil
+}
+
+func restoreBatch(ctx context.Context, s *store.Store, tx store.Querier, digests []Lost) error {
+	ids := make([]uuid.UUID, len(digests))
+	digestOf := map[uuid.UUID]uuid.UUID{}
+	for i, lost := range digests {
+		ids[i] = lost.ID
+		for _, item := range lost.Items {
+			digestOf[item] = lost.ID
+		}
+	}
+
+	locked, err := s.LockDigestItems(ctx, tx, slices.Collect(maps.Keys(digestOf)))
 	if err != nil {
 		return err
 	}
-	if len(items) == 0 || (onlyAtMostOnce && !newJob(bucket, items).Park) {
-		return nil
+
+	itemsOf := map[uuid.UUID][]store.DigestItem{}
+	for _, item := range locked {
+		id := digestOf[item.ID]
+		itemsOf[id] = append(itemsOf[id], item)
 	}
 
-	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})
+	stored, err := s.LockReplayedJobs(ctx, tx, ids)
 	if err != nil {
 		return err
 	}
 
-	if len(stored) == 0 {
+	var restored []store.RestoredDigest
+	for _, lost := range digests {
+		items := itemsOf[lost.ID]
+		if len(items) == 0 {
+			continue
+		}
+
 		sortItems(items)
-		job := newJob(bucket, items)
-		job.ID = id
-		job.SendAt = store.TimeOf(id)
+		job := newJob(lost.Bucket, items)
+		if lost.OnlyAtMostOnce && !job.Park {
+			continue
+		}
+
+		job.ID = lost.ID
+		job.SendAt = store.TimeOf(lost.ID)
 		job.ExpiresAt = time.Time{}
 
-		if err := setPayload(&job, bucket, items); err != nil {
-			return err
+		exists := slices.ContainsFunc(stored, func(other store.ReplayedJob) bool { return other.ID == lost.ID })
+		if !exists {
+			if err := setPayload(&job, lost.Bucket, items); err != nil {
+				return err
+			}
 		}
-		if _, err := s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0}); err != nil {
-			return err
-		}
+		restored = append(restored, store.RestoredDigest{Job: job, Items: itemIDs(items), Exists: exists})
 	}
 
-	return s.EndDigestItems(ctx, tx, id, items)
+	return s.RestoreDigests(ctx, tx, restored)
 }

@@ -7,8 +7,10 @@ package journal
 //	1 bit    set for a fallback, so that its ID follows its primary's; comparisons ignore it
 //	15 bits  more of the first hash, mixed with a hash of the contact
 //
-// A replay stores the events in the request, and the worker applies them together with it. The replay does not apply the request
-// itself, because the users, pauses and policies are repaired after it.
+// A digest's ID ends in the inverted tail of its oldest item, if that comes from a request.
+//
+// A replay stores the events in the request, and whoever stores the notice applies them in the same transaction. The replay does
+// not apply the request itself, because the users, pauses and policies are repaired after it.
 
 import (
 	"cmp"
@@ -18,6 +20,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 )
@@ -26,6 +29,12 @@ import (
 type Tail [6]byte
 
 const fallbackBit = 0x80 // in the fifth byte
+
+// The outcomes in request events.
+const (
+	outcomeSent    = "sent"
+	outcomeUnknown = "unknown"
+)
 
 // ForFallback returns the tail for a job that is stored as another's fallback.
 func (t Tail) ForFallback() Tail {
@@ -40,6 +49,14 @@ func tailOf(id uuid.UUID) Tail {
 }
 
 func (t Tail) userPart() [4]byte { return [4]byte(t[:]) }
+
+// InvertTail turns the ID of a request's item into one that ends like its digest's, and the reverse.
+func InvertTail(id uuid.UUID) uuid.UUID {
+	for i := 10; i < len(id); i++ {
+		id[i] = ^id[i]
+	}
+	return id
+}
 
 // RequestTails returns a different tail for each of a user's contacts.
 func RequestTails(request uuid.UUID, user string, contacts []string) map[string]Tail {
@@ -82,8 +99,9 @@ type Request struct {
 
 // RequestFinder finds the events about the jobs of requests. Call Add for all requests, and then EventsOf.
 type RequestFinder struct {
-	byUserPart map[[4]byte][]*Event
-	found      map[userNotice][]foundEvent
+	byUserPart   map[[4]byte][]*Event
+	byOldestItem map[[4]byte][]*Event // the same events, if they are about digests
+	found        map[userNotice][]foundEvent
 }
 
 // userNotice identifies what a user gets once, whichever of several requests is applied first.
@@ -96,18 +114,25 @@ type userNotice struct {
 type foundEvent struct {
 	event    *Event
 	userTail Tail // of the request that stored the job
+	ofDigest bool // the event is about a digest, and the job was its oldest item
 }
 
 // NewRequestFinder takes events about jobs.
 func NewRequestFinder(events []*Event) *RequestFinder {
 	f := &RequestFinder{
-		byUserPart: map[[4]byte][]*Event{},
-		found:      map[userNotice][]foundEvent{},
+		byUserPart:   map[[4]byte][]*Event{},
+		byOldestItem: map[[4]byte][]*Event{},
+		found:        map[userNotice][]foundEvent{},
 	}
 
 	for _, event := range events {
 		part := tailOf(event.JobID).userPart()
 		f.byUserPart[part] = append(f.byUserPart[part], event)
+
+		if event.Type != RequestFinished {
+			part = tailOf(InvertTail(event.JobID)).userPart()
+			f.byOldestItem[part] = append(f.byOldestItem[part], event)
+		}
 	}
 	return f
 }
@@ -121,13 +146,16 @@ func (f *RequestFinder) Add(r *Request) {
 		for _, event := range f.byUserPart[tail.userPart()] {
 			f.found[notice] = append(f.found[notice], foundEvent{event: event, userTail: tail})
 		}
+		for _, event := range f.byOldestItem[tail.userPart()] {
+			f.found[notice] = append(f.found[notice], foundEvent{event: event, userTail: tail, ofDigest: true})
+		}
 	}
 }
 
 // RequestEvent is an event for a request to keep.
 type RequestEvent struct {
 	Original *Event
-	Text     string // for ReadRequestEvents
+	Text     string // for ParseRequestEvents
 }
 
 // EventsOf returns the events about r's notice and users, as if r had stored their jobs.
@@ -147,7 +175,7 @@ func (f *RequestFinder) EventsOf(r *Request) []RequestEvent {
 	for _, id := range unsettledCalls(texts) {
 		for _, event := range f.byUserPart[tailOf(id).userPart()] {
 			if event.Type == Sent && event.JobID == id {
-				events = append(events, newRequestEvent(event, id, uuid.Nil))
+				events = append(events, newRequestEvent(event, *event))
 			}
 		}
 	}
@@ -161,7 +189,7 @@ func unsettledCalls(texts []string) []uuid.UUID {
 		var event Event
 		_ = json.Unmarshal([]byte(text), &event) // the worker reports a damaged one
 
-		if event.Outcome == "unknown" && tailOf(event.DecidedBy).userPart() != tailOf(event.JobID).userPart() {
+		if event.Outcome == outcomeUnknown && tailOf(event.DecidedBy).userPart() != tailOf(event.JobID).userPart() {
 			ids[event.DecidedBy] = true
 		}
 	}
@@ -176,28 +204,79 @@ func (f foundEvent) forUser(userTail Tail) RequestEvent {
 		}
 		return id
 	}
-	return newRequestEvent(f.event, convert(f.event.JobID), convert(f.event.DecidedBy))
+
+	kept := *f.event
+	if f.ofDigest {
+		kept = ofOldestItem(kept)
+	}
+
+	kept.JobID = convert(kept.JobID)
+	kept.DecidedBy = convert(kept.DecidedBy)
+	return newRequestEvent(f.event, kept)
 }
 
-func newRequestEvent(original *Event, job, decidedBy uuid.UUID) RequestEvent {
+// ofOldestItem turns a digest's event into the request event of its oldest item. That has no sequence number, so a real one
+// outranks it.
+func ofOldestItem(event Event) Event {
+	if event.Type == Sent {
+		event.Outcome = outcomeSent
+	}
+
+	event.Type = RequestFinished
+	event.DecidedBy = event.JobID
+	event.JobID = InvertTail(event.JobID)
+	return event
+}
+
+func newRequestEvent(original *Event, kept Event) RequestEvent {
 	text, _ := json.Marshal(Event{ // its time was parsed from text
-		ID:        original.ID,
-		Type:      original.Type,
-		At:        original.At,
-		JobID:     job,
-		DecidedBy: decidedBy,
-		Outcome:   original.Outcome,
-		Sequence:  original.Sequence,
-		Reason:    original.Reason,
+		ID:        kept.ID,
+		Type:      kept.Type,
+		At:        kept.At,
+		JobID:     kept.JobID,
+		DecidedBy: kept.DecidedBy,
+		Outcome:   kept.Outcome,
+		Sequence:  kept.Sequence,
+		Reason:    kept.Reason,
 	})
 	return RequestEvent{Original: original, Text: string(text)}
 }
 
 func distinct(texts []string) []string { return slices.Compact(slices.Sorted(slices.Values(texts))) }
 
-// ReadRequestEvents returns a request's events with the IDs of its new jobs. Jobs that share a tail get no event, because a
-// duplicate is better than a loss.
-func ReadRequestEvents(texts []string, jobs []uuid.UUID) ([]Event, error) {
+// RequestEvents are the events that requests have kept.
+type RequestEvents []Event
+
+// ParseRequestEvents reads the texts of [RequestEvent].
+func ParseRequestEvents(texts []string) (RequestEvents, error) {
+	events := make(RequestEvents, len(texts))
+	for i, text := range texts {
+		if err := json.Unmarshal([]byte(text), &events[i]); err != nil {
+			return nil, err
+		}
+	}
+	return events, nil
+}
+
+// LastSent returns when the last of the jobs with the given tails was sent. The time is zero if no event has one.
+func (events RequestEvents) LastSent(tails map[Tail]bool) (at time.Time, sent bool) {
+	for i := range events {
+		event := &events[i]
+		if !tails[tailOf(event.JobID)] || (event.Type != Sent && event.Outcome != outcomeSent) {
+			continue
+		}
+
+		sent = true
+		if event.At.After(at) {
+			at = event.At
+		}
+	}
+	return at, sent
+}
+
+// For returns the events with the IDs of a request's new jobs. Jobs that share a tail get no event, because a duplicate is better
+// than a loss.
+func (events RequestEvents) For(jobs []uuid.UUID) []Event {
 	byTail := map[Tail]uuid.UUID{}
 	for _, id := range jobs {
 		tail := tailOf(id)
@@ -208,17 +287,12 @@ func ReadRequestEvents(texts []string, jobs []uuid.UUID) ([]Event, error) {
 	}
 
 	var history History
-	for _, text := range texts {
-		var event Event
-		if err := json.Unmarshal([]byte(text), &event); err != nil {
-			return nil, err
-		}
-
+	for _, event := range events {
 		event.JobID = cmp.Or(byTail[tailOf(event.JobID)], event.JobID)
 		event.DecidedBy = cmp.Or(byTail[tailOf(event.DecidedBy)], event.DecidedBy)
 		history.Events = append(history.Events, event)
 	}
 
 	history.Sort()
-	return history.Events, nil
+	return history.Events
 }
