@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -65,7 +66,8 @@ const (
 // Erase removes a user with their contacts, preferences, timing and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
 // another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
-// hashes in the suppression list. Erased.Warning names other people's jobs that still have an address, for example as cc.
+// hashes in the suppression list. Erased.Warning names other people's jobs that still have an address, for example as cc, and
+// a waiting notice from SQL that has it for a new user.
 //
 // Waiting jobs are cancelled, with a warning if one is essential. [docs/guides/personal-data.md] shows how to send a last message.
 //
@@ -254,12 +256,9 @@ func (c *Client) eraseUnshared(ctx context.Context, id string, addresses []strin
 
 func (c *Client) eraseIfUnshared(ctx context.Context, id, address string, op notifyq.Operation, total *notifyq.Erased) error {
 	// Requests come first, because a worker could store a user from one meanwhile.
-	requested, unused, err := c.isRequestedForAnother(ctx, id, address)
+	requested, err := c.findRequested(ctx, id, address)
 	if err != nil {
 		return err
-	}
-	if requested {
-		return nil
 	}
 
 	shared, err := c.isShared(ctx, id, address)
@@ -267,6 +266,13 @@ func (c *Client) eraseIfUnshared(ctx context.Context, id, address string, op not
 		return err
 	}
 	if shared {
+		return nil
+	}
+
+	if requested.undecided != uuid.Nil {
+		c.addErased(ctx, total, notifyq.Erased{Warning: fmt.Sprintf(undecidedWarning, requested.undecided)})
+	}
+	if requested.forAnother {
 		return nil
 	}
 
@@ -287,12 +293,12 @@ func (c *Client) eraseIfUnshared(ctx context.Context, id, address string, op not
 	if err != nil {
 		return err
 	}
-	if len(unused) == 0 {
+	if len(requested.unused) == 0 {
 		return nil
 	}
 
 	return c.atomically(ctx, "erase user", func(q store.Querier) error {
-		return c.store.EraseRequestedAddresses(ctx, q, unused)
+		return c.store.EraseRequestedAddresses(ctx, q, requested.unused)
 	})
 }
 
@@ -301,7 +307,7 @@ func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased no
 	total.Cancelled += erased.Cancelled
 	total.Erased += erased.Erased
 
-	// This warning is about essential jobs. The user's own jobs may have caused the same one.
+	// The user's own jobs, or another address, may have caused the same warning.
 	if !strings.Contains(total.Warning, erased.Warning) {
 		core.Warn(ctx, c.log, "erase", erased.Warning)
 		total.Warning = strings.TrimSpace(total.Warning + " " + erased.Warning)
@@ -343,9 +349,17 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 	}
 }
 
-// isRequestedForAnother reports whether a request will store another user with the address, such as a new account of the same
-// person. If not, unused has the address in the requests that were refused, or whose user exists.
-func (c *Client) isRequestedForAnother(ctx context.Context, id, address string) (_ bool, unused []store.RequestedAddress, err error) {
+const undecidedWarning = "An address of the user remains, because the waiting request %s of notify_json has it for another user. " +
+	"If no user has the address once a worker has tried that request, erase it as a recipient."
+
+// requestedUse says how requests use an address for other users than the erased one.
+type requestedUse struct {
+	forAnother bool                     // a request will probably store a user with it, such as a new account of the same person
+	undecided  uuid.UUID                // a waiting request that keeps it; only a worker can tell whether its user gets it
+	unused     []store.RequestedAddress // in the requests that were refused, or whose user exists
+}
+
+func (c *Client) findRequested(ctx context.Context, id, address string) (use requestedUse, err error) {
 	forms := c.core.Canonicals(address)
 	matches := func(text string) bool {
 		return slices.ContainsFunc(c.core.Canonicals(text), func(form string) bool { return slices.Contains(forms, form) })
@@ -357,23 +371,25 @@ func (c *Client) isRequestedForAnother(ctx context.Context, id, address string) 
 		return err
 	})
 	if err != nil {
-		return false, nil, err
+		return requestedUse{}, err
 	}
 
 	for _, r := range slices.DeleteFunc(found, func(r store.RequestedAddress) bool { return r.User == id }) {
 		rows, err := c.waitingUsers(ctx, r.Request, id)
 		switch {
-		case errors.Is(err, notifyq.ErrInvalid), errors.Is(err, notifyq.ErrTenantPurging), errors.Is(err, notifyq.ErrTenantMoved):
-			// The request keeps the address, because a worker with other settings may accept it.
+		case errors.Is(err, notifyq.ErrTenantPurging), errors.Is(err, notifyq.ErrTenantMoved):
+			// The purge deletes the request.
+		case errors.Is(err, notifyq.ErrInvalid):
+			use.undecided = r.Request // a worker with other settings may accept it
 		case err != nil:
-			return false, nil, err
+			return requestedUse{}, err
 		case slices.ContainsFunc(rows, func(row *userRow) bool { return row.ID == r.User && !row.stored }):
-			return true, nil, nil
+			return requestedUse{forAnother: true, undecided: r.Request}, nil
 		default:
-			unused = append(unused, r)
+			use.unused = append(use.unused, r)
 		}
 	}
-	return false, unused, nil
+	return use, nil
 }
 
 const waitingUsersSQL = `select r.new_users::text from @notice_requests r where r.id = $1::uuid and r.outcome is null and num_nulls(r.new_users) = 0`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -147,11 +148,44 @@ func TestErasureSparesNoAddressForAUserWhoWillNotGetIt(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, 1, erased.Cancelled)
 			require.Zero(t, a.count("notifications n where n::text like '%ann@%'"))
-			if name != "is invalid" { // no worker has decided that yet
-				a.requireGone("ann@example.com")
+			if name == "is invalid" { // no worker has decided that yet
+				a.followWarning(erased, "ann@example.com")
+			} else {
+				require.NotContains(t, erased.Warning, "notify_json")
 			}
+			a.requireGone("ann@example.com")
 		})
 	}
+}
+
+// followWarning does what an erasure advises for an address that a waiting request keeps.
+func (a *app) followWarning(erased notifyq.Erased, address string) {
+	a.t.Helper()
+	request := regexp.MustCompile(`waiting request (\S+) of notify_json`).FindStringSubmatch(erased.Warning)
+	require.NotNil(a.t, request, erased.Warning)
+	require.Equal(a.t, 1, a.count("notice_requests r where id = '"+request[1]+"' and r::text like '%"+address+"%'"))
+
+	a.run(0)
+	_, err := a.queue.Erase(a.t.Context(), notifyq.EraseParams{Recipient: address, Operation: op})
+	require.NoError(a.t, err)
+}
+
+func TestErasureWarnsOfAnAddressThatANewUserMayNotGet(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.put(person("former", "ann@example.com"))
+	a.request("first", "ann", strings.Replace(newAnn, "ann@example.com", "other@example.com", 1))
+	a.request("second", "ann", newAnn)
+	_, err := a.queue.Schedule(t.Context(), mail("code", "ann@example.com"))
+	require.NoError(t, err)
+
+	erased, err := a.Erase(t.Context(), "former", op)
+	require.NoError(t, err)
+
+	a.put(person("ann", "other@example.com"))
+	a.followWarning(erased, "ann@example.com")
+	a.requireGone("ann@example.com")
 }
 
 func TestErasureFinishesBesideASignUpInAPurgedTenant(t *testing.T) {
