@@ -109,9 +109,6 @@ type Replayed struct {
 // # Changes
 //
 //   - A sent job counts as usage on the day it was sent.
-//   - A notice from SQL that waits in the backup keeps the events of its jobs. A worker later stores those jobs with new
-//     IDs, and ends them as the events say in the same transaction. Their events then have new IDs too, and their usage
-//     counts on that day.
 //   - If no event has a dead letter's reason, [ReasonAmbiguous] is assumed for an at-most-once job.
 //   - An opt-out without a [TopicSuppressionAdded] event is stored as a hash. Removals by time are not replayed. A
 //     removed suppression leaves no record, so a later call that has only the older opt-out applies it again.
@@ -125,6 +122,17 @@ type Replayed struct {
 //
 // When a job's events are published again, [TopicSent] keeps its ID, and [TopicRequestFinished] gets a new one.
 //
+// # Notices from SQL
+//
+// A notice that waits in the backup keeps the events of its jobs. A worker later stores those jobs with new IDs, and ends
+// them as the events say in the same transaction. A repeat of the notice does the same if it comes first. The jobs' events
+// then have new IDs too, and their usage counts on that day. Usage omits a job that is not stored again, for example
+// because its group was cancelled.
+//
+// If one of the jobs was sent, the notice's inbox items are stored even if the notice has expired or its group is paused.
+// Otherwise nothing shows that users had the items, so a cancellation of the group removes those that are paused or were
+// scheduled.
+//
 // # Digests
 //
 // Request events name a sent digest's items. Without them, the delivery key identifies the oldest item, the number of
@@ -133,8 +141,8 @@ type Replayed struct {
 //
 // An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been
 // paused. That also happens if the backup has as many candidates as the digest had items, or more, because one was then
-// cancelled or left out. Items that moved to a user's new address, that SendNow sent early, or whose notice from SQL
-// waits in the backup need request events.
+// cancelled or left out. Items that moved to a user's new address, or that SendNow sent early, need request events. So
+// does an item whose notice from SQL waits in the backup, unless it was the oldest.
 //
 // [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {

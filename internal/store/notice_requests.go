@@ -361,10 +361,10 @@ var (
 	addReplayedEventsSQL = register(`
 update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1 returning r.tenant, r.idempotency_key`)
 
-	// The mark must outlast the request, which waits for as long as no worker runs.
+	// The mark outlasts a request that is postponed for 7 days, and then kept for 14.
 	markReplayedKeySQL = register(`
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-values ($1, $2, '` + ReplayedKeyMark + `', $2, '', '', statement_timestamp(), statement_timestamp() + interval '365 days')
+values ($1, $2, '` + ReplayedKeyMark + `', $2, '', '', statement_timestamp(), statement_timestamp() + interval '30 days')
 on conflict (tenant, ref, key) do update set due_at = excluded.due_at`)
 
 	// The operator && would take quadratic time.

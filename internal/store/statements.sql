@@ -6289,7 +6289,7 @@ insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::
 
 -- name: store.markReplayedKeySQL
 insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-values ($1, $2, 'replayed', $2, '', '', statement_timestamp(), statement_timestamp() + interval '365 days')
+values ($1, $2, 'replayed', $2, '', '', statement_timestamp(), statement_timestamp() + interval '30 days')
 on conflict (tenant, ref, key) do update set due_at = excluded.due_at;
 
 -- name: store.markSecretSQL
