@@ -129,9 +129,9 @@ type Replayed struct {
 // then have new IDs too, and their usage counts on that day. Usage omits a job that is not stored again, for example
 // because its group was cancelled.
 //
-// If one of the jobs was sent, the notice's inbox items are stored even if the notice has expired or its group is paused.
-// Otherwise nothing shows that users had the items, so a cancellation of the group removes those that are paused or were
-// scheduled.
+// A request that has expired by then is refused, but still stores the inbox items that outlast the expiry. A later pause or
+// cancellation of its group spares the items that were due when one of the request's jobs was sent. Without such a job,
+// nothing shows that users had the items. A pause then holds them, and a cancellation removes the held and the scheduled ones.
 //
 // # Digests
 //

@@ -359,6 +359,9 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 			texts[i] = event.Text
 		}
 
+		slices.Sort(texts)
+		texts = slices.Compact(texts)
+
 		var stored bool
 		err := r.inTx(ctx, func(q store.Querier) (err error) {
 			stored, err = r.client.store.AddReplayedEvents(ctx, q, request, texts)
@@ -375,7 +378,8 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 			r.noteKept(event.Original, true)
 		}
 	}
-	return nil
+
+	return r.inTx(ctx, func(q store.Querier) error { return r.client.store.MarkRestoredRequests(ctx, q) })
 }
 
 // findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.

@@ -64,7 +64,7 @@ type fanOut struct {
 	firstWrittenAt time.Time
 
 	replayed replayedNotice
-	expired  error // why its request is refused, although the inbox items that users had before a restore are stored
+	expired  error // why its request is refused, although its inbox items are stored; see mayHaveBeenInTime
 
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
@@ -92,6 +92,7 @@ type addressee struct {
 	reached   bool
 
 	tails map[string]journal.Tail // see tailsOf
+	trace journal.Trace           // see loadReplayed
 
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
@@ -497,9 +498,8 @@ func (f *fanOut) dropUnselectedContacts() error {
 func (f *fanOut) checkTimes() error {
 	n := f.notice
 
-	// An inbox item outlasts the expiry, so a restore must not lose it.
 	f.expired = f.checkExpiry()
-	if f.expired != nil && (!f.replayed.sent || f.origin.requestID == uuid.Nil) {
+	if f.expired != nil && !f.origin.mayHaveBeenInTime(n.ExpiresAt) {
 		return f.expired
 	}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
@@ -226,17 +227,18 @@ func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.U
 type groupChanges struct {
 	outdated     skipReason // it was cancelled, or replaced by a notice
 	jobsReplaced bool       // it was replaced by a job, which leaves inbox items alone
-	heldItems    bool       // it was cancelled after a pause that would have held the notice's items
+	outdatedAt   time.Time
+	heldItems    bool // it was cancelled after a pause that would have held the notice's items
 }
 
 func (g groupChanges) stopsJobs() bool { return g.outdated != notSkipped || g.jobsReplaced }
 
 // $4 and $5 are the ref and the key of the notice's version; see replace.go.
 const groupSinceSQL = `
-select coalesce(bool_or(g.cancelled_at > $3::timestamptz), false), coalesce(bool_or(g.held_until > $3), false),
+select max(g.cancelled_at) filter (where g.cancelled_at > $3::timestamptz), coalesce(bool_or(g.held_until > $3), false),
        coalesce(bool_or(g.replaced_at > $3), false),
-       exists (select from (select n.key, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
-                where n.key <> $5::text and n.created_at > $3)
+       (select min(n.created_at) from (select n.key, n.created_at from @user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
+         where n.key <> $5::text and n.created_at > $3)
   from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text`
 
 // readGroupChanges runs the statements of b first, in the same round trip. tx must have forced plans.
@@ -245,7 +247,8 @@ func (a *application) readGroupChanges(ctx context.Context, tx pgx.Tx, b *pgx.Ba
 	ref, key := notice.version()
 
 	var changes groupChanges
-	var cancelled, held, replaced bool
+	var cancelled, replaced pgtype.Timestamptz
+	var held bool
 	b.Queue(c.qualify(groupSinceSQL), c.tenant, notice.Group, a.request.CreatedAt, ref, key).QueryRow(func(row pgx.Row) error {
 		return row.Scan(&cancelled, &held, &changes.jobsReplaced, &replaced)
 	})
@@ -254,11 +257,17 @@ func (a *application) readGroupChanges(ctx context.Context, tx pgx.Tx, b *pgx.Ba
 	}
 
 	switch {
-	case cancelled:
+	case cancelled.Valid:
 		changes.outdated = skipCancelled
+		changes.outdatedAt = cancelled.Time
 		changes.heldItems = held
-	case replaced:
+	case replaced.Valid:
 		changes.outdated = skipReplaced
+		changes.outdatedAt = replaced.Time
+	}
+
+	if replaced.Valid && replaced.Time.Before(changes.outdatedAt) {
+		changes.outdatedAt = replaced.Time
 	}
 	return changes, nil
 }

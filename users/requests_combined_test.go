@@ -503,6 +503,32 @@ func TestCancellationOfAPausedGroupCoversTheItemsOfRequests(t *testing.T) {
 	require.Zero(t, a.count("user_notices where num_nonnulls(content, scheduled_content) > 0"))
 }
 
+func TestLateWorkerKeepsAnItemOnlyIfItWasDueBeforeItsGroupEnded(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox})
+	a.put(person("ann"))
+
+	for _, group := range []string{"cancelled", "replaced"} {
+		a.request("early", "ann", `"group": "`+group+`"`, `"sendAt": "`+inHours(-3)+`"`)
+		a.request("late", "ann", `"group": "`+group+`"`, `"sendAt": "`+inHours(-1)+`"`)
+	}
+	a.sql(`update @@notice_requests set idempotency_key = idempotency_key || group_name, created_at = now() - interval '4 h'`)
+
+	// Both groups ended two hours ago.
+	_, err := a.queue.Group("cancelled").Cancel(t.Context(), op)
+	require.NoError(t, err)
+	next := news("next")
+	next.Group = "replaced"
+	next.Replace = true
+	a.notify(next)
+	a.sql(`update @@groups set cancelled_at = cancelled_at - interval '2 h'; update @@user_notices set created_at = created_at - interval '2 h'`)
+
+	require.Empty(t, a.run(0))
+	require.Equal(t, 2, a.count(shownItems+" and key like 'early%'"))
+	require.Equal(t, 2, a.count(shownItems))
+}
+
 func TestReplayedReplacementSparesALaterPage(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

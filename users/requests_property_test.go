@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -162,4 +164,98 @@ func TestSQLGivesTheSameNoticesAsHTTP(t *testing.T) {
 		assert.Empty(t, repeat.Jobs, members)
 	}
 	require.Greater(t, stored, len(notices)/5)
+}
+
+// restoreSteps pass every delay, digest window and fallback deadline of drawChannels.
+var restoreSteps = []time.Duration{0, 2 * time.Minute, time.Hour, 8 * 24 * time.Hour, time.Hour}
+
+func drawChannels(random *rand.Rand) []users.Via {
+	return append(slices.Clone([][]users.Via{
+		{{Channel: email}, {Channel: push}},
+		{{Channel: email, Delay: 30 * time.Minute}, {Channel: push, Digest: time.Minute}},
+		{{Channel: push, Fallback: email, FallbackAfter: 30 * time.Minute}},
+		{{Channel: push, Delay: time.Minute, Fallback: email, FallbackAfter: 30 * time.Minute}},
+		{offersDigests, {Channel: push}},
+	}[random.IntN(5)]), users.Via{Channel: users.Inbox})
+}
+
+// accepted returns each notice that the provider has accepted, as "recipient [key]".
+func (a *app) accepted() (notices []string) {
+	for _, d := range a.provider.Deliveries() {
+		if strings.HasSuffix(d.Recipient, "broken") {
+			continue
+		}
+		for _, key := range regexp.MustCompile(`\[n\d]`).FindAllString(string(d.Payload), -1) {
+			notices = append(notices, d.Recipient+" "+key)
+		}
+	}
+	return notices
+}
+
+// runWithRestore runs a seed's notices to their end. Each restore returns to a backup that has only their requests.
+func runWithRestore(t *testing.T, seed uint64, restores int) (accepted []string, items int) {
+	t.Helper()
+	random := rand.New(rand.NewPCG(seed, 0))
+	channels := drawChannels(random)
+	a, _, root := newRestorableTenants(t, channels...)
+
+	ids := []string{"ann", "bob", "cy", "di"}
+	for _, id := range ids {
+		a.put(person(id, id+"@example.com"))
+		for _, device := range []string{"phone", "tablet", "broken"} {
+			if random.IntN(2) == 0 {
+				a.addDevice(id, id+"-"+device)
+			}
+		}
+		if channels[0].OfferDigestAt != "" && random.IntN(2) == 0 {
+			a.choose(id, email, users.Daily)
+		}
+	}
+	a.refuse("ann-broken", "bob-broken", "cy-broken", "di-broken")
+
+	drawn := make([]users.Notice, 6)
+	for i := range drawn {
+		drawn[i] = news(fmt.Sprint("n", random.IntN(3)), ids[random.IntN(4)], ids[random.IntN(4)])
+		a.request(drawn[i].Key, strings.Join(drawn[i].To, ","), inShop)
+	}
+	restore := a.backUp()
+
+	var events string
+	for range restores {
+		for _, step := range restoreSteps[:1+random.IntN(len(restoreSteps))] {
+			a.run(step)
+		}
+		events += a.received()
+
+		restore()
+		if events != "" {
+			replayTwice(t, root, events)
+		}
+	}
+
+	for _, repeat := range drawn[:random.IntN(3)] {
+		a.notify(repeat)
+	}
+	for _, step := range restoreSteps {
+		a.run(step)
+	}
+	require.Empty(t, a.requests())
+	require.Zero(t, a.count("notification_queue"))
+	return a.accepted(), a.count(shownItems)
+}
+
+func TestRestoresChangeNothingThatRequestsDeliver(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for seed := range level.Size[uint64](3, 100) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			want, wantItems := runWithRestore(t, seed, 0)
+			got, items := runWithRestore(t, seed, 2)
+
+			require.NotEmpty(t, want)
+			require.ElementsMatch(t, want, got)
+			require.Equal(t, wantItems, items)
+		})
+	}
 }

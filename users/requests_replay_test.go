@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -278,11 +279,10 @@ func TestReplayedRequestKeepsOnlyTheItemsThatWereShown(t *testing.T) {
 	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
 	a.put(person("ann", annMail), users.User{ID: "bob"})
 
-	soon := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
 	a.request("paused", "ann,bob", inShop, `"group": "paused"`)
 	a.request("cancelled", "ann,bob", inShop, `"group": "cancelled"`)
 	a.request("held", "ann,bob", inShop, `"group": "held"`)
-	a.request("scheduled", "ann,bob", inShop, `"group": "scheduled"`, `"sendAt": "`+soon+`"`)
+	a.request("scheduled", "ann,bob", inShop, `"group": "scheduled"`, `"sendAt": "`+inHours(1)+`"`)
 	restore := a.backUp()
 
 	stopGroups := func() {
@@ -314,30 +314,169 @@ func TestReplayedRequestKeepsOnlyTheItemsThatWereShown(t *testing.T) {
 	require.Equal(t, 4, a.count("user_notices where num_nonnulls(content, scheduled_content) > 0"))
 }
 
+func inHours(hours time.Duration) string {
+	return time.Now().Add(hours * time.Hour).UTC().Format(time.RFC3339)
+}
+
+// expireRequests moves the expiry of the stored requests into the past.
+func (a *app) expireRequests() {
+	a.sql(`update @@notice_requests set created_at = created_at - interval '1 min', options = jsonb_set(options, '{expiresAt}', to_jsonb(now() - interval '1 s'))`)
+}
+
+func replayLog(t *testing.T, root *notifyq.Client, sent notifyq.Delivery) {
+	t.Helper()
+	_, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(sent.Key.String()), Operation: op})
+	require.NoError(t, err)
+}
+
 func TestReplayedRequestKeepsItsItemsAfterItsExpiry(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
-	a.put(person("ann", annMail), person("bob", bobMail))
+	a, _, root := newRestorableTenants(t, byMail...)
+	a.put(person("ann", annMail), users.User{ID: "bob"})
 
-	expiry := `"expiresAt": "` + time.Now().Add(time.Hour).UTC().Format(time.RFC3339) + `"`
-	a.request("sent", "ann,bob", inShop, expiry)
-	a.request("unsent", "ann", inShop, expiry)
+	expiry := `"expiresAt": "` + inHours(1) + `"`
+	a.request("mail", "ann", inShop, expiry)
+	a.request("inbox", "bob", inShop, expiry)
+	a.request("local", "bob", inShop, expiry, `"local": true`, `"sendAt": "`+inHours(-1)+`"`)
 	restore := a.backUp()
 
-	a.sql(`delete from @@notice_requests where idempotency_key = 'unsent'`)
-	a.refuse(bobMail)
-	require.Len(t, a.run(0), 2)
+	require.Len(t, a.run(0), 1)
 	events := a.received()
 
 	restore()
-	a.sql(`update @@notice_requests set options = jsonb_set(options, '{expiresAt}', to_jsonb(now() - interval '1 s'))`)
+	a.expireRequests()
+	a.request("never valid", "bob", inShop, `"expiresAt": "`+inHours(-1)+`"`)
 	replayTwice(t, root, events)
 
+	const refused = " refused expiresAt: must be in the future"
 	require.Empty(t, a.run(0))
-	require.Equal(t, []string{"sent refused expiresAt: must be in the future", "unsent refused expiresAt: must be in the future"}, a.requests())
-	require.Equal(t, 2, a.count(shownItems+" and key = 'sent'"))
-	require.Equal(t, 2, a.count(shownItems))
+	require.Equal(t, []string{"inbox" + refused, "mail" + refused, "never valid" + refused}, a.requests())
+	require.Equal(t, 3, a.count(shownItems+" and key <> 'never valid'"))
+	require.Equal(t, 3, a.count(shownItems))
+}
+
+func TestRecordWithoutATimeShowsThatAScheduledItemWasDue(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push})
+	a.put(person("ann"))
+	a.addDevice("ann", "phone")
+	a.request("hello", "ann", inShop, `"group": "g"`, `"sendAt": "`+inHours(-1)+`"`)
+	a.sql(`update @@notice_requests set created_at = created_at - interval '2 h'`)
+	restore := a.backUp()
+	require.Len(t, a.run(0), 1)
+
+	restore()
+	replayLog(t, root, a.provider.Deliveries()[0])
+	require.NoError(t, a.RemoveDevice(t.Context(), "ann", users.Device{Channel: push, Token: "phone"}))
+	_, err := a.queue.Group("g").Cancel(t.Context(), op)
+	require.NoError(t, err)
+
+	require.Empty(t, a.run(0))
+	require.Equal(t, 1, a.count(shownItems))
+}
+
+func TestRepeatAfterAReplayCoversOnlyItsOwnNoticeAndUsers(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, byMail...)
+	a.put(person("ann", annMail), person("bob", bobMail))
+	a.request("hello", "ann", inShop, `"group": "g"`, `"channels": ["email", "inbox"]`)
+	restore := a.backUp()
+	require.Len(t, a.run(0), 1)
+
+	restore()
+	replayLog(t, root, a.provider.Deliveries()[0])
+	require.NoError(t, a.queue.Group("g").Pause(t.Context(), op))
+
+	n := news("hello", "ann", "bob")
+	n.Group = "g"
+	_, err := a.Notify(t.Context(), n)
+	require.ErrorIs(t, err, notifyq.ErrKeyReused)
+
+	n.Channels = []notifyq.Channel{email, users.Inbox}
+	a.notify(n)
+	require.Equal(t, 1, a.count(shownItems), "the pause holds bob's")
+
+	require.NoError(t, a.queue.Group("g").Resume(t.Context(), op))
+	require.Equal(t, []string{bobMail + " [hello]"}, a.run(0))
+}
+
+func TestRequestBetweenTwoReplaysGetsTheEventsOfBoth(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("ann", annMail), person("bob", bobMail))
+	a.request("hello", "ann,bob", inShop)
+	restore := a.backUp()
+	require.Len(t, a.run(0), 2)
+	sent := a.provider.Deliveries()
+
+	restore()
+	replayLog(t, root, sent[0])
+	a.request("hello", "ann,bob", inShop)
+	replayLog(t, root, sent[1])
+
+	a.sql(`delete from @@notice_requests where created_at = (select min(created_at) from @@notice_requests)`)
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+}
+
+func TestRepeatsRestoreOneDigestSideBySide(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", annMail))
+	for _, key := range []string{"first", "second", "second"} {
+		a.request(key, "ann", inShop)
+	}
+	restore := a.backUp()
+
+	require.Len(t, append(a.run(0), a.run(time.Hour)...), 1)
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+
+	tx := a.begin()
+	_, err := a.In(tx).Notify(t.Context(), news("first", "ann"))
+	require.NoError(t, err)
+
+	done := make(chan error, 1)
+	go func() {
+		_, err := a.Notify(t.Context(), news("second", "ann"))
+		done <- err
+	}()
+
+	a.awaitLocks(1)
+	require.NoError(t, tx.Commit(t.Context()))
+	require.NoError(t, <-done)
+
+	require.Empty(t, append(a.run(0), a.run(time.Hour)...))
+	require.Equal(t, 2, a.count("notifications where digest_id is not null"))
+}
+
+func TestReplayedRequestKeepsTheOmissionOfItsOldestItem(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true})
+	a.put(person("ann", annMail))
+	a.request("first", "ann", inShop)
+	restore := a.backUp()
+
+	require.Empty(t, a.run(0))
+	a.notify(news("second", "ann"))
+	_, err := a.Mark(t.Context(), "ann", users.Read, users.Selection{Key: "first"})
+	require.NoError(t, err)
+	require.Equal(t, []string{annMail + " [second]"}, a.run(2*time.Hour))
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	require.Empty(t, append(a.run(0), a.run(2*time.Hour)...))
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'read'"))
+	require.Equal(t, 1, a.count("notifications"))
 }
 
 func TestRepeatAfterAReplaySendsOnlyWhatWasNotSent(t *testing.T) {
@@ -345,13 +484,19 @@ func TestRepeatAfterAReplaySendsOnlyWhatWasNotSent(t *testing.T) {
 	t.Parallel()
 	for name, repeat := range map[string]func(a *app){
 		"call": func(a *app) { a.notify(news("hello", "ann", "bob", "cy", "di")) },
-		"call in a transaction": func(a *app) {
-			tx := a.begin()
-			_, err := tx.Exec(a.t.Context(), "set local role "+restricted(a.t, a.db))
+		"call through database/sql": func(a *app) {
+			db := stdlib.OpenDB(*a.pool.Config().ConnConfig)
+			defer func() { _ = db.Close() }()
+
+			tx, err := db.BeginTx(a.t.Context(), nil)
 			require.NoError(a.t, err)
-			_, err = a.In(tx).Notify(a.t.Context(), news("hello", "ann", "bob", "cy", "di"))
+			defer func() { _ = tx.Rollback() }()
+
+			_, err = tx.ExecContext(a.t.Context(), "set local role "+restricted(a.t, a.db))
 			require.NoError(a.t, err)
-			require.NoError(a.t, tx.Commit(a.t.Context()))
+			_, err = a.InSQL(tx).Notify(a.t.Context(), news("hello", "ann", "bob", "cy", "di"))
+			require.NoError(a.t, err)
+			require.NoError(a.t, tx.Commit())
 		},
 		"request": func(a *app) {
 			a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now(), last_error = 'x'`)

@@ -1,7 +1,6 @@
 package users
 
 import (
-	"cmp"
 	"context"
 	"strconv"
 	"time"
@@ -193,9 +192,10 @@ func (f *fanOut) itemExpiry(user *addressee) string {
 func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	scheduled := user.sendAt.After(f.now.Add(clockSkew))
 	pastExpiry := !user.expiresAt.IsZero() && !user.expiresAt.After(f.now)
-	waited := (f.wasScheduled(user) || f.paused || f.origin.heldItems) && !f.wasShown(user)
+	waited := (f.endedBeforeDue(user) || f.paused || f.origin.heldItems) && !f.wasShown(user)
 	needsConsentNow := !scheduled || via.OptIn
-	expired := pastExpiry && f.notice.Local && (via.Expire || !f.notice.SendAt.IsZero())
+	missedTime := !f.notice.SendAt.IsZero() && !f.origin.mayHaveBeenInTime(user.expiresAt)
+	expired := pastExpiry && f.notice.Local && (via.Expire || missedTime)
 
 	switch {
 	case f.notice.Sensitive:
@@ -229,9 +229,18 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	return notSkipped, nil
 }
 
-// wasScheduled reports whether a request was written before its item was due. A late worker must not show an item that the
-// group's cancellation would have removed.
-func (f *fanOut) wasScheduled(user *addressee) bool {
+// endedBeforeDue reports whether a request's group was cancelled or replaced while the user's item was scheduled.
+func (f *fanOut) endedBeforeDue(user *addressee) bool {
+	if f.origin.outdated == notSkipped {
+		return false
+	}
+
+	// After a restore, the operator repeats a cancellation late, so its time says nothing.
+	ended := f.origin.outdatedAt
+	if f.origin.wasRestored() {
+		ended = f.origin.writtenAt
+	}
+
 	sendAt, _ := f.notice.timesIn(user.TimeZone)
-	return sendAt.After(cmp.Or(f.origin.writtenAt, f.now).Add(clockSkew))
+	return sendAt.After(ended) && sendAt.After(f.origin.writtenAt.Add(clockSkew))
 }

@@ -54,7 +54,7 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
-	ReplayedEvents []string // see journal.ParseRequestEvents
+	ReplayedEvents []string // see journal.ParseRequestEvents; nil unless a replay has seen the request
 
 	CreatedAt   time.Time
 	DueAt       time.Time
@@ -81,12 +81,15 @@ type NoticeClaim struct {
 	Resume bool
 }
 
-// The nested loop stops at its first row, so the later ranges lock nothing.
-var claimNoticeSQL = register(`
-select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
+// noticeRequestSQL has the columns of the request n for scanNoticeRequest.
+const noticeRequestSQL = `n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
        n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
        coalesce(` + expireAfterSQL + `, 0),
-       exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+       exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)`
+
+// The nested loop stops at its first row, so the later ranges lock nothing.
+var claimNoticeSQL = register(`
+select ` + noticeRequestSQL + `
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
          cross join lateral (
              select * from @notice_requests r
@@ -367,12 +370,14 @@ insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_
 values ($1, $2, '` + ReplayedKeyMark + `', $2, '', '', statement_timestamp(), statement_timestamp() + interval '30 days')
 on conflict (tenant, ref, key) do update set due_at = excluded.due_at`)
 
+	markRestoredSQL = register(`update @notice_requests r set replayed_events = '{}' where r.outcome is null and r.replayed_events is null`)
+
 	// The operator && would take quadratic time.
 	replayedRequestsSQL = register(`
-select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events
-  from (select * from @notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events is not null
-         order by r.idempotency_key, r.tenant offset 0) r
- where exists (select unnest(r.user_ids) intersect select unnest($3::text[]))`)
+select ` + noticeRequestSQL + `
+  from (select * from @notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
+         order by r.idempotency_key, r.tenant offset 0) n
+ where exists (select unnest(n.user_ids) intersect select unnest($3::text[]))`)
 )
 
 // ReplayedKeyMark is the key of a row in user_notices that has the TombstoneRef of a notice's key. It says that a request with that
@@ -410,12 +415,26 @@ func (s *Store) AddReplayedEvents(ctx context.Context, tx Querier, request uuid.
 	return true, err
 }
 
+// MarkRestoredRequests tells workers that the waiting requests may have been applied before, even if they have no events.
+func (s *Store) MarkRestoredRequests(ctx context.Context, tx Querier) error {
+	if readable, err := s.mayReadRequests(ctx, tx); !readable {
+		return err
+	}
+
+	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
+		return err
+	}
+
+	_, err := tx.Exec(ctx, s.sql(markRestoredSQL))
+	return err
+}
+
 // ReplayedRequests returns the requests that have the key, replayed events and one of the users. A role that cannot read them gets none.
-func (s *Store) ReplayedRequests(ctx context.Context, q Querier, tenant, key string, users []string) ([]journal.Request, error) {
+func (s *Store) ReplayedRequests(ctx context.Context, q Querier, tenant, key string, users []string) ([]*NoticeRequest, error) {
 	if readable, err := s.mayReadRequests(ctx, q); !readable {
 		return nil, err
 	}
-	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), []any{tenant, key, users}, pgx.RowToStructByPos[journal.Request])
+	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), []any{tenant, key, users}, scanNoticeRequest)
 }
 
 var groupHasRequestsSQL = register(`

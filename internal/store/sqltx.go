@@ -307,6 +307,8 @@ func (r *bufferedRows) Next() bool {
 	return r.next <= len(r.result.rows)
 }
 
+func (r *bufferedRows) RawValues() [][]byte { return r.result.rows[r.next-1] }
+
 func (r *bufferedRows) Scan(targets ...any) error { return r.result.scan(r.next-1, targets) }
 
 func (t *bufferedResult) scan(row int, targets []any) error {

@@ -6292,6 +6292,9 @@ insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint,
 values ($1, $2, 'replayed', $2, '', '', statement_timestamp(), statement_timestamp() + interval '30 days')
 on conflict (tenant, ref, key) do update set due_at = excluded.due_at;
 
+-- name: store.markRestoredSQL
+update "notifyq".notice_requests r set replayed_events = '{}' where r.outcome is null and r.replayed_events is null;
+
 -- name: store.markSecretSQL
 insert into "notifyq".worker_options (name) values ($1::text) on conflict do nothing;
 
@@ -9108,10 +9111,19 @@ select n.id, o.status is null, n.digest_window_us is not null,
  where n.id = any($1::uuid[]);
 
 -- name: store.replayedRequestsSQL
-select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events
-  from (select * from "notifyq".notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events is not null
-         order by r.idempotency_key, r.tenant offset 0) r
- where exists (select unnest(r.user_ids) intersect select unnest($3::text[]));
+select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
+       n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
+       coalesce(case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
+       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+  from (select * from "notifyq".notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
+         order by r.idempotency_key, r.tenant offset 0) n
+ where exists (select unnest(n.user_ids) intersect select unnest($3::text[]));
 
 -- name: store.replayedSQL[0]
 select case when pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_last_wal_replay_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end,
@@ -11509,10 +11521,10 @@ select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet
  where t.category in ('', $5::text);
 
 -- name: users.groupSinceSQL
-select coalesce(bool_or(g.cancelled_at > $3::timestamptz), false), coalesce(bool_or(g.held_until > $3), false),
+select max(g.cancelled_at) filter (where g.cancelled_at > $3::timestamptz), coalesce(bool_or(g.held_until > $3), false),
        coalesce(bool_or(g.replaced_at > $3), false),
-       exists (select from (select n.key, n.created_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
-                where n.key <> $5::text and n.created_at > $3)
+       (select min(n.created_at) from (select n.key, n.created_at from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid offset 0) n
+         where n.key <> $5::text and n.created_at > $3)
   from "notifyq".groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text;
 
 -- name: users.hasManyNoticesSQL

@@ -3,7 +3,7 @@
 ---- step: create notice_requests ----
 -- A request waits until a worker applies and deletes it. One that was refused, or that reached nobody, stays with its outcome.
 -- options has the members of the request that have no column. new_users is null once those users are stored.
--- replayed_events says how the request's jobs had ended before the database was restored.
+-- replayed_events says how the request's jobs had ended before the database was restored. It is null unless a replay has seen the request.
 -- A postponed request is kept out of notice_requests_due, so that claims need not read past it.
 create table if not exists {{.Schema}}.notice_requests (
     id              uuid        primary key,
@@ -37,7 +37,7 @@ create index if not exists notice_requests_new_users on {{.Schema}}.notice_reque
 create index if not exists notice_requests_new_ids on {{.Schema}}.notice_requests
     using gin ((array[tenant]), jsonb_path_query_array(new_users, '$[*].id')) with (fastupdate = off) where new_users is not null;
 create index if not exists notice_requests_ended on {{.Schema}}.notice_requests (ended_at) where ended_at is not null;
-create index if not exists notice_requests_replayed on {{.Schema}}.notice_requests (idempotency_key, tenant) where replayed_events is not null;
+create index if not exists notice_requests_replayed on {{.Schema}}.notice_requests (idempotency_key, tenant) where replayed_events <> '{}';
 
 ---- step: add replaced_at to groups ----
 -- When a job last replaced the group while it had requests. Those that were written before then store no jobs.

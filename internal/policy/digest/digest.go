@@ -214,6 +214,8 @@ func setPayload(job *store.NewJob, bucket store.DigestBucket, items []store.Dige
 	return nil
 }
 
+const keyPrefix = "digest:"
+
 // newJob derives a digest's attributes from its items, which are sorted oldest first.
 func newJob(bucket store.DigestBucket, items []store.DigestItem) store.NewJob {
 	newest := &items[len(items)-1]
@@ -231,7 +233,7 @@ func newJob(bucket store.DigestBucket, items []store.DigestItem) store.NewJob {
 		RecipientKey:  bucket.RecipientKey,
 		TraceContext:  newest.TraceContext,
 		ExpiresAt:     newest.ExpiresAt,
-		Key:           "digest:" + rand.Text(),
+		Key:           keyPrefix + rand.Text(),
 		Fingerprint:   []byte("digest"), // no request matches it
 		LimitsChecked: true,             // its items were checked, and it does not add to the backlog
 	}

@@ -266,6 +266,7 @@ func restoreBatch(ctx context.Context, s *store.Store, tx store.Querier, digests
 		}
 
 		job.ID = lost.ID
+		job.Key = keyPrefix + lost.ID.String() // of two concurrent inserts, the second then does nothing
 		job.SendAt = store.TimeOf(lost.ID)
 		job.ExpiresAt = time.Time{}
 

@@ -32,8 +32,9 @@ const fallbackBit = 0x80 // in the fifth byte
 
 // The outcomes in request events.
 const (
-	outcomeSent    = "sent"
-	outcomeUnknown = "unknown"
+	outcomeSent      = "sent"
+	outcomeUnknown   = "unknown"
+	outcomeCancelled = "cancelled"
 )
 
 // ForFallback returns the tail for a job that is stored as another's fallback.
@@ -137,16 +138,21 @@ func NewRequestFinder(events []*Event) *RequestFinder {
 	return f
 }
 
-// Add notes the events about the jobs that r has stored since the backup.
+// Add notes the events about the jobs that r has stored since the backup. That includes those of earlier replays, because
+// another request with its key may be newer than they are.
 func (f *RequestFinder) Add(r *Request) {
+	kept, _ := ParseRequestEvents(r.Events) // the worker reports a damaged one
+	keptByUserPart := kept.byUserPart()
+
 	for _, user := range distinct(r.Users) {
 		notice := userNotice{tenant: r.Tenant, key: r.Key, user: user}
 		tail := userTail(r.ID, user)
+		part := tail.userPart()
 
-		for _, event := range f.byUserPart[tail.userPart()] {
+		for _, event := range slices.Concat(f.byUserPart[part], keptByUserPart[part]) {
 			f.found[notice] = append(f.found[notice], foundEvent{event: event, userTail: tail})
 		}
-		for _, event := range f.byOldestItem[tail.userPart()] {
+		for _, event := range f.byOldestItem[part] {
 			f.found[notice] = append(f.found[notice], foundEvent{event: event, userTail: tail, ofDigest: true})
 		}
 	}
@@ -216,7 +222,7 @@ func (f foundEvent) forUser(userTail Tail) RequestEvent {
 }
 
 // ofOldestItem turns a digest's event into the request event of its oldest item. That has no sequence number, so a real one
-// outranks it.
+// outranks it. See also [RequestEvents.For].
 func ofOldestItem(event Event) Event {
 	if event.Type == Sent {
 		event.Outcome = outcomeSent
@@ -258,20 +264,42 @@ func ParseRequestEvents(texts []string) (RequestEvents, error) {
 	return events, nil
 }
 
-// LastSent returns when the last of the jobs with the given tails was sent. The time is zero if no event has one.
-func (events RequestEvents) LastSent(tails map[Tail]bool) (at time.Time, sent bool) {
+func (events RequestEvents) byUserPart() map[[4]byte][]*Event {
+	index := map[[4]byte][]*Event{}
 	for i := range events {
-		event := &events[i]
-		if !tails[tailOf(event.JobID)] || (event.Type != Sent && event.Outcome != outcomeSent) {
-			continue
-		}
-
-		sent = true
-		if event.At.After(at) {
-			at = event.At
-		}
+		part := tailOf(events[i].JobID).userPart()
+		index[part] = append(index[part], &events[i])
 	}
-	return at, sent
+	return index
+}
+
+// Trace is what events say about one user's jobs.
+type Trace struct {
+	Found  bool      // an event is about one of the given tails
+	Sent   bool      // a job was sent, perhaps to a contact that the user no longer has
+	SentAt time.Time // of the last such job, if an event has the time
+}
+
+// Traces returns a function that looks up a user's jobs by the result of [RequestTails]. Sent relies on 32 bits, so it is wrong
+// for one user in 4,000 after a million events. Only Found is certain enough to conclude anything about other users.
+func (events RequestEvents) Traces(request uuid.UUID) func(user string, tails map[string]Tail) Trace {
+	index := events.byUserPart()
+
+	return func(user string, tails map[string]Tail) (trace Trace) {
+		known := slices.Collect(maps.Values(tails))
+		for _, event := range index[userTail(request, user).userPart()] {
+			trace.Found = trace.Found || slices.Contains(known, tailOf(event.JobID))
+			if event.Type != Sent && event.Outcome != outcomeSent {
+				continue
+			}
+
+			trace.Sent = true
+			if event.At.After(trace.SentAt) {
+				trace.SentAt = event.At
+			}
+		}
+		return trace
+	}
 }
 
 // For returns the events with the IDs of a request's new jobs. Jobs that share a tail get no event, because a duplicate is better
@@ -286,8 +314,21 @@ func (events RequestEvents) For(jobs []uuid.UUID) []Event {
 		byTail[tail] = id
 	}
 
+	cancelled := map[Tail]bool{}
+	for _, event := range events {
+		if event.Outcome == outcomeCancelled {
+			cancelled[tailOf(event.JobID)] = true
+		}
+	}
+
 	var history History
 	for _, event := range events {
+		// A digest's key also names an oldest item that it was sent without.
+		if event.Type == RequestFinished && event.Sequence == 0 && cancelled[tailOf(event.JobID)] && event.Outcome != outcomeCancelled {
+			continue
+		}
+
+		event.ID = uuid.Nil // Sort would drop the copies that other requests have of an event
 		event.JobID = cmp.Or(byTail[tailOf(event.JobID)], event.JobID)
 		event.DecidedBy = cmp.Or(byTail[tailOf(event.DecidedBy)], event.DecidedBy)
 		history.Events = append(history.Events, event)
