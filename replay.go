@@ -129,9 +129,12 @@ type Replayed struct {
 // then have new IDs too, and their usage counts on that day. Usage omits a job that is not stored again, for example
 // because its group was cancelled.
 //
-// A request that has expired by then is refused, but still stores the inbox items that outlast the expiry. A later pause or
-// cancellation of its group spares the items that were due when one of the request's jobs was sent. Without such a job,
-// nothing shows that users had the items. A pause then holds them, and a cancellation removes the held and the scheduled ones.
+// Suppose that a notice was sent, and its group was then paused and cancelled. Its inbox items return, because a sent job
+// shows that users had them. If the request has no sent job, a pause holds its items. A cancellation then removes them, and
+// also those that were scheduled.
+//
+// If the notice has expired by then, a user who was sent a job or needs none gets the inbox item, unless the category sets
+// Via.Expire. The request is refused for the other users.
 //
 // # Digests
 //
@@ -142,7 +145,7 @@ type Replayed struct {
 // An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been
 // paused. That also happens if the backup has as many candidates as the digest had items, or more, because one was then
 // cancelled or left out. Items that moved to a user's new address, or that SendNow sent early, need request events. So
-// does an item whose notice from SQL waits in the backup, unless it was the oldest.
+// does an item whose notice from SQL waits in the backup, unless it was the oldest in a digest that was not split.
 //
 // [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {

@@ -348,9 +348,12 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 
 // keepEventsOfRequests stores events in the requests of notify_json that will create their jobs again; see package journal.
 func (r *replay) keepEventsOfRequests(ctx context.Context) error {
-	missing, err := r.findEventsOfRequests(ctx)
+	missing, hasRequests, err := r.findEventsOfRequests(ctx)
 	if err != nil {
 		return err
+	}
+	if !hasRequests {
+		return nil
 	}
 
 	for request, events := range missing {
@@ -358,9 +361,6 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 		for i, event := range events {
 			texts[i] = event.Text
 		}
-
-		slices.Sort(texts)
-		texts = slices.Compact(texts)
 
 		var stored bool
 		err := r.inTx(ctx, func(q store.Querier) (err error) {
@@ -383,24 +383,16 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 }
 
 // findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.
-func (r *replay) findEventsOfRequests(ctx context.Context) (map[uuid.UUID][]journal.RequestEvent, error) {
+func (r *replay) findEventsOfRequests(ctx context.Context) (missing map[uuid.UUID][]journal.RequestEvent, hasRequests bool, err error) {
 	var events []*journal.Event
 	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) {
 		events = append(events, withoutOperatorsReason(event))
 	}
 
 	finder := journal.NewRequestFinder(events)
-	missing := map[uuid.UUID][]journal.RequestEvent{}
+	visit := func(request *journal.Request) {
+		hasRequests = true
 
-	eachRequest := func(visit func(*journal.Request)) error {
-		return r.inTx(ctx, func(q store.Querier) error { return r.client.store.EachRequest(ctx, q, visit) })
-	}
-
-	if err := eachRequest(finder.Add); err != nil {
-		return nil, err
-	}
-
-	err := eachRequest(func(request *journal.Request) {
 		slices.Sort(request.Events)
 		for _, event := range finder.EventsOf(request) {
 			if _, kept := slices.BinarySearch(request.Events, event.Text); kept {
@@ -409,8 +401,13 @@ func (r *replay) findEventsOfRequests(ctx context.Context) (map[uuid.UUID][]jour
 				missing[request.ID] = append(missing[request.ID], event)
 			}
 		}
+	}
+
+	err = r.inTx(ctx, func(q store.Querier) error {
+		missing = map[uuid.UUID][]journal.RequestEvent{} // the transaction may be retried
+		return r.client.store.EachRequest(ctx, q, visit)
 	})
-	return missing, err
+	return missing, hasRequests, err
 }
 
 // withoutOperatorsReason removes text that may name a person, because no erasure would find it in a request.

@@ -64,7 +64,7 @@ type fanOut struct {
 	firstWrittenAt time.Time
 
 	replayed replayedNotice
-	expired  error // why its request is refused, although its inbox items are stored; see mayHaveBeenInTime
+	expired  error // why its request is refused for some users; see keepReachedUsers
 
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
@@ -91,8 +91,10 @@ type addressee struct {
 	keyedJobs int // jobs that have been given a key
 	reached   bool
 
+	hasExpiredJobs bool // see keepReachedUsers
+
 	tails map[string]journal.Tail // see tailsOf
-	trace journal.Trace           // see loadReplayed
+	past  replayedUser
 
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
@@ -196,6 +198,11 @@ func (f *fanOut) expand(ctx context.Context) error {
 		}
 	}
 
+	if f.expired != nil {
+		if err := f.keepReachedUsers(); err != nil {
+			return err
+		}
+	}
 	if len(f.toNotify) == 0 {
 		return nil
 	}

@@ -4,8 +4,10 @@ package users
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,41 +24,68 @@ type replayedNotice struct {
 	events journal.RequestEvents
 }
 
+// A replayedUser says the same about one user.
+type replayedUser struct {
+	journal.Trace
+
+	// unpausedAt is when the request last sent a job to anybody, which proves that no pause held the notice then. It may be zero.
+	unpausedAt time.Time
+}
+
+func (o *origin) wasRestored() bool { return o.replayedEvents != nil }
+
 // loadReplayed reads the events that a replay has left for the notice, and gives its users' jobs the tails of those events.
 func (f *fanOut) loadReplayed(ctx context.Context) error {
-	// A replay gives each request all events about its users.
 	if f.origin.wasRestored() {
-		return f.addReplayed(f.origin.requestID, f.notice.To, f.origin.replayedEvents)
+		if err := f.addReplayed(f.origin.requestID, f.notice.To, f.origin.replayedEvents); err != nil {
+			return err
+		}
 	}
 	if !f.replayed.marked {
 		return nil
 	}
 
-	requests, err := f.client.store.ReplayedRequests(ctx, f.unit, f.client.tenant, f.notice.Key, f.notice.To)
+	// Another request with the key may have reached the remaining users.
+	var remaining []string
+	for _, user := range f.toNotify {
+		if !user.past.Found {
+			remaining = append(remaining, user.ID)
+		}
+	}
+	if remaining == nil {
+		return nil
+	}
+
+	requests, err := f.client.store.ReplayedRequests(ctx, f.unit, f.client.tenant, f.notice.Key, remaining, f.origin.requestID)
 	if err != nil {
 		return err
 	}
 
-	var others []*store.NoticeRequest
 	for _, request := range requests {
 		same, err := f.hasSameNotice(ctx, request)
 		if err != nil {
 			return err
 		}
-		if !same {
-			others = append(others, request)
-			continue
-		}
 
-		if err := f.addReplayed(request.ID, request.To, request.ReplayedEvents); err != nil {
+		if same {
+			err = f.addReplayed(request.ID, request.To, request.ReplayedEvents)
+		} else {
+			err = f.checkKeyReuse(request)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return f.refuseReusedKey(others)
+	return nil
 }
 
 func (f *fanOut) hasSameNotice(ctx context.Context, request *store.NoticeRequest) (bool, error) {
+	// The notice may name a channel whose workers have not started yet.
 	a := &application{client: f.client.In(f.unit), request: request}
+	for _, channel := range slices.AppendSeq(slices.Clone(f.notice.Channels), maps.Keys(f.notice.Extra)) {
+		a.channels = append(a.channels, string(channel))
+	}
+
 	notice, err := a.decodeNotice(ctx)
 	if err == nil {
 		err = a.client.checkNotice(notice)
@@ -71,32 +100,20 @@ func (f *fanOut) hasSameNotice(ctx context.Context, request *store.NoticeRequest
 	return bytes.Equal(notice.fingerprint(), f.fingerprint), nil
 }
 
-// refuseReusedKey stands in for the records that the restore has lost. requests have the key and another notice.
-func (f *fanOut) refuseReusedKey(requests []*store.NoticeRequest) error {
-	for _, request := range requests {
-		events, err := journal.ParseRequestEvents(request.ReplayedEvents)
-		if err != nil {
-			return err
-		}
+// checkKeyReuse stands in for the records that the restore has lost. request has the key and another notice.
+func (f *fanOut) checkKeyReuse(request *store.NoticeRequest) error {
+	events, err := journal.ParseRequestEvents(request.ReplayedEvents)
+	if err != nil {
+		return err
+	}
 
-		traceOf := events.Traces(request.ID)
-		for _, user := range f.usersWithoutTails(request.To) {
-			if !user.replayed && traceOf(user.ID, journal.RequestTails(request.ID, user.ID, user.contactNames())).Found {
-				return notifyq.ErrKeyReused
-			}
+	traceOf := events.Traces(request.ID)
+	for _, user := range f.toNotify {
+		if traceOf(user.ID, journal.RequestTails(request.ID, user.ID, user.contactNames())).Found {
+			return notifyq.ErrKeyReused
 		}
 	}
 	return nil
-}
-
-func (f *fanOut) usersWithoutTails(ids []string) []*addressee {
-	var found []*addressee
-	for _, id := range ids {
-		if user := f.knownUsers[id]; user != nil && user.tails == nil {
-			found = append(found, user)
-		}
-	}
-	return found
 }
 
 func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
@@ -106,43 +123,76 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 	}
 	f.replayed.events = append(f.replayed.events, events...)
 
-	users := f.usersWithoutTails(ids)
+	var users []*addressee
+	var lastSent time.Time
+
 	traceOf := events.Traces(request)
+	for _, id := range ids {
+		user := f.knownUsers[id]
+		if user == nil {
+			continue
+		}
+		users = append(users, user)
 
-	var shared journal.Trace
-	for _, user := range users {
-		user.tails = journal.RequestTails(request, user.ID, user.contactNames())
-		user.trace = traceOf(user.ID, user.tails)
+		tails := journal.RequestTails(request, id, user.contactNames())
+		trace := traceOf(id, tails)
+		if user.tails == nil || (trace.Found && !user.past.Found) {
+			user.tails = tails
+			user.past.Trace = trace
+		}
+		if !trace.Sent {
+			continue
+		}
 
-		if user.trace.Found && user.trace.Sent {
-			shared.Sent = true
-			shared.SentAt = latestTime(shared.SentAt, user.trace.SentAt)
+		// A job without a time counts as sent when it was due.
+		sendAt, _ := f.notice.timesIn(user.TimeZone)
+		sentAt := cmp.Or(trace.SentAt, sendAt, f.now)
+
+		user.past.unpausedAt = latestTime(user.past.unpausedAt, sentAt)
+		if trace.Found {
+			lastSent = latestTime(lastSent, sentAt)
 		}
 	}
 
 	// A request is applied for all of its users at once.
-	if shared.Sent {
-		for _, user := range users {
-			user.trace = shared
-		}
+	for _, user := range users {
+		user.past.unpausedAt = latestTime(user.past.unpausedAt, lastSent)
 	}
 	return nil
 }
 
-func (o *origin) wasRestored() bool { return o.replayedEvents != nil }
+// wasShown reports whether a user had the inbox item before a restore.
+func (f *fanOut) wasShown(user *addressee) bool {
+	sendAt, _ := f.notice.timesIn(user.TimeZone)
+	unpausedAt := user.past.unpausedAt
+	return !unpausedAt.IsZero() && !sendAt.After(unpausedAt.Add(clockSkew))
+}
 
-// mayHaveBeenInTime reports whether a worker could have applied the request before an expiry, and before a restore. An inbox item
-// outlasts its notice's expiry, so it is then stored nevertheless.
+// mayHaveBeenInTime reports whether a worker could have applied the request before an expiry, and before a restore.
 func (o *origin) mayHaveBeenInTime(expiry time.Time) bool {
 	return o.wasRestored() && (expiry.IsZero() || expiry.After(o.writtenAt))
 }
 
-// wasShown reports whether a user had the inbox item before a restore. A sent job proves that no pause held the notice then.
-// A job without a time counts as sent when it was due.
-func (f *fanOut) wasShown(user *addressee) bool {
-	sendAt, _ := f.notice.timesIn(user.TimeZone)
-	sentAt := user.trace.SentAt
-	return user.trace.Sent && (sentAt.IsZero() || !sendAt.After(sentAt.Add(clockSkew)))
+// keepReachedUsers decides about a restored request that has expired. Its inbox items outlast the expiry, but a record would
+// keep a retry from sending a user's jobs. The users who still need those get nothing, and the request is refused for them.
+func (f *fanOut) keepReachedUsers() error {
+	all := len(f.toNotify)
+	f.toNotify = slices.DeleteFunc(f.toNotify, func(user *addressee) bool {
+		hasOnlyItem := user.item != nil && !user.hasExpiredJobs
+		return !user.past.Sent && !hasOnlyItem
+	})
+
+	if len(f.toNotify) == 0 {
+		return f.expired
+	}
+	if len(f.toNotify) == all {
+		f.expired = nil
+	}
+
+	for _, user := range f.toNotify {
+		user.reached = true
+	}
+	return nil
 }
 
 // endReplayedJobs ends the new jobs that had ended before the restore.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
@@ -34,6 +36,11 @@ func (a *app) loseReplies() {
 	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no reply"))
 	}
+}
+
+// postponeRequests lets the other requests go first.
+func (a *app) postponeRequests(where string) {
+	a.sql(`update @@notice_requests set postponed = true, next_attempt_at = now() + interval '1 h' where ` + where)
 }
 
 func TestReplayedRequestSendsOnlyWhatWasNotSent(t *testing.T) {
@@ -95,7 +102,7 @@ func TestReplayCoversEveryRequestWithTheSameKey(t *testing.T) {
 
 	restore()
 	require.Equal(t, counts{Applied: 1}, replayTwice(t, root, events).Sent)
-	a.sql(`delete from @@notice_requests where 'bob' <> all(user_ids)`)
+	a.postponeRequests(`'bob' <> all(user_ids)`)
 	require.Equal(t, []string{"bob@example.com [hello]"}, a.run(0))
 }
 
@@ -333,14 +340,16 @@ func TestReplayedRequestKeepsItsItemsAfterItsExpiry(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, byMail...)
-	a.put(person("ann", annMail), users.User{ID: "bob"})
+	a.put(person("ann", annMail), users.User{ID: "bob"}, person("cy", "cy@example.com"))
 
 	expiry := `"expiresAt": "` + inHours(1) + `"`
 	a.request("mail", "ann", inShop, expiry)
 	a.request("inbox", "bob", inShop, expiry)
+	a.request("unsent", "bob,cy", inShop, expiry)
 	a.request("local", "bob", inShop, expiry, `"local": true`, `"sendAt": "`+inHours(-1)+`"`)
 	restore := a.backUp()
 
+	a.postponeRequests(`idempotency_key = 'unsent'`)
 	require.Len(t, a.run(0), 1)
 	events := a.received()
 
@@ -351,9 +360,76 @@ func TestReplayedRequestKeepsItsItemsAfterItsExpiry(t *testing.T) {
 
 	const refused = " refused expiresAt: must be in the future"
 	require.Empty(t, a.run(0))
-	require.Equal(t, []string{"inbox" + refused, "mail" + refused, "never valid" + refused}, a.requests())
-	require.Equal(t, 3, a.count(shownItems+" and key <> 'never valid'"))
-	require.Equal(t, 3, a.count(shownItems))
+	require.Equal(t, []string{"never valid" + refused, "unsent" + refused}, a.requests())
+	require.Equal(t, 4, a.count(shownItems+" and key <> 'never valid'"))
+	require.Equal(t, 4, a.count(shownItems))
+}
+
+func TestExpiredRequestCanStillBeRetriedAfterARestore(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, byMail...)
+	a.put(person("ann", annMail), person("bob", bobMail))
+	a.request("hello", "ann,bob", inShop)
+	a.sql(`update @@notice_requests set created_at = created_at - interval '2 h'`)
+	restore := a.backUp()
+	require.Len(t, a.run(0), 2)
+
+	restore()
+	sent := a.provider.Deliveries()
+	replayLog(t, root, sent[0])
+	require.NoError(t, root.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: time.Hour}, op))
+	require.Empty(t, a.run(0))
+	require.Equal(t, 1, a.count(shownItems))
+
+	require.NoError(t, root.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: 24 * time.Hour}, op))
+	a.sql(`update @@notice_requests set outcome = null, ended_at = null, failures = 0 where outcome = 'refused'`)
+	require.Equal(t, []string{sent[1].Recipient + " [hello]"}, a.run(0))
+	require.Equal(t, 2, a.count(shownItems))
+}
+
+func TestSentJobShowsNoItemOfAnotherRequestOrALaterZone(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, byMail...)
+	ann := person("ann", annMail)
+	ann.TimeZone = "Asia/Tokyo"
+	bob := person("bob", bobMail)
+	bob.TimeZone = "America/Los_Angeles"
+	cy := person("cy", "cy@example.com")
+	cy.TimeZone = ann.TimeZone
+	a.put(ann, bob, cy)
+
+	members := []string{inShop, `"group": "g"`, `"local": true`, `"sendAt": "` + inHours(0) + `"`}
+	a.request("hello", "ann,bob", members...)
+	a.request("hello", "ann,cy", members...)
+	a.sql(`update @@notice_requests set created_at = created_at - interval '2 days'`)
+	restore := a.backUp()
+
+	a.postponeRequests(`'cy' = any(user_ids)`)
+	require.Equal(t, []string{annMail + " [hello]"}, a.run(0))
+
+	// The restore is a day later.
+	restore()
+	a.sql(`update @@notice_requests set options = jsonb_set(options, '{sendAt}', '"` + inHours(-24) + `"')`)
+	replayLog(t, root, a.provider.Deliveries()[0])
+	_, err := a.queue.Group("g").Cancel(t.Context(), op)
+	require.NoError(t, err)
+
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+	require.Equal(t, 1, a.count(shownItems))
+}
+
+func TestReplayWithoutRequestsDoesNotWriteTheirTable(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	owner := newApp(t, byMail...)
+	role := restricted(t, owner.db)
+	owner.sql("revoke update on @@notice_requests from " + role)
+
+	a := newAppOn(t, owner.db, connect(t, owner.db, func(cfg *pgx.ConnConfig) { cfg.RuntimeParams["role"] = role }))
+	replayLog(t, a.queue, notifyq.Delivery{Key: uuid.Must(uuid.NewV7())})
 }
 
 func TestRecordWithoutATimeShowsThatAScheduledItemWasDue(t *testing.T) {
@@ -418,9 +494,9 @@ func TestRequestBetweenTwoReplaysGetsTheEventsOfBoth(t *testing.T) {
 	a.request("hello", "ann,bob", inShop)
 	replayLog(t, root, sent[1])
 
-	a.sql(`delete from @@notice_requests where created_at = (select min(created_at) from @@notice_requests)`)
+	a.postponeRequests(`created_at = (select min(created_at) from @@notice_requests)`)
 	require.Empty(t, a.run(0))
-	require.Empty(t, a.requests())
+	require.Len(t, a.requests(), 1)
 }
 
 func TestRepeatsRestoreOneDigestSideBySide(t *testing.T) {

@@ -54,7 +54,7 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
-	ReplayedEvents []string // see journal.ParseRequestEvents; nil unless a replay has seen the request
+	ReplayedEvents []string // see journal.ParseRequestEvents; see also MarkRestoredRequests
 
 	CreatedAt   time.Time
 	DueAt       time.Time
@@ -359,7 +359,7 @@ func (s *Store) EraseRequestedAddresses(ctx context.Context, tx Querier, found [
 }
 
 var (
-	everyRequestSQL = register(`select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events from @notice_requests r`)
+	everyRequestSQL = register(`select r.id, r.user_ids, r.replayed_events from @notice_requests r`)
 
 	addReplayedEventsSQL = register(`
 update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1 returning r.tenant, r.idempotency_key`)
@@ -377,7 +377,7 @@ on conflict (tenant, ref, key) do update set due_at = excluded.due_at`)
 select ` + noticeRequestSQL + `
   from (select * from @notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
          order by r.idempotency_key, r.tenant offset 0) n
- where exists (select unnest(n.user_ids) intersect select unnest($3::text[]))`)
+ where n.id <> $4 and exists (select unnest(n.user_ids) intersect select unnest($3::text[]))`)
 )
 
 // ReplayedKeyMark is the key of a row in user_notices that has the TombstoneRef of a notice's key. It says that a request with that
@@ -396,7 +396,7 @@ func (s *Store) EachRequest(ctx context.Context, tx Querier, visit func(*journal
 	}
 
 	var r journal.Request
-	targets := []any{(*[16]byte)(&r.ID), &r.Tenant, &r.Key, &r.Users, &r.Events}
+	targets := []any{(*[16]byte)(&r.ID), &r.Users, &r.Events}
 	return s.scanAll(ctx, tx, everyRequestSQL, nil, targets, func() { visit(&r) })
 }
 
@@ -417,10 +417,6 @@ func (s *Store) AddReplayedEvents(ctx context.Context, tx Querier, request uuid.
 
 // MarkRestoredRequests tells workers that the waiting requests may have been applied before, even if they have no events.
 func (s *Store) MarkRestoredRequests(ctx context.Context, tx Querier) error {
-	if readable, err := s.mayReadRequests(ctx, tx); !readable {
-		return err
-	}
-
 	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
 		return err
 	}
@@ -430,11 +426,15 @@ func (s *Store) MarkRestoredRequests(ctx context.Context, tx Querier) error {
 }
 
 // ReplayedRequests returns the requests that have the key, replayed events and one of the users. A role that cannot read them gets none.
-func (s *Store) ReplayedRequests(ctx context.Context, q Querier, tenant, key string, users []string) ([]*NoticeRequest, error) {
+func (s *Store) ReplayedRequests(
+	ctx context.Context, q Querier, tenant, key string, users []string, except uuid.UUID,
+) ([]*NoticeRequest, error) {
 	if readable, err := s.mayReadRequests(ctx, q); !readable {
 		return nil, err
 	}
-	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), []any{tenant, key, users}, scanNoticeRequest)
+
+	args := []any{tenant, key, users, pgtype.UUID{Bytes: except, Valid: true}}
+	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), args, scanNoticeRequest)
 }
 
 var groupHasRequestsSQL = register(`

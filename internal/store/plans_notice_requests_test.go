@@ -37,7 +37,7 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 		"delete":        {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
 		"keep":          {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true}, reads: []string{byID}, pages: 10},
 		"add events":    {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
-		"replayed":      {sql: sql(replayedRequestsSQL), args: []any{"t5", "k50", []string{"ann"}}, reads: []string{"notice_requests_replayed", policyByKey, policyExpiry, "tenant_purges_pkey"}, pages: 10},
+		"replayed":      {sql: sql(replayedRequestsSQL), args: []any{"t5", "k50", []string{"ann"}, pgUUID(anID)}, reads: []string{"notice_requests_replayed", policyByKey, policyExpiry, "tenant_purges_pkey"}, pages: 10},
 		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{"notice_requests_key", byID}, most: 100},
 		"addresses":     {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
 		"erase address": {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},

@@ -3746,7 +3746,7 @@ select k.tenant, k.ref::text, k.channel, k.canonical, k.device from "notifyq".us
 select distinct n.key from "notifyq".user_notices n where octet_length(n.category) > 0;
 
 -- name: store.everyRequestSQL
-select r.id, r.tenant, r.idempotency_key, r.user_ids, r.replayed_events from "notifyq".notice_requests r;
+select r.id, r.user_ids, r.replayed_events from "notifyq".notice_requests r;
 
 -- name: store.evidenceSQL
 select x.id, r.proofs > 0, coalesce(r.provider_id, ''),
@@ -9123,7 +9123,7 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
        exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
   from (select * from "notifyq".notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
          order by r.idempotency_key, r.tenant offset 0) n
- where exists (select unnest(n.user_ids) intersect select unnest($3::text[]));
+ where n.id <> $4 and exists (select unnest(n.user_ids) intersect select unnest($3::text[]));
 
 -- name: store.replayedSQL[0]
 select case when pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_last_wal_replay_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end,

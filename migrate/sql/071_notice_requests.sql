@@ -3,7 +3,8 @@
 ---- step: create notice_requests ----
 -- A request waits until a worker applies and deletes it. One that was refused, or that reached nobody, stays with its outcome.
 -- options has the members of the request that have no column. new_users is null once those users are stored.
--- replayed_events says how the request's jobs had ended before the database was restored. It is null unless a replay has seen the request.
+-- replayed_events says how the request's jobs had ended before the database was restored.
+-- A replay that finds no event for a waiting request stores an empty array.
 -- A postponed request is kept out of notice_requests_due, so that claims need not read past it.
 create table if not exists {{.Schema}}.notice_requests (
     id              uuid        primary key,

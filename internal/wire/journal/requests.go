@@ -15,7 +15,6 @@ package journal
 import (
 	"cmp"
 	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/binary"
 	"encoding/json"
 	"maps"
@@ -92,30 +91,14 @@ func userTail(request uuid.UUID, user string) Tail {
 // Request is a request of notify_json in the restored database.
 type Request struct {
 	ID     uuid.UUID
-	Tenant string
-	Key    string
 	Users  []string
 	Events []string // stored by earlier replays
 }
 
-// RequestFinder finds the events about the jobs of requests. Call Add for all requests, and then EventsOf.
+// RequestFinder finds the events about the jobs of requests.
 type RequestFinder struct {
 	byUserPart   map[[4]byte][]*Event
 	byOldestItem map[[4]byte][]*Event // the same events, if they are about digests
-	found        map[userNotice][]foundEvent
-}
-
-// userNotice identifies what a user gets once, whichever of several requests is applied first.
-type userNotice struct {
-	tenant string
-	key    string
-	user   string
-}
-
-type foundEvent struct {
-	event    *Event
-	userTail Tail // of the request that stored the job
-	ofDigest bool // the event is about a digest, and the job was its oldest item
 }
 
 // NewRequestFinder takes events about jobs.
@@ -123,7 +106,6 @@ func NewRequestFinder(events []*Event) *RequestFinder {
 	f := &RequestFinder{
 		byUserPart:   map[[4]byte][]*Event{},
 		byOldestItem: map[[4]byte][]*Event{},
-		found:        map[userNotice][]foundEvent{},
 	}
 
 	for _, event := range events {
@@ -138,38 +120,23 @@ func NewRequestFinder(events []*Event) *RequestFinder {
 	return f
 }
 
-// Add notes the events about the jobs that r has stored since the backup. That includes those of earlier replays, because
-// another request with its key may be newer than they are.
-func (f *RequestFinder) Add(r *Request) {
-	kept, _ := ParseRequestEvents(r.Events) // the worker reports a damaged one
-	keptByUserPart := kept.byUserPart()
-
-	for _, user := range distinct(r.Users) {
-		notice := userNotice{tenant: r.Tenant, key: r.Key, user: user}
-		tail := userTail(r.ID, user)
-		part := tail.userPart()
-
-		for _, event := range slices.Concat(f.byUserPart[part], keptByUserPart[part]) {
-			f.found[notice] = append(f.found[notice], foundEvent{event: event, userTail: tail})
-		}
-		for _, event := range f.byOldestItem[part] {
-			f.found[notice] = append(f.found[notice], foundEvent{event: event, userTail: tail, ofDigest: true})
-		}
-	}
-}
-
 // RequestEvent is an event for a request to keep.
 type RequestEvent struct {
 	Original *Event
 	Text     string // for ParseRequestEvents
 }
 
-// EventsOf returns the events about r's notice and users, as if r had stored their jobs.
+// EventsOf returns the events about the jobs that r has stored since the backup.
 func (f *RequestFinder) EventsOf(r *Request) []RequestEvent {
 	var events []RequestEvent
 	for _, user := range distinct(r.Users) {
-		for _, found := range f.found[userNotice{tenant: r.Tenant, key: r.Key, user: user}] {
-			events = append(events, found.forUser(userTail(r.ID, user)))
+		part := userTail(r.ID, user).userPart()
+
+		for _, event := range f.byUserPart[part] {
+			events = append(events, newRequestEvent(event, *event))
+		}
+		for _, event := range f.byOldestItem[part] {
+			events = append(events, newRequestEvent(event, ofOldestItem(*event)))
 		}
 	}
 
@@ -200,25 +167,6 @@ func unsettledCalls(texts []string) []uuid.UUID {
 		}
 	}
 	return slices.SortedFunc(maps.Keys(ids), compareIDs)
-}
-
-func (f foundEvent) forUser(userTail Tail) RequestEvent {
-	convert := func(id uuid.UUID) uuid.UUID {
-		if tailOf(id).userPart() == f.userTail.userPart() { // a digest's ID stays
-			subtle.XORBytes(id[10:], id[10:], f.userTail[:])
-			subtle.XORBytes(id[10:], id[10:], userTail[:])
-		}
-		return id
-	}
-
-	kept := *f.event
-	if f.ofDigest {
-		kept = ofOldestItem(kept)
-	}
-
-	kept.JobID = convert(kept.JobID)
-	kept.DecidedBy = convert(kept.DecidedBy)
-	return newRequestEvent(f.event, kept)
 }
 
 // ofOldestItem turns a digest's event into the request event of its oldest item. That has no sequence number, so a real one
@@ -264,15 +212,6 @@ func ParseRequestEvents(texts []string) (RequestEvents, error) {
 	return events, nil
 }
 
-func (events RequestEvents) byUserPart() map[[4]byte][]*Event {
-	index := map[[4]byte][]*Event{}
-	for i := range events {
-		part := tailOf(events[i].JobID).userPart()
-		index[part] = append(index[part], &events[i])
-	}
-	return index
-}
-
 // Trace is what events say about one user's jobs.
 type Trace struct {
 	Found  bool      // an event is about one of the given tails
@@ -283,7 +222,11 @@ type Trace struct {
 // Traces returns a function that looks up a user's jobs by the result of [RequestTails]. Sent relies on 32 bits, so it is wrong
 // for one user in 4,000 after a million events. Only Found is certain enough to conclude anything about other users.
 func (events RequestEvents) Traces(request uuid.UUID) func(user string, tails map[string]Tail) Trace {
-	index := events.byUserPart()
+	index := map[[4]byte][]*Event{}
+	for i := range events {
+		part := tailOf(events[i].JobID).userPart()
+		index[part] = append(index[part], &events[i])
+	}
 
 	return func(user string, tails map[string]Tail) (trace Trace) {
 		known := slices.Collect(maps.Values(tails))
@@ -328,7 +271,7 @@ func (events RequestEvents) For(jobs []uuid.UUID) []Event {
 			continue
 		}
 
-		event.ID = uuid.Nil // Sort would drop the copies that other requests have of an event
+		event.ID = uuid.Nil // ofOldestItem keeps the ID, and Sort would merge the two events
 		event.JobID = cmp.Or(byTail[tailOf(event.JobID)], event.JobID)
 		event.DecidedBy = cmp.Or(byTail[tailOf(event.DecidedBy)], event.DecidedBy)
 		history.Events = append(history.Events, event)
