@@ -133,8 +133,8 @@ type Replayed struct {
 // shows that users had them. If the request has no sent job, a pause holds its items. A cancellation then removes them, and
 // also those that were scheduled.
 //
-// If the notice has expired by then, a user who was sent a job or needs none gets the inbox item, unless the category sets
-// Via.Expire. The request is refused for the other users.
+// If the notice's ExpiresAt has passed when a worker applies it, its inbox items return unless Via.Expire is set. It gets no
+// jobs, and its request is refused. After the expiry of a policy, its unsent jobs become dead letters.
 //
 // # Digests
 //

@@ -64,7 +64,7 @@ type fanOut struct {
 	firstWrittenAt time.Time
 
 	replayed replayedNotice
-	expired  error // why its request is refused for some users; see keepReachedUsers
+	expired  bool // its restored request stores only inbox items, and is then refused
 
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
@@ -90,8 +90,6 @@ type addressee struct {
 	jobs      []plannedJob
 	keyedJobs int // jobs that have been given a key
 	reached   bool
-
-	hasExpiredJobs bool // see keepReachedUsers
 
 	tails map[string]journal.Tail // see tailsOf
 	past  replayedUser
@@ -198,11 +196,6 @@ func (f *fanOut) expand(ctx context.Context) error {
 		}
 	}
 
-	if f.expired != nil {
-		if err := f.keepReachedUsers(); err != nil {
-			return err
-		}
-	}
 	if len(f.toNotify) == 0 {
 		return nil
 	}
@@ -505,9 +498,16 @@ func (f *fanOut) dropUnselectedContacts() error {
 func (f *fanOut) checkTimes() error {
 	n := f.notice
 
-	f.expired = f.checkExpiry()
-	if f.expired != nil && !f.origin.mayHaveBeenInTime(n.ExpiresAt) {
-		return f.expired
+	// Users may have had the inbox items of a restored request, and those outlast its expiry.
+	f.expired = !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now)
+	if f.expired && !f.origin.mayHaveBeenInTime(n.ExpiresAt) {
+		return errExpired()
+	}
+
+	// The jobs of a restored request expire one by one, as those in the backup do.
+	policyExpired := n.ExpiresAt.IsZero() && f.origin.expireAfter > 0 && f.transit() >= f.origin.expireAfter
+	if policyExpired && !f.origin.wasRestored() {
+		return invalid("Category", "has a policy whose expiry passed before a worker could apply the notice")
 	}
 
 	// A notice for the inbox may have no job that would refuse the time.
@@ -519,17 +519,7 @@ func (f *fanOut) checkTimes() error {
 	return nil
 }
 
-func (f *fanOut) checkExpiry() error {
-	n := f.notice
-	if !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now) {
-		return invalid("ExpiresAt", "must be in the future")
-	}
-
-	if n.ExpiresAt.IsZero() && f.origin.expireAfter > 0 && f.transit() >= f.origin.expireAfter {
-		return invalid("Category", "has a policy whose expiry passed before a worker could apply the notice")
-	}
-	return nil
-}
+func errExpired() error { return invalid("ExpiresAt", "must be in the future") }
 
 // transit returns how long a request was due before a worker applied it, if that counts towards an expiry.
 func (f *fanOut) transit() time.Duration {

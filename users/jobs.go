@@ -59,12 +59,15 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	if f.origin.jobsReplaced {
 		return skipReplaced
 	}
+	if f.expired {
+		return skipExpired
+	}
 
 	due := cmp.Or(user.sendAt, f.now).Add(via.Delay)
 
 	// One channel's delay or one user's zone must not make the whole notice invalid.
 	expiresFirst := !user.expiresAt.IsZero() && !user.expiresAt.After(due.Add(expiryMargin))
-	if expiresFirst && (f.notice.Local || via.Delay > 0) && f.expired == nil {
+	if expiresFirst && (f.notice.Local || via.Delay > 0) {
 		if user.contactsOn(via.Channel) != nil && f.allowsChannel(user, via.Channel) {
 			f.payloads.warn(via.Channel, "some jobs were not stored, because the notice would have expired before they were due")
 		}
@@ -95,10 +98,6 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 
 	if len(contacts) == 0 {
 		return user.missingContactReason(via.Channel)
-	}
-	if f.expired != nil {
-		user.hasExpiredJobs = true
-		return skipExpired
 	}
 
 	for _, job := range jobsFor(user, via, contacts, fallbacks) {

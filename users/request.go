@@ -68,14 +68,21 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 
+	// One user's events can decide about another's inbox item, so all users must be known at once.
+	if len(a.request.ReplayedEvents) > 0 {
+		if err := a.addRequestedUsers(ctx, distinct(notice.To)); err != nil {
+			return err
+		}
+	}
+
 	f, err := a.store(ctx, tx, notice)
 	if err != nil {
 		return err
 	}
 
 	a.client.resultOf(ctx, f)
-	if f.expired != nil {
-		return f.expired
+	if f.expired {
+		return errExpired()
 	}
 	if f.missedEverybody() {
 		return errUnreached

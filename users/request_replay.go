@@ -24,11 +24,12 @@ type replayedNotice struct {
 	events journal.RequestEvents
 }
 
-// A replayedUser says the same about one user.
+// A replayedUser says what had become of one user's jobs before a restore.
 type replayedUser struct {
 	journal.Trace
 
-	// unpausedAt is when the request last sent a job to anybody, which proves that no pause held the notice then. It may be zero.
+	// unpausedAt is when the request last sent a job to anybody, which proves that no pause held the notice then. It is zero
+	// if no job was sent.
 	unpausedAt time.Time
 }
 
@@ -168,31 +169,9 @@ func (f *fanOut) wasShown(user *addressee) bool {
 	return !unpausedAt.IsZero() && !sendAt.After(unpausedAt.Add(clockSkew))
 }
 
-// mayHaveBeenInTime reports whether a worker could have applied the request before an expiry, and before a restore.
-func (o *origin) mayHaveBeenInTime(expiry time.Time) bool {
-	return o.wasRestored() && (expiry.IsZero() || expiry.After(o.writtenAt))
-}
-
-// keepReachedUsers decides about a restored request that has expired. Its inbox items outlast the expiry, but a record would
-// keep a retry from sending a user's jobs. The users who still need those get nothing, and the request is refused for them.
-func (f *fanOut) keepReachedUsers() error {
-	all := len(f.toNotify)
-	f.toNotify = slices.DeleteFunc(f.toNotify, func(user *addressee) bool {
-		hasOnlyItem := user.item != nil && !user.hasExpiredJobs
-		return !user.past.Sent && !hasOnlyItem
-	})
-
-	if len(f.toNotify) == 0 {
-		return f.expired
-	}
-	if len(f.toNotify) == all {
-		f.expired = nil
-	}
-
-	for _, user := range f.toNotify {
-		user.reached = true
-	}
-	return nil
+// mayHaveBeenInTime reports whether a worker could have applied the request before its ExpiresAt, and before a restore.
+func (o *origin) mayHaveBeenInTime(expiresAt time.Time) bool {
+	return o.wasRestored() && expiresAt.After(o.writtenAt)
 }
 
 // endReplayedJobs ends the new jobs that had ended before the restore.

@@ -360,31 +360,52 @@ func TestReplayedRequestKeepsItsItemsAfterItsExpiry(t *testing.T) {
 
 	const refused = " refused expiresAt: must be in the future"
 	require.Empty(t, a.run(0))
-	require.Equal(t, []string{"never valid" + refused, "unsent" + refused}, a.requests())
-	require.Equal(t, 4, a.count(shownItems+" and key <> 'never valid'"))
-	require.Equal(t, 4, a.count(shownItems))
+	require.Equal(t, []string{"inbox" + refused, "mail" + refused, "never valid" + refused, "unsent" + refused}, a.requests())
+	require.Equal(t, 5, a.count(shownItems+" and key <> 'never valid'"))
+	require.Equal(t, 5, a.count(shownItems))
 }
 
-func TestExpiredRequestCanStillBeRetriedAfterARestore(t *testing.T) {
+func TestJobsOfARestoredRequestExpireByThePolicyOneByOne(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	a, _, root := newRestorableTenants(t, byMail...)
-	a.put(person("ann", annMail), person("bob", bobMail))
-	a.request("hello", "ann,bob", inShop)
-	a.sql(`update @@notice_requests set created_at = created_at - interval '2 h'`)
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push}, users.Via{Channel: email, Delay: 24 * time.Hour})
+	require.NoError(t, root.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: time.Hour}, op))
+	a.put(person("ann", annMail))
+	a.addDevice("ann", "phone")
+	a.addDevice("ann", "tablet")
+	a.request("hello", "ann", inShop)
 	restore := a.backUp()
 	require.Len(t, a.run(0), 2)
 
 	restore()
-	sent := a.provider.Deliveries()
-	replayLog(t, root, sent[0])
-	require.NoError(t, root.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: time.Hour}, op))
-	require.Empty(t, a.run(0))
-	require.Equal(t, 1, a.count(shownItems))
+	a.sql(`update @@notice_requests set created_at = created_at - interval '2 h'`)
+	replayLog(t, root, a.provider.Deliveries()[0])
 
-	require.NoError(t, root.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: 24 * time.Hour}, op))
-	a.sql(`update @@notice_requests set outcome = null, ended_at = null, failures = 0 where outcome = 'refused'`)
-	require.Equal(t, []string{sent[1].Recipient + " [hello]"}, a.run(0))
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+	require.Equal(t, 1, a.count(shownItems))
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'reported'"))
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'expired'"))
+	require.Equal(t, []string{annMail + " [hello]"}, a.run(24*time.Hour+time.Minute))
+}
+
+func TestJobOfAUserWhoSignsUpLaterShowsTheOthersItems(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, byMail...)
+	a.put(users.User{ID: "bob"})
+	a.request("welcome", "ann", inShop, newAnn)
+	a.request("hello", "ann,bob", inShop, `"group": "g"`)
+	restore := a.backUp()
+	require.Len(t, a.run(0), 2)
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	require.NoError(t, a.queue.Group("g").Pause(t.Context(), op))
+	a.postponeRequests(`idempotency_key = 'welcome'`)
+
+	require.Empty(t, a.run(0))
 	require.Equal(t, 2, a.count(shownItems))
 }
 

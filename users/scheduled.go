@@ -177,7 +177,7 @@ func (f *fanOut) setExpireAfter(seconds int64) {
 func (f *fanOut) itemExpiry(user *addressee) string {
 	at := user.expiresAt
 	if f.expireAfter > 0 {
-		at = latestTime(f.now, user.sendAt).Add(f.expireAfter)
+		at = latestTime(f.now, user.sendAt).Add(f.expireAfter - f.transit())
 	}
 
 	if user.item == nil || at.IsZero() || !f.category.viaFor(Inbox).Expire {
@@ -200,7 +200,7 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	switch {
 	case f.notice.Sensitive:
 		return skipSensitive, nil
-	case expired, f.expired != nil && via.Expire:
+	case expired, f.expired && via.Expire:
 		return skipExpired, nil
 	case (scheduled || waited) && f.outdated != notSkipped:
 		return f.outdated, nil

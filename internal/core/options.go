@@ -54,7 +54,8 @@ type Notice struct {
 	// WrittenAt is when the application wrote the notice's request. It is zero for a call of Notify.
 	WrittenAt time.Time
 
-	// Transit is how long the notice was due before it was applied. It counts towards the expiry of its category's policy.
+	// Transit is how long the notice was due before it was applied. What exceeds a job's Delay counts towards the
+	// expiry of its category's policy.
 	Transit time.Duration
 
 	// Tails has an entry for each job of the batch, if the notice comes from a request.
