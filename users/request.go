@@ -40,7 +40,7 @@ type application struct {
 }
 
 // run leaves tx usable after a refusal. The new users then stay, as after a PUT /users whose notice is refused.
-func (a *application) run(ctx context.Context, tx pgx.Tx) error {
+func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	if a.request.Purged {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (a *application) run(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-func (a *application) store(ctx context.Context, tx pgx.Tx, notice *Notice) (*fanOut, error) {
+func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice) (*fanOut, error) {
 	from := origin{
 		requestID:      a.request.ID,
 		writtenAt:      a.request.CreatedAt,
@@ -165,8 +165,9 @@ func (a *application) notify(ctx context.Context, notice *Notice, from origin) (
 }
 
 const (
-	// A GIN index needs a bitmap scan. The end of the unit restores the setting.
-	allowBitmapsSQL = `select set_config('enable_bitmapscan', 'on', true)`
+	// A GIN index needs a bitmap scan.
+	allowBitmapsSQL  = `select set_config('enable_bitmapscan', 'on', true)`
+	forbidBitmapsSQL = `select set_config('enable_bitmapscan', 'off', true)`
 
 	// It returns an array for each user, from the latest request. The lock makes an erasure of the user wait.
 	requestedUsersSQL = `
@@ -220,6 +221,7 @@ func (c *Client) addRequestedUser(ctx context.Context, id string) error {
 func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.UUID) (lists []string, err error) {
 	err = c.inUnit(ctx, "add users", nil, func(unit *store.Unit) error {
 		unit.Defer(allowBitmapsSQL, nil, nil)
+		defer unit.Defer(forbidBitmapsSQL, nil, nil) // the units of a request share their settings
 
 		var list string
 		return c.query(ctx, unit, requestedUsersSQL, []any{c.tenant, ids, except.String()}, []any{&list}, func() error {
@@ -249,7 +251,7 @@ select max(g.cancelled_at) filter (where g.cancelled_at > $3::timestamptz), coal
   from @groups g where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2::text`
 
 // readGroupChanges runs the statements of b first, in the same round trip. tx must have forced plans.
-func (a *application) readGroupChanges(ctx context.Context, tx pgx.Tx, b *pgx.Batch, notice *Notice) (groupChanges, error) {
+func (a *application) readGroupChanges(ctx context.Context, tx *store.Unit, b *pgx.Batch, notice *Notice) (groupChanges, error) {
 	c := a.client
 	ref, key := notice.version()
 
@@ -289,7 +291,7 @@ var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile"
 
 // notifyInGroup is notify for a notice whose group can be cancelled or replaced while the request waits. The result is as if the
 // notice had been stored first. The group is locked last, so that the requests of one campaign can be applied side by side.
-func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
+func (a *application) notifyInGroup(ctx context.Context, tx *store.Unit, notice *Notice, from origin) (*fanOut, error) {
 	for {
 		b := &pgx.Batch{}
 		b.Queue(savepointSQL)
@@ -312,18 +314,18 @@ func (a *application) notifyInGroup(ctx context.Context, tx pgx.Tx, notice *Noti
 
 // endSavepoint always releases the savepoint. A request that is deleted within one gets a multixact ID, and every claim then
 // reads its dead row until the next vacuum.
-func endSavepoint(ctx context.Context, tx pgx.Tx, undo bool) error {
+func endSavepoint(ctx context.Context, tx *store.Unit, undo bool) error {
 	if undo {
 		if _, err := tx.Exec(ctx, undoSavepointSQL); err != nil {
 			return err
 		}
 	}
 
-	_, err := tx.Exec(ctx, releaseSavepointSQL)
-	return err
+	tx.Defer(releaseSavepointSQL, nil, nil)
+	return nil
 }
 
-func (a *application) tryInGroup(ctx context.Context, tx pgx.Tx, notice *Notice, from origin) (*fanOut, error) {
+func (a *application) tryInGroup(ctx context.Context, tx *store.Unit, notice *Notice, from origin) (*fanOut, error) {
 	f, err := a.notify(ctx, notice, from)
 	if err != nil {
 		return nil, err

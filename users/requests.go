@@ -20,8 +20,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -168,7 +166,7 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 
 	var applied *application
 	var result store.NoticeResult
-	request, err := l.client.store.ApplyNotice(applyCtx, l.worker.Pool, l.nextClaim(), func(tx pgx.Tx, r *store.NoticeRequest) store.NoticeResult {
+	request, err := l.client.store.ApplyNotice(applyCtx, l.worker.Pool, l.nextClaim(), func(tx *store.Unit, r *store.NoticeRequest) store.NoticeResult {
 		l.worker.Taken()
 		l.noteTurn(r)
 		applied = &application{client: l.client.ForTenant(r.Tenant).In(tx), request: r, channels: l.worker.Channels}

@@ -107,7 +107,8 @@ update @notice_requests r set postponed = false
  where r.id = any(array[due.id])`)
 
 // A request gives way to every other transaction. A frozen worker loses its session, and with it the request's lock.
-const noticeTimeoutsSQL = `select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true)`
+const noticeSettingsSQL = `select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true), ` +
+	formatSettingsSQL
 
 const (
 	noticeLockTimeout = 100 * time.Millisecond
@@ -156,7 +157,7 @@ func (s *Store) KeepNotice(ctx context.Context, pool *pgxpool.Pool, request *Not
 // ApplyNotice locks one due request, calls apply, and commits its writes together with its result. It returns nil if no request is
 // free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain.
 func (s *Store) ApplyNotice(
-	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(pgx.Tx, *NoticeRequest) NoticeResult,
+	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(*Unit, *NoticeRequest) NoticeResult,
 ) (*NoticeRequest, error) {
 	if err := s.Detect(ctx, pool); err != nil {
 		return nil, err
@@ -174,16 +175,11 @@ func (s *Store) ApplyNotice(
 }
 
 func (s *Store) applyNotice(
-	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(pgx.Tx, *NoticeRequest) NoticeResult,
+	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(*Unit, *NoticeRequest) NoticeResult,
 ) (request *NoticeRequest, resumed bool, err error) {
 	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
 		if err := checkEncoding(conn); err != nil {
 			return err
-		}
-
-		tx, err := conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: beginSQL})
-		if err != nil {
-			return rollBack(ctx, conn, err)
 		}
 
 		request, err = s.claimNotice(ctx, conn, claim)
@@ -191,6 +187,7 @@ func (s *Store) applyNotice(
 			return rollBack(ctx, conn, err)
 		}
 
+		tx := newSharedUnit(conn)
 		last := &pgx.Batch{}
 		if request != nil {
 			s.queueNoticeResult(last, request, apply(tx, request))
@@ -205,7 +202,7 @@ func (s *Store) applyNotice(
 		}
 
 		last.Queue(commitSQL)
-		if err := conn.SendBatch(ctx, last).Close(); err != nil {
+		if err := tx.SendBatch(ctx, last).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}
 		return confirmCommit(ctx, conn)
@@ -213,10 +210,12 @@ func (s *Store) applyNotice(
 	return request, resumed, err
 }
 
+// claimNotice begins the request's transaction.
 func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeClaim) (*NoticeRequest, error) {
 	b := &pgx.Batch{}
+	b.Queue(beginSQL)
 	queueSettings(b, conn, writePrelude)
-	b.Queue(noticeTimeoutsSQL, millisText(noticeLockTimeout+s.Margin), millisText(noticeIdleTimeout+s.Margin))
+	b.Queue(noticeSettingsSQL, millisText(noticeLockTimeout+s.Margin), millisText(noticeIdleTimeout+s.Margin))
 
 	var found []*NoticeRequest
 	b.Queue(s.sql(claimNoticeSQL),

@@ -6504,8 +6504,8 @@ select coalesce(g.outcome, ''), g.tenant, g.category, g.error, g.requests, g.fai
   from (select groups.*, row_number() over (partition by outcome order by since) as n from groups) g
  where g.n <= $4 order by g.since;
 
--- name: store.noticeTimeoutsSQL
-select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true);
+-- name: store.noticeSettingsSQL
+select set_config('lock_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $2, true), set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true);
 
 -- name: store.noticesDueSQL
 select (select true from "notifyq".notice_requests r where r.ended_at is null and not r.postponed and r.next_attempt_at <= statement_timestamp()
@@ -11477,6 +11477,9 @@ select r.id, r.created_at
  where r.group_name = $3::text and r.replaces and r.outcome is null
    and not exists (select from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid and n.key = $5::text)
  order by r.created_at limit 1;
+
+-- name: users.forbidBitmapsSQL
+select set_config('enable_bitmapscan', 'off', true);
 
 -- name: users.forgetContactsSQL
 with old as materialized (

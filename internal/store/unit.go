@@ -27,6 +27,7 @@ type Unit struct {
 	isOpen        bool             // the transaction or savepoint exists
 	savepoint     string           // empty in our own transaction
 	preparingConn *pgx.Conn        // the caller's connection, if it prepares statements; see openSavepoint
+	sharesTrips   bool             // see newSharedUnit
 }
 
 // A Lock is an SQL expression of type text that takes locks, and its arguments.
@@ -68,6 +69,9 @@ func Atomically(ctx context.Context, q Querier, lock *Lock, do func(unit *Unit) 
 	case *Unit:
 		// A cancellation can leave this savepoint behind. It must not hide the outer one.
 		unit.savepoint = q.savepoint + "_inner"
+		if q.sharesTrips {
+			return unit.inSharedUnit(ctx, q, lock, do)
+		}
 	case pgx.Tx:
 		if conn := q.Conn(); conn != nil {
 			if err := checkEncoding(conn); err != nil {
@@ -124,6 +128,42 @@ func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) err
 	return err
 }
 
+// newSharedUnit returns a transaction of our own for several units, which then need no round trips of their own. Its caller
+// begins it, and forces plans and formats. The units must leave those settings as they are.
+func newSharedUnit(conn *pgx.Conn) *Unit {
+	return &Unit{querier: conn, sendBatch: conn.SendBatch, savepoint: "notifyq_unit", sharesTrips: true}
+}
+
+func (u *Unit) inSharedUnit(ctx context.Context, shared *Unit, lock *Lock, do func(u *Unit) error) error {
+	u.sendBatch = shared.SendBatch
+	defer u.rollBackSavepoint(ctx)
+
+	u.deferBegin(`savepoint ` + u.savepoint)
+	if lock != nil {
+		u.Defer(`select `+lock.SQL, lock.Args, nil)
+	}
+
+	if err := do(u); err != nil {
+		return err
+	}
+	if err := u.Flush(ctx); err != nil {
+		return err
+	}
+
+	shared.Defer(`release savepoint `+u.savepoint, nil, nil)
+	u.isOpen = false
+	return nil
+}
+
+// SendBatch sends the deferred statements and b together. It needs a unit from newSharedUnit, and b's results must be read by Close.
+func (u *Unit) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
+	all := batchOf(u.pending)
+	all.QueuedQueries = append(all.QueuedQueries, b.QueuedQueries...)
+
+	u.pending = nil
+	return u.sendBatch(ctx, all)
+}
+
 // rollBackSavepoint rolls back to the savepoint if it exists, which also restores the settings.
 func (u *Unit) rollBackSavepoint(ctx context.Context) {
 	if !u.isOpen {
@@ -149,8 +189,7 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 	return u.Flush(ctx)
 }
 
-// deferOpening queues the statements that begin the unit, check the session and take the lock.
-func (u *Unit) deferOpening(begin string, lock *Lock) {
+func (u *Unit) deferBegin(begin string) {
 	u.Defer(begin, nil, func(rows pgx.Rows) error {
 		if err := skipRows(rows); err != nil {
 			return err
@@ -159,6 +198,11 @@ func (u *Unit) deferOpening(begin string, lock *Lock) {
 		u.isOpen = true
 		return nil
 	})
+}
+
+// deferOpening queues the statements that begin the unit, check the session and take the lock.
+func (u *Unit) deferOpening(begin string, lock *Lock) {
+	u.deferBegin(begin)
 
 	var server, client string
 	targets := []any{&server, &client, &u.OldSnapshot, nil}
@@ -349,11 +393,15 @@ func (u *Unit) execute(ctx context.Context, statements []deferredQuery) error {
 		return nil
 	}
 
+	return u.sendBatch(ctx, batchOf(statements)).Close()
+}
+
+func batchOf(statements []deferredQuery) *pgx.Batch {
 	b := &pgx.Batch{}
 	for _, d := range statements {
 		b.Queue(d.sql, d.args...).Query(d.collect)
 	}
-	return u.sendBatch(ctx, b).Close()
+	return b
 }
 
 func (u *Unit) query(ctx context.Context, sql string, args []any, collect func(rows pgx.Rows) error) error {
