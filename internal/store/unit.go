@@ -134,6 +134,8 @@ func newSharedUnit(conn *pgx.Conn) *Unit {
 	return &Unit{querier: conn, sendBatch: conn.SendBatch, savepoint: "notifyq_unit", sharesTrips: true}
 }
 
+// inSharedUnit is inSavepoint without the settings. pgx prepares the first queries before the savepoint exists, so an error in
+// that step aborts the whole transaction. Its owner then tries again.
 func (u *Unit) inSharedUnit(ctx context.Context, shared *Unit, lock *Lock, do func(u *Unit) error) error {
 	u.sendBatch = shared.SendBatch
 	defer u.rollBackSavepoint(ctx)
