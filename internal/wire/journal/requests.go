@@ -9,7 +9,7 @@ package journal
 //
 // A digest's ID ends in the inverted tail of its oldest item, if that comes from a request.
 //
-// A replay stores the events in the request, and whoever stores the notice applies them in the same transaction. The replay does
+// A replay stores the events in the request, and the transaction that stores the notice applies them. The replay does
 // not apply the request itself, because the users, pauses and policies are repaired after it.
 
 import (
