@@ -408,7 +408,10 @@ func TestAccountsThatRefuseEveryMailConcernTheOperator(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	route := failover(returning("shared", nil))
-	route.LookUp = func(context.Context, string) (notifyq.Provider, error) {
+	route.LookUp = func(_ context.Context, tenant string) (notifyq.Provider, error) {
+		if tenant == "acme" {
+			return returning("own", nil).Provider, nil
+		}
 		return failing(notifyq.Permanent(errors.New("554 message rejected"))), nil
 	}
 	b.startRouted(route)
@@ -424,7 +427,7 @@ func TestAccountsThatRefuseEveryMailConcernTheOperator(t *testing.T) {
 	require.Equal(t, 40, health.Channels[0].AccountsDown)
 	b.health(b.client.ForTenant("bolt"))
 
-	b.sentByAccount("acme", 1)
+	b.await(b.schedule(ownedBy("acme")), notifyq.StatusSent)
 	b.health(b.client)
 }
 
