@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -144,6 +146,36 @@ func TestAdvanceCoversEveryTimeColumn(t *testing.T) {
 	require.NoError(t, w.Pool.QueryRow(t.Context(),
 		`select one = '2030-01-01Z' and many = '{2030-01-01Z,infinity}' from `+w.Schema+`.notifications`).Scan(&shifted))
 	require.True(t, shifted)
+}
+
+func TestHelpersWorkWithAnotherDateStyle(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	w := newWorld(t)
+
+	cfg := w.Pool.Config()
+	cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
+	cfg.ConnConfig.RuntimeParams["datestyle"] = "German"
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+
+	w.schedule("a", func(n *notifyq.Notification) {
+		n.Recipient = "ann@example.com"
+		n.Delay = 24 * time.Hour
+	})
+	require.NoError(t, notifyqtest.Advance(t.Context(), pool, w.Schema, 25*time.Hour))
+
+	now, err := notifyqtest.Now(t.Context(), pool, w.Schema)
+	require.NoError(t, err)
+	require.WithinDuration(t, time.Now().Add(25*time.Hour), now, time.Hour)
+
+	require.NoError(t, notifyqtest.RunDue(t.Context(), pool, w.cfg))
+
+	jobs, err := notifyqtest.Jobs(t.Context(), pool, w.Schema, "ann@example.com")
+	require.NoError(t, err)
+	require.Len(t, jobs, 1)
+	require.Equal(t, notifyq.StatusSent, jobs[0].Status)
 }
 
 func TestNewSchemaIsSeparateAndDropped(t *testing.T) {

@@ -145,12 +145,15 @@ func (s *Store) shiftDays(b *pgx.Batch, days int32) {
 // Advanced returns the database's time and the sum of all calls to Advance.
 func (s *Store) Advanced(ctx context.Context, q Querier) (now time.Time, total time.Duration, err error) {
 	const usedSQL = `
-select statement_timestamp(), to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null`
+select (extract(epoch from statement_timestamp()) * 1e6)::bigint, to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null`
 
+	var unixMicros int64 // a timestamp's text would depend on datestyle
 	var used bool
-	if err := q.QueryRow(ctx, usedSQL, s.schema).Scan(timeScanner{&now}, &used); err != nil {
+	if err := q.QueryRow(ctx, usedSQL, s.schema).Scan(&unixMicros, &used); err != nil {
 		return now, 0, err
 	}
+
+	now = time.UnixMicro(unixMicros).UTC()
 	if !used {
 		return now, 0, nil
 	}

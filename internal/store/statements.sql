@@ -125,7 +125,7 @@ select pg_catalog.pg_encoding_to_char(d.encoding), pg_catalog.current_setting('c
 select coalesce(max(version), 0) from "notifyq".schema_version;
 
 -- name: store.Advanced.usedSQL
-select statement_timestamp(), to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null;
+select (extract(epoch from statement_timestamp()) * 1e6)::bigint, to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null;
 
 -- name: store.AwaitUsage.sql
 select pg_sleep(max(remaining))
