@@ -63,8 +63,10 @@ type fanOut struct {
 	firstRequestID uuid.UUID
 	firstWrittenAt time.Time
 
-	replayed replayedNotice
-	expired  bool // its restored request stores only inbox items, and is then refused
+	seesRequests bool // the role may read the requests of notify_json
+	related      store.RelatedRequests
+	replayed     journal.RequestEvents // what had become of the notice before a restore
+	expired      bool                  // its restored request stores only inbox items, and is then refused
 
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
@@ -92,7 +94,10 @@ type addressee struct {
 	reached   bool
 
 	tails map[string]journal.Tail // see tailsOf
-	past  replayedUser
+
+	// unpausedAt is when the request last sent a job to anybody before a restore, which proves that no pause held the notice
+	// then. It is zero if no job was sent.
+	unpausedAt time.Time
 
 	channels map[notifyq.Channel]skipReason
 	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
@@ -129,6 +134,7 @@ func (a *addressee) contactsOn(channel notifyq.Channel) []*contact {
 }
 
 func (f *fanOut) run(ctx context.Context) error {
+	f.deferRelatedRequests()
 	if err := f.loadAudience(ctx); err != nil {
 		return err
 	}
@@ -173,6 +179,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.loadReplayed(ctx); err != nil {
 		return err
 	}
+	if err := f.loadEarlierTails(ctx); err != nil {
+		return err
+	}
 	if err := f.checkTimes(); err != nil {
 		return err
 	}
@@ -206,7 +215,8 @@ func (f *fanOut) expand(ctx context.Context) error {
 	return f.endReplayedJobs(ctx)
 }
 
-// errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
+// errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified, or that overlooked a request with
+// its key.
 var errRaced = errors.New("a concurrent call stored the notice")
 
 // maxOptimistic is the largest audience whose records and jobs share a round trip. A larger one costs too much to store twice, so
@@ -316,7 +326,6 @@ const (
 select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL + `) from @user_categories c where c.name = any($1::text[])`
 
 	// audienceSQL is all that most notices need to read. It returns a row for each known user, or one with an empty ID.
-	// retracted is false for a key that has only store.ReplayedKeyMark, and null for one that has no tombstone either.
 	audienceSQL = `
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
        u.secret, n.fingerprint, n.sensitive_hash, ` + contactsSQL + `,
@@ -324,8 +333,7 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
        exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from @user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
-               (select bool_or(m.key <> '` + store.ReplayedKeyMark + `') from @user_notices m
-                 where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
+               exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
                exists (select from @category_policies p where p.category = $4 and ` + isEssentialSQL + `) as essential,
                coalesce((select p.rules ->> 'timeZone' from @category_policies p
@@ -334,7 +342,8 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
                           order by (` + isEssentialSQL + `) is true desc, p.override desc limit 1), '') as policy_zone,
                ` + inboxCapSQL + ` as inbox_cap,
                $7::text <> '' and exists (select from @groups g
-                                           where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused
+                                           where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused,
+               ` + store.ReadsNoticesSQL + ` as sees_requests
         offset 0) h
   left join lateral (
       select u.* from unnest($2::text[]) x (id)
@@ -364,7 +373,6 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 
 	var row addressee
 	var purging, hasTombstone bool
-	var retracted pgtype.Bool
 	var definition string
 	var contacts, preferences []string
 	var secret, earlier, hash []byte
@@ -372,12 +380,13 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	targets := []any{
 		&f.now,
 		&purging,
-		&retracted,
+		&f.retracted,
 		&definition,
 		&f.essential,
 		&f.policyZone,
 		&f.inboxCap,
 		&f.paused,
+		&f.seesRequests,
 		&row.ID,
 		&row.ref,
 		&row.Name,
@@ -394,7 +403,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 
 	tombstones := f.notice.tombstones()
 	tombstoneRef := tombstones[0][0]
-	tombstoneKeys := append(tombstones[1], store.ReplayedKeyMark)
+	tombstoneKeys := tombstones[1]
 	args := []any{f.client.tenant, distinct(f.notice.To), f.notice.Key, f.notice.Category, tombstoneRef, tombstoneKeys, f.notice.Group}
 
 	err := f.client.query(ctx, f.unit, audienceSQL, args, targets, func() error {
@@ -426,9 +435,6 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-
-	f.retracted = retracted.Bool
-	f.replayed.marked = retracted.Valid
 
 	// A moved tenant has no users, so a notice that reaches anybody needs no check.
 	if len(f.knownUsers) == 0 {
@@ -607,8 +613,16 @@ func noticeID(now time.Time) uuid.UUID {
 }
 
 const (
-	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
-	recordNoticesSQL = `
+	recordNoticesSQL = insertNoticesSQL + skipRecordedSQL
+
+	// It stores nothing if a request has the key $16.
+	recordUnrequestedSQL = `
+with requests as materialized (
+    select r.id from @notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $16::text order by r.tenant limit 1
+)` + insertNoticesSQL + `
+ where not exists (select from requests)` + skipRecordedSQL
+
+	insertNoticesSQL = `
 insert into @user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels,
                            stored_at, expires_at)
 select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
@@ -616,7 +630,10 @@ select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uu
        case when x.scheduled <> '' then coalesce($15::timestamptz, statement_timestamp()) end, nullif(x.expires_at, '')::timestamptz
   from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[],
               $14::text[])
-       x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
+       x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)`
+
+	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
+	skipRecordedSQL = `
 on conflict (tenant, ref, key) do nothing
 returning ref`
 
@@ -640,7 +657,15 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 
 	writtenAt := pgtype.Timestamptz{Time: f.origin.writtenAt, Valid: !f.origin.writtenAt.IsZero()}
 	args := append(rows.args(f.client.tenant, f.notice.Category, f.fingerprint), writtenAt)
-	f.unit.Defer(f.client.qualify(recordNoticesSQL), args, func(stored pgx.Rows) error {
+
+	sql := recordNoticesSQL
+	checksRequests := f.seesRequests && !f.looksForRequests()
+	if checksRequests {
+		sql = recordUnrequestedSQL
+		args = append(args, f.notice.Key)
+	}
+
+	f.unit.Defer(f.client.qualify(sql), args, func(stored pgx.Rows) error {
 		refs, err := pgx.CollectRows(stored, pgx.RowTo[string])
 		if err != nil {
 			return err
@@ -650,7 +675,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			delete(lost, ref)
 		}
 
-		f.raced = len(lost) > 0
+		f.raced = len(lost) > 0 || (checksRequests && len(refs) == 0)
 		if f.raced && !f.contended {
 			return errRaced
 		}

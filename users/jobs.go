@@ -124,6 +124,9 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 		WrittenAt: f.origin.writtenAt,
 		Transit:   f.transit(),
 	}
+	if f.hasTails() { // a digest passes on the tail only of an item that has this time
+		notice.WrittenAt = cmp.Or(notice.WrittenAt, f.now)
+	}
 	queue := f.client.queueWith(core.Options{Notice: notice})
 
 	var waiting []plannedJob
@@ -163,9 +166,13 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	return f.linkSets(ctx)
 }
 
+func (f *fanOut) hasTails() bool {
+	return f.origin.requestID != uuid.Nil || slices.ContainsFunc(f.toNotify, func(user *addressee) bool { return user.tails != nil })
+}
+
 // tailsOf lets a replay recognize the jobs of a request.
 func (f *fanOut) tailsOf(jobs []plannedJob) []core.Tails {
-	if f.origin.requestID == uuid.Nil && f.replayed.events == nil {
+	if !f.hasTails() {
 		return nil
 	}
 

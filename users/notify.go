@@ -208,6 +208,7 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 			sensitiveSum: secrets,
 			contended:    f.contended,
 			fullCaps:     f.fullCaps,
+			seesRequests: f.seesRequests,
 			origin:       from,
 			outdated:     from.outdated,
 		}

@@ -33,8 +33,6 @@ values ($1, $2::uuid, $3, $2::uuid, '', '', $5::timestamptz, $4::timestamptz)
 on conflict (tenant, ref, key) do nothing
 returning true`
 
-	seesRequestsSQL = `select coalesce(has_table_privilege(to_regclass('@notice_requests'), 'select'), false)`
-
 	// $4 and $5 are the ref and the key of the notice's version. Once that exists, further pages do not read each other.
 	firstRequestSQL = `
 select r.id, r.created_at
@@ -55,13 +53,10 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 		return nil
 	}
 
-	// A role with its own list of grants may lack the table of requests.
-	var seesRequests bool
-	f.unit.Defer(c.qualify(seesRequestsSQL), nil, scanInto(&seesRequests))
 	if err := c.store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
 		return err
 	}
-	if seesRequests {
+	if f.seesRequests {
 		f.deferFirstRequest()
 	}
 

@@ -87,7 +87,7 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	if f.missedEverybody() {
 		return errUnreached
 	}
-	return nil
+	return f.checkRestoredUsers()
 }
 
 func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice) (*fanOut, error) {

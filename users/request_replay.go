@@ -18,22 +18,38 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
-// A replayedNotice says what had become of a notice before a restore.
-type replayedNotice struct {
-	marked bool // see store.ReplayedKeyMark
-	events journal.RequestEvents
-}
-
-// A replayedUser says what had become of one user's jobs before a restore.
-type replayedUser struct {
-	journal.Trace
-
-	// unpausedAt is when the request last sent a job to anybody, which proves that no pause held the notice then. It is zero
-	// if no job was sent.
-	unpausedAt time.Time
-}
-
 func (o *origin) wasRestored() bool { return o.replayedEvents != nil }
+
+// looksForRequests is false for a call's first attempt, which does not know yet whether its role may read the requests. Its
+// records check for a request with the key instead, so that a call without one needs no further round trip.
+func (f *fanOut) looksForRequests() bool {
+	return f.origin.requestID != uuid.Nil || (f.contended && f.seesRequests)
+}
+
+func (f *fanOut) deferRelatedRequests() {
+	if f.looksForRequests() {
+		f.client.store.DeferRelatedRequests(f.unit, f.searchFor(distinct(f.notice.To)), &f.related)
+	}
+}
+
+func (f *fanOut) searchFor(users []string) store.RequestSearch {
+	return store.RequestSearch{
+		Tenant:    f.client.tenant,
+		Key:       f.notice.Key,
+		Users:     users,
+		Own:       f.origin.requestID,
+		WrittenAt: f.origin.writtenAt,
+	}
+}
+
+func (f *fanOut) usersWithoutTails() (ids []string) {
+	for _, user := range f.toNotify {
+		if user.tails == nil {
+			ids = append(ids, user.ID)
+		}
+	}
+	return ids
+}
 
 // loadReplayed reads the events that a replay has left for the notice, and gives its users' jobs the tails of those events.
 func (f *fanOut) loadReplayed(ctx context.Context) error {
@@ -42,51 +58,67 @@ func (f *fanOut) loadReplayed(ctx context.Context) error {
 			return err
 		}
 	}
-	if !f.replayed.marked {
+	if !f.related.HasEvents {
 		return nil
 	}
 
 	// Another request with the key may have reached the remaining users.
-	var remaining []string
-	for _, user := range f.toNotify {
-		if !user.past.Found {
-			remaining = append(remaining, user.ID)
-		}
-	}
+	remaining := f.usersWithoutTails()
 	if remaining == nil {
 		return nil
 	}
 
-	requests, err := f.client.store.ReplayedRequests(ctx, f.unit, f.client.tenant, f.notice.Key, remaining, f.origin.requestID)
+	ids, err := f.client.store.ReplayedRequests(ctx, f.unit, f.searchFor(remaining))
 	if err != nil {
 		return err
 	}
 
-	for _, request := range requests {
-		same, err := f.hasSameNotice(ctx, request)
-		if err != nil {
-			return err
+	return f.readRequests(ctx, ids, func(request *store.NoticeRequest, sameNotice bool) error {
+		if !sameNotice {
+			return f.checkKeyReuse(request)
 		}
-
-		if same {
-			err = f.addReplayed(request.ID, request.To, request.ReplayedEvents)
-		} else {
-			err = f.checkKeyReuse(request)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+		return f.addReplayed(request.ID, request.To, request.ReplayedEvents)
+	})
 }
 
-func (f *fanOut) hasSameNotice(ctx context.Context, request *store.NoticeRequest) (bool, error) {
+// loadEarlierTails gives users the tails of the oldest request that the notice repeats, because a backup may have only that one.
+func (f *fanOut) loadEarlierTails(ctx context.Context) error {
+	if len(f.related.Earlier) == 0 || f.usersWithoutTails() == nil {
+		return nil
+	}
+
+	return f.readRequests(ctx, f.related.Earlier, func(request *store.NoticeRequest, sameNotice bool) error {
+		if !sameNotice {
+			return nil
+		}
+
+		for _, id := range request.To {
+			if user := f.knownUsers[id]; user != nil && user.tails == nil {
+				user.tails = journal.RequestTails(request.ID, id, user.contactNames())
+			}
+		}
+		return nil
+	})
+}
+
+func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(request *store.NoticeRequest, sameNotice bool) error) error {
 	// The notice may name a channel whose workers have not started yet.
-	a := &application{client: f.client.In(f.unit), request: request}
+	a := &application{client: f.client.In(f.unit)}
 	for _, channel := range slices.AppendSeq(slices.Clone(f.notice.Channels), maps.Keys(f.notice.Extra)) {
 		a.channels = append(a.channels, string(channel))
 	}
 
+	return f.client.store.ReadRequests(ctx, f.unit, ids, func(request *store.NoticeRequest) error {
+		a.request = request
+		same, err := a.hasFingerprint(ctx, f.fingerprint)
+		if err != nil {
+			return err
+		}
+		return visit(request, same)
+	})
+}
+
+func (a *application) hasFingerprint(ctx context.Context, fingerprint []byte) (bool, error) {
 	notice, err := a.decodeNotice(ctx)
 	if err == nil {
 		err = a.client.checkNotice(notice)
@@ -98,7 +130,7 @@ func (f *fanOut) hasSameNotice(ctx context.Context, request *store.NoticeRequest
 		return false, err
 	}
 
-	return bytes.Equal(notice.fingerprint(), f.fingerprint), nil
+	return bytes.Equal(notice.fingerprint(), fingerprint), nil
 }
 
 // checkKeyReuse stands in for the records that the restore has lost. request has the key and another notice.
@@ -122,7 +154,7 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 	if err != nil {
 		return err
 	}
-	f.replayed.events = append(f.replayed.events, events...)
+	f.replayed = append(f.replayed, events...)
 
 	var users []*addressee
 	var lastSent time.Time
@@ -137,9 +169,8 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 
 		tails := journal.RequestTails(request, id, user.contactNames())
 		trace := traceOf(id, tails)
-		if user.tails == nil || (trace.Found && !user.past.Found) {
+		if trace.Found && user.tails == nil {
 			user.tails = tails
-			user.past.Trace = trace
 		}
 		if !trace.Sent {
 			continue
@@ -149,7 +180,7 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 		sendAt, _ := f.notice.timesIn(user.TimeZone)
 		sentAt := cmp.Or(trace.SentAt, sendAt, f.now)
 
-		user.past.unpausedAt = latestTime(user.past.unpausedAt, sentAt)
+		user.unpausedAt = latestTime(user.unpausedAt, sentAt)
 		if trace.Found {
 			lastSent = latestTime(lastSent, sentAt)
 		}
@@ -157,7 +188,7 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 
 	// A request is applied for all of its users at once.
 	for _, user := range users {
-		user.past.unpausedAt = latestTime(user.past.unpausedAt, lastSent)
+		user.unpausedAt = latestTime(user.unpausedAt, lastSent)
 	}
 	return nil
 }
@@ -165,8 +196,7 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 // wasShown reports whether a user had the inbox item before a restore.
 func (f *fanOut) wasShown(user *addressee) bool {
 	sendAt, _ := f.notice.timesIn(user.TimeZone)
-	unpausedAt := user.past.unpausedAt
-	return !unpausedAt.IsZero() && !sendAt.After(unpausedAt.Add(clockSkew))
+	return !user.unpausedAt.IsZero() && !sendAt.After(user.unpausedAt.Add(clockSkew))
 }
 
 // mayHaveBeenInTime reports whether a worker could have applied the request before its ExpiresAt, and before a restore.
@@ -174,10 +204,30 @@ func (o *origin) mayHaveBeenInTime(expiresAt time.Time) bool {
 	return o.wasRestored() && expiresAt.After(o.writtenAt)
 }
 
-// endReplayedJobs ends the new jobs that had ended before the restore.
-func (f *fanOut) endReplayedJobs(ctx context.Context) error {
-	if f.replayed.events == nil || f.jobIDs == nil {
+// checkRestoredUsers keeps a request that has events of an unknown user. A repeat needs them once that user is stored again.
+func (f *fanOut) checkRestoredUsers() error {
+	if len(f.origin.replayedEvents) == 0 || f.retracted {
 		return nil
 	}
-	return f.client.core.ReplayRequest(ctx, f.unit, f.replayed.events, slices.Concat(f.jobIDs, f.fallbackIDs))
+
+	events, err := journal.ParseRequestEvents(f.origin.replayedEvents)
+	if err != nil {
+		return err
+	}
+
+	traceOf := events.Traces(f.origin.requestID)
+	for _, id := range f.unknownUsers() {
+		if traceOf(id, nil).HasEvent {
+			return invalid("To", "has users whom the restore has lost; store them again, and retry the request")
+		}
+	}
+	return nil
+}
+
+// endReplayedJobs ends the new jobs that had ended before the restore.
+func (f *fanOut) endReplayedJobs(ctx context.Context) error {
+	if f.replayed == nil || f.jobIDs == nil {
+		return nil
+	}
+	return f.client.core.ReplayRequest(ctx, f.unit, f.replayed, slices.Concat(f.jobIDs, f.fallbackIDs))
 }

@@ -220,8 +220,24 @@ func runWithRestore(t *testing.T, seed uint64, restores int) (accepted []string,
 	}
 	restore := a.backUp()
 
+	// A repeat overtakes the requests, and may leave out a user.
+	repeatSome := func() {
+		for range random.IntN(3) {
+			repeat := drawn[random.IntN(len(drawn))]
+			repeat.To = repeat.To[random.IntN(2):]
+			if random.IntN(2) == 0 {
+				a.notify(repeat)
+				continue
+			}
+
+			a.request(repeat.Key, strings.Join(repeat.To, ","), inShop)
+			a.sql(`update @@notice_requests set next_attempt_at = now() - interval '1 s' where created_at = (select max(created_at) from @@notice_requests)`)
+		}
+	}
+
 	var events string
 	for range restores {
+		repeatSome()
 		for _, step := range restoreSteps[:1+random.IntN(len(restoreSteps))] {
 			a.run(step)
 		}
@@ -233,9 +249,7 @@ func runWithRestore(t *testing.T, seed uint64, restores int) (accepted []string,
 		}
 	}
 
-	for _, repeat := range drawn[:random.IntN(3)] {
-		a.notify(repeat)
-	}
+	repeatSome()
 	for _, step := range restoreSteps {
 		a.run(step)
 	}

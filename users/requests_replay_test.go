@@ -106,6 +106,100 @@ func TestReplayCoversEveryRequestWithTheSameKey(t *testing.T) {
 	require.Equal(t, []string{"bob@example.com [hello]"}, a.run(0))
 }
 
+func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("ann", annMail))
+	a.request("hello", "ann,bob", inShop)
+	a.request("hello", "bob", inShop)
+	a.request("other", "ann,nobody", inShop)
+	restore := a.backUp()
+
+	a.put(person("bob", bobMail))
+	require.Len(t, a.run(0), 3)
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	a.postponeRequests(`user_ids = '{bob}'`)
+	require.Empty(t, a.run(0))
+	require.Contains(t, a.requests(), "hello refused to: has users whom the restore has lost; store them again, and retry the request")
+	require.Len(t, a.requests(), 2)
+
+	a.put(person("bob", bobMail))
+	require.Empty(t, a.run(2*time.Hour))
+	require.Equal(t, 3, a.count("notification_outcomes where reason = 'reported'"))
+
+	a.sql(`update @@notice_requests set outcome = null, ended_at = null`)
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+}
+
+func TestRepeatThatOvertookARequestIsNotSentAgain(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+
+	// Each repeat reaches bob.
+	repeats := map[string]func(a *app){
+		"call":         func(a *app) { a.notify(news("hello", "ann", "bob")) },
+		"call for bob": func(a *app) { a.notify(news("hello", "bob")) },
+		"request":      func(a *app) { a.request("hello", "bob,ann", inShop) },
+		"request after a refusal": func(a *app) {
+			a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now(), last_error = 'x'`)
+			a.request("hello", "bob", inShop)
+		},
+	}
+
+	for name, repeat := range repeats {
+		for kind, via := range map[string]users.Via{"job": {Channel: email}, "digest": {Channel: email, Digest: time.Minute}} {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				a, _, root := newRestorableTenants(t, via)
+				a.put(person("ann", annMail), person("bob", bobMail))
+				a.request("hello", "ann,bob", inShop)
+				restore := a.backUp()
+
+				a.postponeRequests("true")
+				repeat(a)
+				require.Contains(t, strings.Join(append(a.run(0), a.run(2*time.Minute)...), " "), bobMail)
+
+				restore()
+				for _, sent := range a.provider.Deliveries() {
+					replayLog(t, root, sent)
+				}
+
+				a.run(0)
+				a.run(2 * time.Minute)
+				require.Empty(t, a.requests())
+
+				var recipients []string
+				for _, sent := range a.provider.Deliveries() {
+					recipients = append(recipients, sent.Recipient)
+				}
+				require.ElementsMatch(t, []string{annMail, bobMail}, recipients)
+			})
+		}
+	}
+}
+
+func TestAnotherNoticeWithARequestsKeyDoesNotCountAsItsRepeat(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("ann", annMail))
+	a.request("hello", "ann", inShop, `"priority": "HIGH"`)
+	restore := a.backUp()
+
+	a.postponeRequests("true")
+	a.notify(news("hello", "ann"))
+	require.Len(t, a.run(0), 1)
+
+	restore()
+	replayLog(t, root, a.provider.Deliveries()[0])
+	require.Len(t, a.run(0), 1)
+}
+
 func TestReplayedRequestKeepsItsFallbacksOutcome(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -51,14 +51,14 @@ type Notice struct {
 	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
 	Warn    func(text string)                         // gets a likely mistake in a template
 
-	// WrittenAt is when the application wrote the notice's request. It is zero for a call of Notify.
+	// WrittenAt is when the application wrote the notice's request. It is zero for a call of Notify without Tails.
 	WrittenAt time.Time
 
 	// Transit is how long the notice was due before it was applied. What exceeds a job's Delay counts towards the
 	// expiry of its category's policy.
 	Transit time.Duration
 
-	// Tails has an entry for each job of the batch, if the notice comes from a request.
+	// Tails has an entry for each job of the batch, if the notice comes from a request or repeats one.
 	Tails []Tails
 }
 

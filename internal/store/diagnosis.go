@@ -304,7 +304,7 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
                 and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
                 and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
               order by 1),
-       ` + readsNoticesSQL)
+       ` + ReadsNoticesSQL)
 
 // Writability checks for table locks and read-only mode.
 func (s *Store) Writability(ctx context.Context, pool *pgxpool.Pool) (Writability, error) {

@@ -56,7 +56,7 @@ type DigestItem struct {
 	MaxAttempts  int16
 	Park         bool
 	Templated    bool
-	Requested    bool // it comes from a request of notify_json
+	Requested    bool // it comes from a request of notify_json, or repeats one
 	ScheduledAt  time.Time
 	WrittenAt    time.Time // when it was created, or written at its source
 	ExpiresAt    time.Time

@@ -91,10 +91,10 @@ func scanNoticeGroup(row pgx.CollectableRow) (NoticeGroup, error) {
 	return g, err
 }
 
-// The upgrade gives a role for reports no privilege on the requests.
-const readsNoticesSQL = `coalesce(has_table_privilege(to_regclass('@notice_requests'), 'select'), false)`
+// ReadsNoticesSQL is false for a role for reports, and may be for a role with its own list of grants.
+const ReadsNoticesSQL = `coalesce(has_table_privilege(to_regclass('@notice_requests'), 'select'), false)`
 
-var mayReadNoticesSQL = register(`select ` + readsNoticesSQL)
+var mayReadNoticesSQL = register(`select ` + ReadsNoticesSQL)
 
 // NoticeGroups samples the requests that wait, were refused in the last day, or reached nobody in the last hour. The oldest come
 // first. A role that cannot read the requests gets none.

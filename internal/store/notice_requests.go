@@ -4,7 +4,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"time"
 
@@ -13,8 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // The outcomes with which a request stays in the table.
@@ -357,83 +354,9 @@ func (s *Store) EraseRequestedAddresses(ctx context.Context, tx Querier, found [
 	return nil
 }
 
-var (
-	everyRequestSQL = register(`select r.id, r.user_ids, r.replayed_events from @notice_requests r`)
-
-	addReplayedEventsSQL = register(`
-update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1 returning r.tenant, r.idempotency_key`)
-
-	// The mark outlasts a request that is postponed for 7 days, and then kept for 14.
-	markReplayedKeySQL = register(`
-insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-values ($1, $2, '` + ReplayedKeyMark + `', $2, '', '', statement_timestamp(), statement_timestamp() + interval '30 days')
-on conflict (tenant, ref, key) do update set due_at = excluded.due_at`)
-
-	markRestoredSQL = register(`update @notice_requests r set replayed_events = '{}' where r.outcome is null and r.replayed_events is null`)
-
-	// The operator && would take quadratic time.
-	replayedRequestsSQL = register(`
-select ` + noticeRequestSQL + `
-  from (select * from @notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
-         order by r.idempotency_key, r.tenant offset 0) n
- where n.id <> $4 and exists (select unnest(n.user_ids) intersect select unnest($3::text[]))`)
-)
-
-// ReplayedKeyMark is the key of a row in user_notices that has the TombstoneRef of a notice's key. It says that a request with that
-// key may have replayed events. Notify reads those rows anyway, and may have no privilege on the requests.
-const ReplayedKeyMark = "replayed"
-
 func (s *Store) mayReadRequests(ctx context.Context, q Querier) (readable bool, err error) {
 	err = q.QueryRow(ctx, s.sql(mayReadNoticesSQL)).Scan(&readable)
 	return readable, err
-}
-
-// EachRequest visits the requests of all tenants. A role that cannot read them gets none.
-func (s *Store) EachRequest(ctx context.Context, tx Querier, visit func(*journal.Request)) error {
-	if readable, err := s.mayReadRequests(ctx, tx); !readable {
-		return err
-	}
-
-	var r journal.Request
-	targets := []any{(*[16]byte)(&r.ID), &r.Users, &r.Events}
-	return s.scanAll(ctx, tx, everyRequestSQL, nil, targets, func() { visit(&r) })
-}
-
-// AddReplayedEvents stores events for the call that stores a request's notice. It reports whether the request still exists.
-func (s *Store) AddReplayedEvents(ctx context.Context, tx Querier, request uuid.UUID, events []string) (bool, error) {
-	var tenant, key string
-	err := tx.QueryRow(ctx, s.sql(addReplayedEventsSQL), pgUUID(request), events).Scan(&tenant, &key)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-
-	_, err = tx.Exec(ctx, s.sql(markReplayedKeySQL), tenant, pgUUID(TombstoneRef(key)))
-	return true, err
-}
-
-// MarkRestoredRequests tells workers that the waiting requests may have been applied before, even if they have no events.
-func (s *Store) MarkRestoredRequests(ctx context.Context, tx Querier) error {
-	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
-		return err
-	}
-
-	_, err := tx.Exec(ctx, s.sql(markRestoredSQL))
-	return err
-}
-
-// ReplayedRequests returns the requests that have the key, replayed events and one of the users. A role that cannot read them gets none.
-func (s *Store) ReplayedRequests(
-	ctx context.Context, q Querier, tenant, key string, users []string, except uuid.UUID,
-) ([]*NoticeRequest, error) {
-	if readable, err := s.mayReadRequests(ctx, q); !readable {
-		return nil, err
-	}
-
-	args := []any{tenant, key, users, pgtype.UUID{Bytes: except, Valid: true}}
-	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), args, scanNoticeRequest)
 }
 
 var groupHasRequestsSQL = register(`

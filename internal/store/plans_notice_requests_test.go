@@ -24,6 +24,9 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
   from generate_series(1, $1::int) i`, level.Size(20_000, 100_000))
 
 	const due, postponed, byID = "notice_requests_due", "notice_requests_postponed", "notice_requests_pkey"
+	const byKey, replayed = "notice_requests_key", "notice_requests_replayed"
+	search := RequestSearch{Tenant: "t5", Key: "k50", Users: []string{"ann"}}.args()
+
 	sql := p.store.sql
 	plans := map[string]planned{
 		"due":    {sql: sql(noticesDueSQL), reads: []string{due, postponed}, pages: 10},
@@ -37,8 +40,10 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 		"delete":        {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
 		"keep":          {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true}, reads: []string{byID}, pages: 10},
 		"add events":    {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
-		"replayed":      {sql: sql(replayedRequestsSQL), args: []any{"t5", "k50", []string{"ann"}, pgUUID(anID)}, reads: []string{"notice_requests_replayed", policyByKey, policyExpiry, "tenant_purges_pkey"}, pages: 10},
-		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{"notice_requests_key", byID}, most: 100},
+		"replayed":      {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
+		"related":       {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_pages", replayed}, pages: 20},
+		"read":          {sql: sql(readRequestsSQL), args: []any{[]string{anID.String()}}, reads: []string{byID, policyByKey, policyExpiry, "tenant_purges_pkey"}, pages: 10},
+		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{byKey, byID}, most: 100},
 		"addresses":     {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
 		"erase address": {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
 	}
@@ -51,4 +56,11 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 	for _, name := range []string{"due", "claim"} {
 		require.Less(t, p.pages(t, plans[name], "force_generic_plan"), 20, "%s with a backlog", name)
 	}
+
+	// A campaign uses one key, for single users and for lists.
+	p.exec(t, `
+update @notice_requests set tenant = 't5', idempotency_key = 'k50',
+       user_ids = case when outcome is null then array[idempotency_key] else array[idempotency_key, 'ann'] end`)
+	p.analyze(t)
+	require.Less(t, p.pages(t, plans["related"], "force_generic_plan"), 40)
 }

@@ -306,7 +306,7 @@ insert into "notifyq".report_rejections as r (tenant, provider, since, last_at) 
 on conflict (tenant, provider) do update set last_at = excluded.last_at where excluded.last_at - r.last_at >= interval '1 minute';
 
 -- name: store.addReplayedEventsSQL
-update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1 returning r.tenant, r.idempotency_key;
+update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1;
 
 -- name: store.addSensitiveSQL
 update "notifyq".notification_queue q set sensitive_payload = p.payload
@@ -6287,11 +6287,6 @@ update "notifyq".workers w set gone_at = statement_timestamp()
 insert into "notifyq".outbox_discards (id, batch, topic, event_ids) values ($1::uuid, -1, $2::text, '{}'::uuid[])
     on conflict (id, batch) do nothing;
 
--- name: store.markReplayedKeySQL
-insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-values ($1, $2, 'replayed', $2, '', '', statement_timestamp(), statement_timestamp() + interval '30 days')
-on conflict (tenant, ref, key) do update set due_at = excluded.due_at;
-
 -- name: store.markRestoredSQL
 update "notifyq".notice_requests r set replayed_events = '{}' where r.outcome is null and r.replayed_events is null;
 
@@ -7836,6 +7831,19 @@ select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
 
+-- name: store.readRequestsSQL
+select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
+       n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
+       coalesce(case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
+       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+  from unnest($1::text[]) x (id) cross join lateral (select * from "notifyq".notice_requests r where r.id = x.id::uuid offset 0) n;
+
 -- name: store.readRulesSQL
 select coalesce((select nullif(0
     + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
@@ -8685,6 +8693,23 @@ select true, not exists (select from "notifyq".worker_options w where w.name = '
 select r.tenant, r.provider, r.since from "notifyq".report_rejections r
  where ($1::text is null or r.tenant = $1) and not r.last_at < statement_timestamp() - interval '24 hours' order by r.tenant, r.provider limit 20;
 
+-- name: store.relatedRequestsSQL
+select array(select r.id::text from unnest($3::text[]) x (id)
+              cross join lateral (select r.id from "notifyq".notice_requests r
+                                   where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
+                                     and r.created_at < coalesce($5::timestamptz, 'infinity')
+                                   order by r.tenant, r.created_at limit 10) r
+             union all
+             select r.id::text
+               from (select r.id, r.user_ids from "notifyq".notice_requests r
+                      where r.idempotency_key = any(array[$2]) and r.tenant = $1 and cardinality(r.user_ids) > 1
+                        and r.created_at < coalesce($5, 'infinity')
+                      order by r.idempotency_key, r.created_at limit 10) r
+              where exists (select unnest(r.user_ids) intersect select unnest($3::text[]))),
+       (select true from "notifyq".notice_requests r
+         where r.idempotency_key = any(array[$2]) and r.tenant = $1 and r.replayed_events <> '{}' and r.id <> $4::uuid
+         order by r.idempotency_key limit 1) is not null;
+
 -- name: store.releaseCapSavepointSQL
 release savepoint notifyq_cap;
 
@@ -9111,19 +9136,11 @@ select n.id, o.status is null, n.digest_window_us is not null,
  where n.id = any($1::uuid[]);
 
 -- name: store.replayedRequestsSQL
-select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
-       n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
-       coalesce(case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
-           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
-                           min(e.seconds) filter (where not k.override))
-             from (values (false, ''), (true, n.tenant)) k (override, tenant)
-            cross join lateral (
-                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
-       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
-  from (select * from "notifyq".notice_requests r where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
-         order by r.idempotency_key, r.tenant offset 0) n
- where n.id <> $4 and exists (select unnest(n.user_ids) intersect select unnest($3::text[]));
+select r.id::text
+  from (select r.id, r.user_ids from "notifyq".notice_requests r
+         where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
+         order by r.idempotency_key offset 0) r
+ where r.id <> $4::uuid and exists (select unnest(r.user_ids) intersect select unnest($3::text[]));
 
 -- name: store.replayedSQL[0]
 select case when pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_last_wal_replay_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end,
@@ -11342,8 +11359,7 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
        exists (select from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from "notifyq".user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from "notifyq".tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
-               (select bool_or(m.key <> 'replayed') from "notifyq".user_notices m
-                 where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
+               exists (select from "notifyq".user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from "notifyq".user_categories c where c.name = $4::text), '') as definition,
                exists (select from "notifyq".category_policies p where p.category = $4 and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true') as essential,
                coalesce((select p.rules ->> 'timeZone' from "notifyq".category_policies p
@@ -11356,7 +11372,8 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
               and (jsonb_exists(l.options, 'inboxItems') or jsonb_exists(l.options -> 'exempt', 'inboxItems'))
             order by l.tenant desc limit 1), 0) as inbox_cap,
                $7::text <> '' and exists (select from "notifyq".groups g
-                                           where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused
+                                           where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused,
+               coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false) as sees_requests
         offset 0) h
   left join lateral (
       select u.* from unnest($2::text[]) x (id)
@@ -11880,6 +11897,8 @@ with overdue as materialized (
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
+       and (r.replayed_events is null
+            or not exists (select from "notifyq".notice_requests w where num_nulls(w.ended_at) = 1 and num_nulls(w.replayed_events) = 0))
      order by r.ended_at limit $1 for update skip locked
 ), gone as (
     delete from "notifyq".notice_requests r using old where r.id = any(array[old.id])
@@ -11907,6 +11926,22 @@ select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uu
   from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[],
               $14::text[])
        x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
+on conflict (tenant, ref, key) do nothing
+returning ref;
+
+-- name: users.recordUnrequestedSQL
+with requests as materialized (
+    select r.id from "notifyq".notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $16::text order by r.tenant limit 1
+)
+insert into "notifyq".user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels,
+                           stored_at, expires_at)
+select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
+       nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb,
+       case when x.scheduled <> '' then coalesce($15::timestamptz, statement_timestamp()) end, nullif(x.expires_at, '')::timestamptz
+  from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[],
+              $14::text[])
+       x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
+ where not exists (select from requests)
 on conflict (tenant, ref, key) do nothing
 returning ref;
 
@@ -12166,9 +12201,6 @@ select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing
         select * from (select k.ref, k.tenant from "notifyq".user_contacts k where k.canonical = any($6::text[]) order by k.canonical offset 0) k) x
  cross join lateral (select * from "notifyq".users u where u.ref = x.ref offset 0) u
  where ($4::boolean or x.tenant = $1::text) and (u.tenant, u.id) > ($1::text, $2::text) order by u.tenant, u.id limit $3;
-
--- name: users.seesRequestsSQL
-select coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
 
 -- name: users.setCategorySQL
 insert into "notifyq".user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition;

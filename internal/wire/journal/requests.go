@@ -7,6 +7,8 @@ package journal
 //	1 bit    set for a fallback, so that its ID follows its primary's; comparisons ignore it
 //	15 bits  more of the first hash, mixed with a hash of the contact
 //
+// A call or a later request that repeats a stored request uses that one's ID, because a backup may have nothing else.
+//
 // A digest's ID ends in the inverted tail of its oldest item, if that comes from a request.
 //
 // A replay stores the events in the request, and the transaction that stores the notice applies them. The replay does
@@ -214,13 +216,14 @@ func ParseRequestEvents(texts []string) (RequestEvents, error) {
 
 // Trace is what events say about one user's jobs.
 type Trace struct {
-	Found  bool      // an event is about one of the given tails
-	Sent   bool      // a job was sent, perhaps to a contact that the user no longer has
-	SentAt time.Time // of the last such job, if an event has the time
+	HasEvent bool      // perhaps about a contact that the user no longer has
+	Found    bool      // an event is about one of the given tails
+	Sent     bool      // a job was sent, to any contact
+	SentAt   time.Time // of the last such job, if an event has the time
 }
 
-// Traces returns a function that looks up a user's jobs by the result of [RequestTails]. Sent relies on 32 bits, so it is wrong
-// for one user in 4,000 after a million events. Only Found is certain enough to conclude anything about other users.
+// Traces returns a function that looks up a user's jobs by the result of [RequestTails]. HasEvent and Sent rely on 32 bits, so
+// they are wrong for one user in 4,000 after a million events. Only Found is certain enough to conclude anything about other users.
 func (events RequestEvents) Traces(request uuid.UUID) func(user string, tails map[string]Tail) Trace {
 	index := map[[4]byte][]*Event{}
 	for i := range events {
@@ -231,6 +234,7 @@ func (events RequestEvents) Traces(request uuid.UUID) func(user string, tails ma
 	return func(user string, tails map[string]Tail) (trace Trace) {
 		known := slices.Collect(maps.Values(tails))
 		for _, event := range index[userTail(request, user).userPart()] {
+			trace.HasEvent = true
 			trace.Found = trace.Found || slices.Contains(known, tailOf(event.JobID))
 			if event.Type != Sent && event.Outcome != outcomeSent {
 				continue
