@@ -52,7 +52,7 @@ type fanOut struct {
 	outdated   skipReason   // its group was replaced or cancelled after it
 	retracted  bool         // cannot change until the transaction ends; see sharedLock
 	paused     bool         // its group is paused
-	raced      bool         // a concurrent call has notified one of the users
+	raced      bool         // see errRaced
 	inboxCap   int64
 	payloads   payloadBuilder
 	digests    chosenDigests
@@ -110,6 +110,12 @@ type addressee struct {
 const unreachedSuffix = "\n"
 
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
+
+func (a *addressee) skipped(reason skipReason) bool {
+	return slices.Contains(slices.Collect(maps.Values(a.channels)), reason)
+}
+
+func (a *addressee) optedOut() bool { return a.skipped(skipPreference) || a.skipped(skipOptIn) }
 
 // missingContactReason returns why the user has no usable contact on a channel, if they have none.
 func (a *addressee) missingContactReason(channel notifyq.Channel) skipReason {
@@ -215,8 +221,8 @@ func (f *fanOut) expand(ctx context.Context) error {
 	return f.endReplayedJobs(ctx)
 }
 
-// errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified, or that overlooked a request with
-// its key.
+// errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified. A stored request with the key
+// counts as such a call; see looksForRequests.
 var errRaced = errors.New("a concurrent call stored the notice")
 
 // maxOptimistic is the largest audience whose records and jobs share a round trip. A larger one costs too much to store twice, so
@@ -615,7 +621,8 @@ func noticeID(now time.Time) uuid.UUID {
 const (
 	recordNoticesSQL = insertNoticesSQL + skipRecordedSQL
 
-	// It stores nothing if a request has the key $16.
+	// It stores nothing if a request has the key $16, so the call has lost a race to that request. In a serializable
+	// transaction, this read can conflict with notify_json.
 	recordUnrequestedSQL = `
 with requests as materialized (
     select r.id from @notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $16::text order by r.tenant limit 1
@@ -659,8 +666,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	args := append(rows.args(f.client.tenant, f.notice.Category, f.fingerprint), writtenAt)
 
 	sql := recordNoticesSQL
-	checksRequests := f.seesRequests && !f.looksForRequests()
-	if checksRequests {
+	if len(lost) > 0 && f.seesRequests && !f.looksForRequests() {
 		sql = recordUnrequestedSQL
 		args = append(args, f.notice.Key)
 	}
@@ -675,7 +681,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			delete(lost, ref)
 		}
 
-		f.raced = len(lost) > 0 || (checksRequests && len(refs) == 0)
+		f.raced = len(lost) > 0
 		if f.raced && !f.contended {
 			return errRaced
 		}

@@ -197,7 +197,7 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 		secrets = sum[:]
 	}
 
-	// Each attempt starts afresh, and keeps only the reasons why earlier ones failed.
+	// Each attempt starts afresh, and keeps only the role's privilege and the reasons why earlier ones failed.
 	f := &fanOut{}
 	attempt := func(unit *store.Unit) error {
 		f = &fanOut{

@@ -361,8 +361,7 @@ func (f *fanOut) missedEverybody() bool {
 	}
 
 	for _, user := range f.knownUsers {
-		reasons := slices.Collect(maps.Values(user.channels))
-		if !slices.Contains(reasons, skipPreference) && !slices.Contains(reasons, skipOptIn) {
+		if !user.optedOut() {
 			return true
 		}
 	}

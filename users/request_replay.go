@@ -20,8 +20,8 @@ import (
 
 func (o *origin) wasRestored() bool { return o.replayedEvents != nil }
 
-// looksForRequests is false for a call's first attempt, which does not know yet whether its role may read the requests. Its
-// records check for a request with the key instead, so that a call without one needs no further round trip.
+// looksForRequests reports whether an attempt starts by reading the requests with its key. A call does not know before its first
+// round trip whether its role may do that. It checks for such a request with its records instead, and tries again if there is one.
 func (f *fanOut) looksForRequests() bool {
 	return f.origin.requestID != uuid.Nil || (f.contended && f.seesRequests)
 }
@@ -83,11 +83,12 @@ func (f *fanOut) loadReplayed(ctx context.Context) error {
 
 // loadEarlierTails gives users the tails of the oldest request that the notice repeats, because a backup may have only that one.
 func (f *fanOut) loadEarlierTails(ctx context.Context) error {
-	if len(f.related.Earlier) == 0 || f.usersWithoutTails() == nil {
+	if !f.looksForRequests() {
 		return nil
 	}
 
-	return f.readRequests(ctx, f.related.Earlier, func(request *store.NoticeRequest, sameNotice bool) error {
+	ids := f.related.Earlier(f.usersWithoutTails())
+	return f.readRequests(ctx, ids, func(request *store.NoticeRequest, sameNotice bool) error {
 		if !sameNotice {
 			return nil
 		}
@@ -102,11 +103,13 @@ func (f *fanOut) loadEarlierTails(ctx context.Context) error {
 }
 
 func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(request *store.NoticeRequest, sameNotice bool) error) error {
-	// The notice may name a channel whose workers have not started yet.
-	a := &application{client: f.client.In(f.unit)}
-	for _, channel := range slices.AppendSeq(slices.Clone(f.notice.Channels), maps.Keys(f.notice.Extra)) {
-		a.channels = append(a.channels, string(channel))
+	if len(ids) == 0 {
+		return nil
 	}
+
+	// A request with any other channel has another notice.
+	known := slices.Concat(standardChannels, f.notice.Channels, slices.Collect(maps.Keys(f.notice.Extra)))
+	a := &application{client: f.client, known: known}
 
 	return f.client.store.ReadRequests(ctx, f.unit, ids, func(request *store.NoticeRequest) error {
 		a.request = request
@@ -204,7 +207,7 @@ func (o *origin) mayHaveBeenInTime(expiresAt time.Time) bool {
 	return o.wasRestored() && expiresAt.After(o.writtenAt)
 }
 
-// checkRestoredUsers keeps a request that has events of an unknown user. A repeat needs them once that user is stored again.
+// checkRestoredUsers keeps a request that has events of a lost user or contact. A repeat needs them once that is stored again.
 func (f *fanOut) checkRestoredUsers() error {
 	if len(f.origin.replayedEvents) == 0 || f.retracted {
 		return nil
@@ -215,10 +218,17 @@ func (f *fanOut) checkRestoredUsers() error {
 		return err
 	}
 
+	missing := f.unknownUsers()
+	for id, user := range f.knownUsers {
+		if user.getsNothing() && user.skipped(skipNoContact) && !user.optedOut() {
+			missing = append(missing, id)
+		}
+	}
+
 	traceOf := events.Traces(f.origin.requestID)
-	for _, id := range f.unknownUsers() {
+	for _, id := range missing {
 		if traceOf(id, nil).HasEvent {
-			return invalid("To", "has users whom the restore has lost; store them again, and retry the request")
+			return invalid("To", "has users who are unknown or have no contact since a restore; store them again, and retry the request")
 		}
 	}
 	return nil

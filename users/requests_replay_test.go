@@ -109,31 +109,53 @@ func TestReplayCoversEveryRequestWithTheSameKey(t *testing.T) {
 func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	a, root := newRestorable(t)
-	a.put(person("ann", annMail))
-	a.request("hello", "ann,bob", inShop)
-	a.request("hello", "bob", inShop)
-	a.request("other", "ann,nobody", inShop)
-	restore := a.backUp()
+	for name, inBackup := range map[string]string{"user": "cy", "contact": "bob"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, root := newRestorable(t)
+			a.put(person("ann", annMail), users.User{ID: inBackup})
+			a.request("hello", "ann,bob", inShop)
+			a.request("hello", "bob", inShop)
+			a.request("other", "ann,cy,nobody", inShop)
+			restore := a.backUp()
 
-	a.put(person("bob", bobMail))
-	require.Len(t, a.run(0), 3)
-	events := a.received()
+			a.put(person("bob", bobMail))
+			require.Len(t, a.run(0), 3)
+			events := a.received()
 
-	restore()
-	replayTwice(t, root, events)
-	a.postponeRequests(`user_ids = '{bob}'`)
-	require.Empty(t, a.run(0))
-	require.Contains(t, a.requests(), "hello refused to: has users whom the restore has lost; store them again, and retry the request")
-	require.Len(t, a.requests(), 2)
+			restore()
+			replayTwice(t, root, events)
+			a.postponeRequests(`user_ids = '{bob}'`)
+			require.Empty(t, a.run(0))
 
-	a.put(person("bob", bobMail))
-	require.Empty(t, a.run(2*time.Hour))
-	require.Equal(t, 3, a.count("notification_outcomes where reason = 'reported'"))
+			const refusal = "to: has users who are unknown or have no contact since a restore; store them again, and retry the request"
+			require.Equal(t, []string{"hello", "hello refused " + refusal}, a.requests())
 
-	a.sql(`update @@notice_requests set outcome = null, ended_at = null`)
-	require.Empty(t, a.run(0))
-	require.Empty(t, a.requests())
+			a.put(person("bob", bobMail))
+			require.Empty(t, a.run(2*time.Hour))
+			require.Equal(t, 3, a.count("notification_outcomes where reason = 'reported'"))
+
+			a.sql(`update @@notice_requests set outcome = null, ended_at = null`)
+			require.Empty(t, a.run(0))
+			require.Empty(t, a.requests())
+		})
+	}
+}
+
+func TestRepeatOfARequestNeedsNoPrivilegeOnWorkers(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	owner := newApp(t, byMail...)
+	owner.put(person("ann", annMail))
+	owner.request("hello", "ann", `"channels": ["email"]`)
+
+	role := restricted(t, owner.db)
+	owner.sql("revoke all on @@workers from " + role)
+	a := newAppOn(t, owner.db, connect(t, owner.db, func(cfg *pgx.ConnConfig) { cfg.RuntimeParams["role"] = role }))
+
+	n := news("hello", "ann")
+	n.Channels = []notifyq.Channel{email}
+	require.Len(t, a.notify(n).Jobs, 1)
 }
 
 func TestRepeatThatOvertookARequestIsNotSentAgain(t *testing.T) {

@@ -144,10 +144,24 @@ func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
 			a.write(a.In(tx))
 			require.NoError(t, tx.Rollback(t.Context()))
 			a.write(a.Client)
-			a.pool = connect(t, db, limit) // RunDue needs ISO dates
 			a.finish()
+			a.repeatRequests()
 		})
 	}
+}
+
+// repeatRequests repeats one request with a call, and one with another request.
+func (a *app) repeatRequests() {
+	a.t.Helper()
+	a.put(person("ann", annMail))
+	for _, key := range []string{"called", "requested", "requested"} {
+		a.request(key, "ann,nobody")
+	}
+	a.postponeRequests(`id::text < (select max(id::text) from @@notice_requests)`)
+
+	a.notify(news("called", "ann"))
+	require.Equal(a.t, []string{annMail + " [called]", annMail + " [requested]"}, a.run(0))
+	require.Equal(a.t, []string{"called", "requested"}, a.requests())
 }
 
 func TestSystemUsersWorkWithLibPQ(t *testing.T) {

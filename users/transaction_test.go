@@ -89,6 +89,16 @@ func TestNotifyTakesFewRoundTrips(t *testing.T) {
 	require.NoError(t, err)
 	check("own", own.ForTenant("acme"), 3)
 
+	a.put(users.User{ID: "di"})
+	a.prefer("di", users.Inbox, false)
+	for range 3 {
+		writes.Store(0)
+		result, err := own.ForTenant("acme").Notify(ctx, news("unreached", "di"))
+		require.NoError(t, err)
+		require.Equal(t, []string{"di"}, result.Unreached)
+	}
+	assert.EqualValues(t, 3, writes.Load(), "a repeat that reaches nobody")
+
 	db := stdlib.OpenDBFromPool(pool)
 	defer func() { _ = db.Close() }()
 	tx, err := db.BeginTx(ctx, nil)

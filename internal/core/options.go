@@ -51,7 +51,7 @@ type Notice struct {
 	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
 	Warn    func(text string)                         // gets a likely mistake in a template
 
-	// WrittenAt is when the application wrote the notice's request. It is zero for a call of Notify without Tails.
+	// WrittenAt is when the application wrote the notice, if it has Tails.
 	WrittenAt time.Time
 
 	// Transit is how long the notice was due before it was applied. What exceeds a job's Delay counts towards the

@@ -91,7 +91,7 @@ func scanNoticeGroup(row pgx.CollectableRow) (NoticeGroup, error) {
 	return g, err
 }
 
-// ReadsNoticesSQL is false for a role for reports, and may be for a role with its own list of grants.
+// ReadsNoticesSQL tests whether the role may read the requests. One for reports may not, and one with its own grants may lack them.
 const ReadsNoticesSQL = `coalesce(has_table_privilege(to_regclass('@notice_requests'), 'select'), false)`
 
 var mayReadNoticesSQL = register(`select ` + ReadsNoticesSQL)

@@ -65,8 +65,26 @@ func (r RequestSearch) args() []any {
 
 // RelatedRequests is the result of DeferRelatedRequests.
 type RelatedRequests struct {
-	Earlier   []string // the IDs of those that were written before the notice, oldest first
-	HasEvents bool     // ReplayedRequests may find one
+	HasEvents bool // ReplayedRequests may find one
+
+	// These have the IDs of requests that were written before the notice.
+	byFirstUser map[string][]string
+	lists       []string // with several users
+}
+
+// Earlier returns the IDs of the requests that were written before the notice and may have one of the users, oldest first.
+func (r *RelatedRequests) Earlier(users []string) []string {
+	if len(users) == 0 {
+		return nil
+	}
+
+	ids := slices.Clone(r.lists)
+	for _, user := range users {
+		ids = append(ids, r.byFirstUser[user]...)
+	}
+
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // The operator && would take quadratic time.
@@ -74,23 +92,25 @@ const sharesUserSQL = `exists (select unnest(r.user_ids) intersect select unnest
 
 var (
 	// A campaign can have thousands of requests with one key, and each of them runs this. It therefore finds a request by its first
-	// user, which covers every exact repeat, and compares all users only for the key's ten oldest lists.
+	// user, which covers every exact repeat, and compares all users only for the key's ten oldest lists. It returns three requests
+	// for a user, because the oldest may have another notice. The last row is for a request with events.
 	relatedRequestsSQL = register(`
-select array(select r.id::text from unnest($3::text[]) x (id)
-              cross join lateral (select r.id from @notice_requests r
-                                   where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
-                                     and r.created_at < coalesce($5::timestamptz, 'infinity')
-                                   order by r.tenant, r.created_at limit 10) r
-             union all
-             select r.id::text
-               from (select r.id, r.user_ids from @notice_requests r
-                      where r.idempotency_key = any(array[$2]) and r.tenant = $1 and cardinality(r.user_ids) > 1
-                        and r.created_at < coalesce($5, 'infinity')
-                      order by r.idempotency_key, r.created_at limit 10) r
-              where ` + sharesUserSQL + `),
-       (select true from @notice_requests r
-         where r.idempotency_key = any(array[$2]) and r.tenant = $1 and r.replayed_events <> '{}' and r.id <> $4::uuid
-         order by r.idempotency_key limit 1) is not null`)
+select r.id::text, x.id from unnest($3::text[]) x (id)
+ cross join lateral (select r.id from @notice_requests r
+                      where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
+                        and r.created_at < coalesce($5::timestamptz, 'infinity')
+                      order by r.tenant, r.created_at limit 3) r
+union all
+select r.id::text, ''
+  from (select r.id, r.user_ids from @notice_requests r
+         where r.idempotency_key = any(array[$2::text]) and r.tenant = $1::text and cardinality(r.user_ids) > 1
+           and r.created_at < coalesce($5::timestamptz, 'infinity')
+         order by r.idempotency_key, r.created_at limit 10) r
+ where ` + sharesUserSQL + `
+union all
+(select '', '' from @notice_requests r
+  where r.idempotency_key = any(array[$2::text]) and r.tenant = $1::text and r.replayed_events <> '{}' and r.id <> $4::uuid
+  order by r.idempotency_key limit 1)`)
 
 	replayedRequestsSQL = register(`
 select r.id::text
@@ -108,15 +128,25 @@ select ` + noticeRequestSQL + `
 func (s *Store) DeferRelatedRequests(unit *Unit, search RequestSearch, found *RelatedRequests) {
 	args := append(search.args(), optionalTime(search.WrittenAt))
 	unit.Defer(s.sql(relatedRequestsSQL), args, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{&found.Earlier, &found.HasEvents}, func() error {
-			found.Earlier = slices.Compact(slices.Sorted(slices.Values(found.Earlier)))
+		found.byFirstUser = map[string][]string{}
+
+		var id, user string
+		_, err := pgx.ForEachRow(rows, []any{&id, &user}, func() error {
+			switch {
+			case id == "":
+				found.HasEvents = true
+			case user == "":
+				found.lists = append(found.lists, id)
+			default:
+				found.byFirstUser[user] = append(found.byFirstUser[user], id)
+			}
 			return nil
 		})
 		return err
 	})
 }
 
-// ReplayedRequests returns the IDs of those that have replayed events.
+// ReplayedRequests returns the IDs of the selected requests that have replayed events.
 func (s *Store) ReplayedRequests(ctx context.Context, q Querier, search RequestSearch) ([]string, error) {
 	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), search.args(), pgx.RowTo[string])
 }

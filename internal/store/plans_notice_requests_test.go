@@ -41,7 +41,7 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 		"keep":          {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true}, reads: []string{byID}, pages: 10},
 		"add events":    {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
 		"replayed":      {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
-		"related":       {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_pages", replayed}, pages: 20},
+		"related":       {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_lists", replayed}, pages: 20},
 		"read":          {sql: sql(readRequestsSQL), args: []any{[]string{anID.String()}}, reads: []string{byID, policyByKey, policyExpiry, "tenant_purges_pkey"}, pages: 10},
 		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{byKey, byID}, most: 100},
 		"addresses":     {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},

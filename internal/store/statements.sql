@@ -8694,21 +8694,22 @@ select r.tenant, r.provider, r.since from "notifyq".report_rejections r
  where ($1::text is null or r.tenant = $1) and not r.last_at < statement_timestamp() - interval '24 hours' order by r.tenant, r.provider limit 20;
 
 -- name: store.relatedRequestsSQL
-select array(select r.id::text from unnest($3::text[]) x (id)
-              cross join lateral (select r.id from "notifyq".notice_requests r
-                                   where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
-                                     and r.created_at < coalesce($5::timestamptz, 'infinity')
-                                   order by r.tenant, r.created_at limit 10) r
-             union all
-             select r.id::text
-               from (select r.id, r.user_ids from "notifyq".notice_requests r
-                      where r.idempotency_key = any(array[$2]) and r.tenant = $1 and cardinality(r.user_ids) > 1
-                        and r.created_at < coalesce($5, 'infinity')
-                      order by r.idempotency_key, r.created_at limit 10) r
-              where exists (select unnest(r.user_ids) intersect select unnest($3::text[]))),
-       (select true from "notifyq".notice_requests r
-         where r.idempotency_key = any(array[$2]) and r.tenant = $1 and r.replayed_events <> '{}' and r.id <> $4::uuid
-         order by r.idempotency_key limit 1) is not null;
+select r.id::text, x.id from unnest($3::text[]) x (id)
+ cross join lateral (select r.id from "notifyq".notice_requests r
+                      where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
+                        and r.created_at < coalesce($5::timestamptz, 'infinity')
+                      order by r.tenant, r.created_at limit 3) r
+union all
+select r.id::text, ''
+  from (select r.id, r.user_ids from "notifyq".notice_requests r
+         where r.idempotency_key = any(array[$2::text]) and r.tenant = $1::text and cardinality(r.user_ids) > 1
+           and r.created_at < coalesce($5::timestamptz, 'infinity')
+         order by r.idempotency_key, r.created_at limit 10) r
+ where exists (select unnest(r.user_ids) intersect select unnest($3::text[]))
+union all
+(select '', '' from "notifyq".notice_requests r
+  where r.idempotency_key = any(array[$2::text]) and r.tenant = $1::text and r.replayed_events <> '{}' and r.id <> $4::uuid
+  order by r.idempotency_key limit 1);
 
 -- name: store.releaseCapSavepointSQL
 release savepoint notifyq_cap;
@@ -11897,8 +11898,9 @@ with overdue as materialized (
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
-       and (r.replayed_events is null
-            or not exists (select from "notifyq".notice_requests w where num_nulls(w.ended_at) = 1 and num_nulls(w.replayed_events) = 0))
+       and (coalesce(cardinality(r.replayed_events), 0) = 0 or not exists (
+           select from "notifyq".notice_requests w
+            where w.replayed_events is not null and coalesce(w.ended_at >= statement_timestamp() - interval '14 days', true)))
      order by r.ended_at limit $1 for update skip locked
 ), gone as (
     delete from "notifyq".notice_requests r using old where r.id = any(array[old.id])

@@ -33,7 +33,7 @@ create index if not exists notice_requests_due on {{.Schema}}.notice_requests (p
 create index if not exists notice_requests_postponed on {{.Schema}}.notice_requests (next_attempt_at) where ended_at is null and postponed;
 create index if not exists notice_requests_tried on {{.Schema}}.notice_requests (created_at) where ended_at is null and last_error is not null;
 create index if not exists notice_requests_key on {{.Schema}}.notice_requests (tenant, idempotency_key, (user_ids[1]), created_at);
-create index if not exists notice_requests_pages on {{.Schema}}.notice_requests (idempotency_key, tenant, created_at) where cardinality(user_ids) > 1;
+create index if not exists notice_requests_lists on {{.Schema}}.notice_requests (idempotency_key, tenant, created_at) where cardinality(user_ids) > 1;
 create index if not exists notice_requests_group on {{.Schema}}.notice_requests (group_name, tenant, created_at) where group_name is not null;
 create index if not exists notice_requests_new_users on {{.Schema}}.notice_requests (tenant, id) where num_nulls(new_users) = 0;
 create index if not exists notice_requests_new_ids on {{.Schema}}.notice_requests

@@ -7,7 +7,8 @@ package journal
 //	1 bit    set for a fallback, so that its ID follows its primary's; comparisons ignore it
 //	15 bits  more of the first hash, mixed with a hash of the contact
 //
-// A call or a later request that repeats a stored request uses that one's ID, because a backup may have nothing else.
+// A call or a later request that repeats a stored request uses that one's ID, because a backup may have nothing else. This
+// assumes that the oldest one committed first. Otherwise, the notice may be sent twice.
 //
 // A digest's ID ends in the inverted tail of its oldest item, if that comes from a request.
 //
