@@ -23,26 +23,6 @@ select gen_random_uuid(), now() - interval '1 h', now() + i % 3 * interval '1 h'
        jsonb_build_array(jsonb_build_object('id', name)), '{}'
   from generate_series(1, $1::int) i, concat(case when i % 2 = 0 then i::text else 'ann' end) name`
 
-func TestRetentionKeepsReplayedEventsForOtherRestoredRequests(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, Via{Channel: Inbox})
-	pruneAfter := func(sql string) int {
-		_, err := s.db.Fixture(s.ctx, s.qualify(sql))
-		require.NoError(t, err)
-
-		deleted, err := s.pruneNotices(s.ctx)
-		require.NoError(t, err)
-		return deleted
-	}
-
-	require.Zero(t, pruneAfter(`select @notify_json('{"idempotencyKey": "k", "category": "news", "to": ["ann"]}')`))
-	require.Zero(t, pruneAfter(`update @notice_requests set outcome = 'refused', ended_at = now(), replayed_events = '{event}'`))
-	require.Zero(t, pruneAfter(`select @notify_json('{"idempotencyKey": "k", "category": "news", "to": ["ann"]}')`))
-	require.Zero(t, pruneAfter(`update @notice_requests set ended_at = ended_at - interval '15 days', replayed_events = coalesce(replayed_events, '{}')`))
-	require.Zero(t, pruneAfter(`update @notice_requests set outcome = 'unreached', ended_at = now() where outcome is null`))
-	require.Equal(t, 2, pruneAfter(`update @notice_requests set ended_at = ended_at - interval '15 days'`))
-}
-
 func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -142,6 +142,26 @@ func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
 	}
 }
 
+func TestRetentionKeepsTheEventsThatARestoredRepeatNeeds(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("ann", annMail))
+	a.request("hello", "ann", inShop)
+	a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now() - interval '15 days'`)
+	a.request("hello", "ann", inShop)
+	restore := a.backUp()
+	require.Len(t, a.run(0), 1)
+
+	restore()
+	replayLog(t, root, a.provider.Deliveries()[0])
+	_, err := a.PruneNotices(t.Context())
+	require.NoError(t, err)
+
+	require.Empty(t, a.run(0))
+	require.Equal(t, []string{"hello refused"}, a.requests())
+}
+
 func TestRepeatOfARequestNeedsNoPrivilegeOnWorkers(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

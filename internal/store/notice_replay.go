@@ -16,7 +16,11 @@ import (
 var (
 	everyRequestSQL = register(`select r.id, r.user_ids, r.replayed_events from @notice_requests r`)
 
-	addReplayedEventsSQL = register(`update @notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1`)
+	// A request that has ended starts its retention again, because one that repeats it needs its events.
+	addReplayedEventsSQL = register(`
+update @notice_requests r
+   set replayed_events = r.replayed_events || $2::text[], ended_at = case when r.ended_at is not null then c.now end
+  from (select statement_timestamp() as now offset 0) c where r.id = $1`)
 
 	markRestoredSQL = register(`update @notice_requests r set replayed_events = '{}' where r.outcome is null and r.replayed_events is null`)
 )

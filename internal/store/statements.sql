@@ -306,7 +306,9 @@ insert into "notifyq".report_rejections as r (tenant, provider, since, last_at) 
 on conflict (tenant, provider) do update set last_at = excluded.last_at where excluded.last_at - r.last_at >= interval '1 minute';
 
 -- name: store.addReplayedEventsSQL
-update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[] where r.id = $1;
+update "notifyq".notice_requests r
+   set replayed_events = r.replayed_events || $2::text[], ended_at = case when r.ended_at is not null then c.now end
+  from (select statement_timestamp() as now offset 0) c where r.id = $1;
 
 -- name: store.addSensitiveSQL
 update "notifyq".notification_queue q set sensitive_payload = p.payload
@@ -11898,9 +11900,6 @@ with overdue as materialized (
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
-       and (coalesce(cardinality(r.replayed_events), 0) = 0 or not exists (
-           select from "notifyq".notice_requests w
-            where w.replayed_events is not null and coalesce(w.ended_at >= statement_timestamp() - interval '14 days', true)))
      order by r.ended_at limit $1 for update skip locked
 ), gone as (
     delete from "notifyq".notice_requests r using old where r.id = any(array[old.id])
