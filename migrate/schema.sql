@@ -243,6 +243,7 @@ CREATE TABLE notice_requests (
     created_at      timestamptz NOT NULL,
     next_attempt_at timestamptz NOT NULL,
     ended_at        timestamptz,
+    replayed_at     timestamptz,
     priority        smallint NOT NULL,
     failures        smallint NOT NULL DEFAULT 0,
     replaces        boolean NOT NULL,

@@ -95,7 +95,7 @@ type addressee struct {
 
 	tails map[string]journal.Tail // see tailsOf
 
-	// unpausedAt is when the request last sent a job to anybody before a restore, which proves that no pause held the notice
+	// unpausedAt is when a job of the request was last sent to anybody before a restore, so no pause held the notice
 	// then. It is zero if no job was sent.
 	unpausedAt time.Time
 
@@ -114,8 +114,6 @@ func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 func (a *addressee) skipped(reason skipReason) bool {
 	return slices.Contains(slices.Collect(maps.Values(a.channels)), reason)
 }
-
-func (a *addressee) optedOut() bool { return a.skipped(skipPreference) || a.skipped(skipOptIn) }
 
 // missingContactReason returns why the user has no usable contact on a channel, if they have none.
 func (a *addressee) missingContactReason(channel notifyq.Channel) skipReason {

@@ -87,7 +87,7 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	if f.missedEverybody() {
 		return errUnreached
 	}
-	return f.checkRestoredUsers()
+	return f.checkRestoredUsers(ctx, tx)
 }
 
 func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice) (*fanOut, error) {
@@ -361,7 +361,7 @@ func (f *fanOut) missedEverybody() bool {
 	}
 
 	for _, user := range f.knownUsers {
-		if !user.optedOut() {
+		if !user.skipped(skipPreference) && !user.skipped(skipOptIn) {
 			return true
 		}
 	}

@@ -138,7 +138,7 @@ func (a *application) hasFingerprint(ctx context.Context, fingerprint []byte) (b
 
 // checkKeyReuse stands in for the records that the restore has lost. request has the key and another notice.
 func (f *fanOut) checkKeyReuse(request *store.NoticeRequest) error {
-	events, err := journal.ParseRequestEvents(request.ReplayedEvents)
+	events, err := f.parseEvents(request.ReplayedEvents)
 	if err != nil {
 		return err
 	}
@@ -152,8 +152,21 @@ func (f *fanOut) checkKeyReuse(request *store.NoticeRequest) error {
 	return nil
 }
 
-func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
+// parseEvents leaves out those whose records had expired when the notice was written, because its key was free again.
+func (f *fanOut) parseEvents(texts []string) (journal.RequestEvents, error) {
 	events, err := journal.ParseRequestEvents(texts)
+	if err != nil {
+		return nil, err
+	}
+
+	oldest := cmp.Or(f.origin.writtenAt, f.now).Add(-f.client.cfg.Retention)
+	return slices.DeleteFunc(events, func(event journal.Event) bool {
+		return cmp.Or(event.At, store.TimeOf(event.JobID)).Before(oldest)
+	}), nil
+}
+
+func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
+	events, err := f.parseEvents(texts)
 	if err != nil {
 		return err
 	}
@@ -189,7 +202,7 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 		}
 	}
 
-	// A request is applied for all of its users at once.
+	// A request is applied for all of its users at once. If a repeat has overtaken it, this may show an item that was held.
 	for _, user := range users {
 		user.unpausedAt = latestTime(user.unpausedAt, lastSent)
 	}
@@ -207,29 +220,40 @@ func (o *origin) mayHaveBeenInTime(expiresAt time.Time) bool {
 	return o.wasRestored() && expiresAt.After(o.writtenAt)
 }
 
-// checkRestoredUsers keeps a request that has events of a lost user or contact. A repeat needs them once that is stored again.
-func (f *fanOut) checkRestoredUsers() error {
+// checkRestoredUsers refuses a request, and so keeps its events, if it has missed a user who had the notice before a restore.
+func (f *fanOut) checkRestoredUsers(ctx context.Context, q store.Querier) error {
 	if len(f.origin.replayedEvents) == 0 || f.retracted {
 		return nil
 	}
 
-	events, err := journal.ParseRequestEvents(f.origin.replayedEvents)
+	events, err := f.parseEvents(f.origin.replayedEvents)
 	if err != nil {
 		return err
 	}
 
-	missing := f.unknownUsers()
-	for id, user := range f.knownUsers {
-		if user.getsNothing() && user.skipped(skipNoContact) && !user.optedOut() {
-			missing = append(missing, id)
-		}
+	traceOf := events.Traces(f.origin.requestID)
+	hadNotice := func(id string) bool { return traceOf(id, nil).HasEvent }
+	if slices.ContainsFunc(f.unknownUsers(), hadNotice) {
+		return invalid("To", "has users who are unknown since a restore; store them again, and retry the request")
 	}
 
-	traceOf := events.Traces(f.origin.requestID)
-	for _, id := range missing {
-		if traceOf(id, nil).HasEvent {
-			return invalid("To", "has users who are unknown or have no contact since a restore; store them again, and retry the request")
+	var unreachable []string
+	for id, user := range f.knownUsers {
+		if user.getsNothing() && user.skipped(skipNoContact) && hadNotice(id) {
+			unreachable = append(unreachable, id)
 		}
+	}
+	if unreachable == nil {
+		return nil
+	}
+
+	// The user may have removed the contact, so this is worth a refusal only if another request needs the events.
+	needed, err := f.client.store.HasOtherRequest(ctx, q, f.searchFor(unreachable))
+	if err != nil {
+		return err
+	}
+	if needed {
+		return invalid("To", "has users without a contact since a restore; retry the request if you store their contacts again")
 	}
 	return nil
 }

@@ -109,10 +109,13 @@ func TestReplayCoversEveryRequestWithTheSameKey(t *testing.T) {
 func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	for name, inBackup := range map[string]string{"user": "cy", "contact": "bob"} {
-		t.Run(name, func(t *testing.T) {
+	for inBackup, refusal := range map[string]string{
+		"cy":  "to: has users who are unknown since a restore; store them again, and retry the request",
+		"bob": "to: has users without a contact since a restore; retry the request if you store their contacts again",
+	} {
+		t.Run(inBackup, func(t *testing.T) {
 			t.Parallel()
-			a, root := newRestorable(t)
+			a, _, root := newRestorableTenants(t, users.Via{Channel: email}, users.Via{Channel: sms, OptIn: true})
 			a.put(person("ann", annMail), users.User{ID: inBackup})
 			a.request("hello", "ann,bob", inShop)
 			a.request("hello", "bob", inShop)
@@ -127,8 +130,6 @@ func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
 			replayTwice(t, root, events)
 			a.postponeRequests(`user_ids = '{bob}'`)
 			require.Empty(t, a.run(0))
-
-			const refusal = "to: has users who are unknown or have no contact since a restore; store them again, and retry the request"
 			require.Equal(t, []string{"hello", "hello refused " + refusal}, a.requests())
 
 			a.put(person("bob", bobMail))
@@ -160,6 +161,50 @@ func TestRetentionKeepsTheEventsThatARestoredRepeatNeeds(t *testing.T) {
 
 	require.Empty(t, a.run(0))
 	require.Equal(t, []string{"hello refused"}, a.requests())
+	require.Equal(t, 1, a.count("notice_requests where ended_at < now() - interval '14 days'"), "Health must not report it again")
+}
+
+func TestRemovedContactDoesNotRefuseARestoredRequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: push})
+	for _, id := range []string{"ann", "bob"} {
+		a.put(person(id))
+		a.addDevice(id, id+"-phone")
+	}
+	a.request("hello", "ann,bob", inShop)
+	restore := a.backUp()
+
+	require.Len(t, a.run(0), 2)
+	require.NoError(t, a.RemoveDevice(t.Context(), "bob", users.Device{Channel: push, Token: "bob-phone"}))
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	require.Empty(t, a.run(0))
+	require.Empty(t, a.requests())
+}
+
+func TestReplayedEventsDoNotOutlastTheRetentionOfAKey(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("ann", annMail))
+	a.request("hello", "ann", inShop)
+	a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now()`)
+	restore := a.backUp()
+
+	a.notify(news("hello", "ann"))
+	require.Len(t, a.run(0), 1)
+
+	restore()
+	log := strings.NewReader(inHours(-100*24) + " " + a.provider.Deliveries()[0].Key.String())
+	_, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: log, Operation: op})
+	require.NoError(t, err)
+	require.Equal(t, 1, a.count("notice_requests where replayed_events <> '{}'"))
+
+	a.notify(news("hello", "ann"))
+	require.Len(t, a.run(0), 1)
 }
 
 func TestRepeatOfARequestNeedsNoPrivilegeOnWorkers(t *testing.T) {

@@ -91,7 +91,7 @@ func scanNoticeGroup(row pgx.CollectableRow) (NoticeGroup, error) {
 	return g, err
 }
 
-// ReadsNoticesSQL tests whether the role may read the requests. One for reports may not, and one with its own grants may lack them.
+// ReadsNoticesSQL tests whether the role may read the requests. A reporting role, or one with custom grants, may not.
 const ReadsNoticesSQL = `coalesce(has_table_privilege(to_regclass('@notice_requests'), 'select'), false)`
 
 var mayReadNoticesSQL = register(`select ` + ReadsNoticesSQL)

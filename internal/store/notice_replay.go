@@ -16,11 +16,8 @@ import (
 var (
 	everyRequestSQL = register(`select r.id, r.user_ids, r.replayed_events from @notice_requests r`)
 
-	// A request that has ended starts its retention again, because one that repeats it needs its events.
 	addReplayedEventsSQL = register(`
-update @notice_requests r
-   set replayed_events = r.replayed_events || $2::text[], ended_at = case when r.ended_at is not null then c.now end
-  from (select statement_timestamp() as now offset 0) c where r.id = $1`)
+update @notice_requests r set replayed_events = r.replayed_events || $2::text[], replayed_at = statement_timestamp() where r.id = $1`)
 
 	markRestoredSQL = register(`update @notice_requests r set replayed_events = '{}' where r.outcome is null and r.replayed_events is null`)
 )
@@ -95,15 +92,15 @@ func (r *RelatedRequests) Earlier(users []string) []string {
 const sharesUserSQL = `exists (select unnest(r.user_ids) intersect select unnest($3::text[]))`
 
 var (
-	// A campaign can have thousands of requests with one key, and each of them runs this. It therefore finds a request by its first
-	// user, which covers every exact repeat, and compares all users only for the key's ten oldest lists. It returns three requests
-	// for a user, because the oldest may have another notice. The last row is for a request with events.
+	// A campaign can have thousands of requests with one key, and each of them runs this. It therefore reads only the ten oldest
+	// requests that start with each user, and the key's ten oldest lists. A list has no user in the result, and a row without an
+	// ID stands for the requests with events.
 	relatedRequestsSQL = register(`
 select r.id::text, x.id from unnest($3::text[]) x (id)
  cross join lateral (select r.id from @notice_requests r
                       where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
                         and r.created_at < coalesce($5::timestamptz, 'infinity')
-                      order by r.tenant, r.created_at limit 3) r
+                      order by r.tenant, r.created_at limit 10) r
 union all
 select r.id::text, ''
   from (select r.id, r.user_ids from @notice_requests r
@@ -122,6 +119,12 @@ select r.id::text
          where r.idempotency_key = any(array[$2::text]) and r.tenant = $1 and r.replayed_events <> '{}'
          order by r.idempotency_key offset 0) r
  where r.id <> $4::uuid and ` + sharesUserSQL)
+
+	otherRequestSQL = register(`
+select r.id::text
+  from (select r.id, r.user_ids from @notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text
+         order by r.tenant offset 0) r
+ where r.id <> $4::uuid and ` + sharesUserSQL + ` limit 1`)
 
 	readRequestsSQL = register(`
 select ` + noticeRequestSQL + `
@@ -153,6 +156,12 @@ func (s *Store) DeferRelatedRequests(unit *Unit, search RequestSearch, found *Re
 // ReplayedRequests returns the IDs of the selected requests that have replayed events.
 func (s *Store) ReplayedRequests(ctx context.Context, q Querier, search RequestSearch) ([]string, error) {
 	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), search.args(), pgx.RowTo[string])
+}
+
+// HasOtherRequest reports whether search selects any request.
+func (s *Store) HasOtherRequest(ctx context.Context, q Querier, search RequestSearch) (bool, error) {
+	ids, err := collectWithForcedPlan(ctx, s, q, s.sql(otherRequestSQL), search.args(), pgx.RowTo[string])
+	return len(ids) > 0, err
 }
 
 // ReadRequests visits those of the requests that still exist, in the order of ids. visit may use q.

@@ -68,7 +68,7 @@ type NewJob struct {
 	// OverCap means that the job must not be inserted; see MarkOverCap.
 	OverCap bool
 
-	// WrittenAt is when the application wrote the request from which the job comes: a forwarded one, or a notice from SQL. It is
+	// WrittenAt is when the application wrote a forwarded request, a notice from SQL, or a repeat of such a notice. It is
 	// not fingerprinted; see storedWrittenAt.
 	WrittenAt time.Time
 	Forwarded bool

@@ -306,9 +306,7 @@ insert into "notifyq".report_rejections as r (tenant, provider, since, last_at) 
 on conflict (tenant, provider) do update set last_at = excluded.last_at where excluded.last_at - r.last_at >= interval '1 minute';
 
 -- name: store.addReplayedEventsSQL
-update "notifyq".notice_requests r
-   set replayed_events = r.replayed_events || $2::text[], ended_at = case when r.ended_at is not null then c.now end
-  from (select statement_timestamp() as now offset 0) c where r.id = $1;
+update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[], replayed_at = statement_timestamp() where r.id = $1;
 
 -- name: store.addSensitiveSQL
 update "notifyq".notification_queue q set sensitive_payload = p.payload
@@ -6800,6 +6798,12 @@ select b.position - 1, x.*
         and coalesce(n.digest_key, '') = b.digest_key and coalesce(n.category, '') = b.category
         and exists (select from "notifyq".notification_queue q where q.id = n.id and q.cancel_reason is null offset 0) and n.recipient <> b.recipient) x;
 
+-- name: store.otherRequestSQL
+select r.id::text
+  from (select r.id, r.user_ids from "notifyq".notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text
+         order by r.tenant offset 0) r
+ where r.id <> $4::uuid and exists (select unnest(r.user_ids) intersect select unnest($3::text[])) limit 1;
+
 -- name: store.outboxPrivilegesSQL
 select has_column_privilege('"notifyq".outbox_events', 'order_key', 'select') and has_column_privilege('"notifyq".outbox_events', 'headers', 'select'),
        has_table_privilege('"notifyq".outbox_signals', 'select');
@@ -8700,7 +8704,7 @@ select r.id::text, x.id from unnest($3::text[]) x (id)
  cross join lateral (select r.id from "notifyq".notice_requests r
                       where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text and r.user_ids[1] = x.id
                         and r.created_at < coalesce($5::timestamptz, 'infinity')
-                      order by r.tenant, r.created_at limit 3) r
+                      order by r.tenant, r.created_at limit 10) r
 union all
 select r.id::text, ''
   from (select r.id, r.user_ids from "notifyq".notice_requests r
@@ -11900,6 +11904,7 @@ with overdue as materialized (
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
+       and coalesce(r.replayed_at < statement_timestamp() - interval '14 days', true)
      order by r.ended_at limit $1 for update skip locked
 ), gone as (
     delete from "notifyq".notice_requests r using old where r.id = any(array[old.id])

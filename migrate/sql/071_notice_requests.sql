@@ -3,7 +3,7 @@
 ---- step: create notice_requests ----
 -- A request waits until a worker applies and deletes it. One that was refused, or that reached nobody, stays with its outcome.
 -- options has the members of the request that have no column. new_users is null once those users are stored.
--- replayed_events says how the request's jobs had ended before the database was restored.
+-- replayed_events says how the request's jobs had ended before the database was restored. replayed_at is when it last got one.
 -- A replay that finds no event for a waiting request stores an empty array.
 -- A postponed request is kept out of notice_requests_due, so that claims need not read past it.
 create table if not exists {{.Schema}}.notice_requests (
@@ -11,6 +11,7 @@ create table if not exists {{.Schema}}.notice_requests (
     created_at      timestamptz not null,
     next_attempt_at timestamptz not null,
     ended_at        timestamptz,
+    replayed_at     timestamptz,
     priority        smallint    not null,
     failures        smallint    not null default 0,
     replaces        boolean     not null,
