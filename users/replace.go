@@ -77,7 +77,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	}
 
 	// Versions are ordered by due_at, so this one is due after the newest, unless it was written before that.
-	due := latestTime(f.lastDue(), newest.Add(time.Microsecond))
+	due := latestTime(f.lastDue(f.now), newest.Add(time.Microsecond))
 	superseded := !f.firstWrittenAt.IsZero() && lastWritten.After(f.firstWrittenAt)
 	if superseded {
 		due = newest.Add(-time.Microsecond)
@@ -123,8 +123,8 @@ func (n *Notice) version() (ref, key string) {
 
 const maxZoneDifference = 26 * time.Hour
 
-// lastDue returns when the notice's last job is due, whoever its users are.
-func (f *fanOut) lastDue() time.Time {
+// lastDue returns when the last job is due if the notice is stored at storedAt, whoever its users are.
+func (f *fanOut) lastDue(storedAt time.Time) time.Time {
 	var wait time.Duration
 	for _, via := range f.category.Via {
 		wait = max(wait, via.Delay+via.Digest+via.FallbackAfter)
@@ -134,7 +134,7 @@ func (f *fanOut) lastDue() time.Time {
 		wait += maxZoneDifference
 	}
 
-	return latestTime(f.now, f.notice.SendAt).Add(wait)
+	return latestTime(storedAt, f.notice.SendAt).Add(wait)
 }
 
 func latestTime(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

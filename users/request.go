@@ -23,8 +23,9 @@ import (
 
 // These texts are stored with a request, so they name its members.
 var (
-	errNoTemplate = errors.New("template: is missing from the last worker that tried the request")
-	errUnreached  = errors.New("to: has only users who are unknown in this tenant, or have no contact on the category's channels")
+	errNoTemplate  = errors.New("template: is missing from the last worker that tried the request")
+	errUnreached   = errors.New("to: has only users who are unknown in this tenant, or have no contact on the category's channels")
+	errContactLost = errors.New("to: has users who got the notice before a restore, and have no contact now")
 )
 
 // An application is one attempt to apply a request.
@@ -87,7 +88,7 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	if f.missedEverybody() {
 		return errUnreached
 	}
-	return f.checkRestoredUsers(ctx, tx)
+	return f.checkRestoredUsers()
 }
 
 func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice) (*fanOut, error) {

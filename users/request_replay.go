@@ -152,7 +152,8 @@ func (f *fanOut) checkKeyReuse(request *store.NoticeRequest) error {
 	return nil
 }
 
-// parseEvents leaves out those whose records had expired when the notice was written, because its key was free again.
+// parseEvents leaves out those whose records had expired when the notice was written, because its key was free again. A vendor's
+// log can have any time, so an event's own time only extends that.
 func (f *fanOut) parseEvents(texts []string) (journal.RequestEvents, error) {
 	events, err := journal.ParseRequestEvents(texts)
 	if err != nil {
@@ -161,7 +162,7 @@ func (f *fanOut) parseEvents(texts []string) (journal.RequestEvents, error) {
 
 	oldest := cmp.Or(f.origin.writtenAt, f.now).Add(-f.client.cfg.Retention)
 	return slices.DeleteFunc(events, func(event journal.Event) bool {
-		return cmp.Or(event.At, store.TimeOf(event.JobID)).Before(oldest)
+		return event.At.Before(oldest) && f.lastDue(store.TimeOf(event.JobID)).Before(oldest)
 	}), nil
 }
 
@@ -220,8 +221,8 @@ func (o *origin) mayHaveBeenInTime(expiresAt time.Time) bool {
 	return o.wasRestored() && expiresAt.After(o.writtenAt)
 }
 
-// checkRestoredUsers refuses a request, and so keeps its events, if it has missed a user who had the notice before a restore.
-func (f *fanOut) checkRestoredUsers(ctx context.Context, q store.Querier) error {
+// checkRestoredUsers keeps a request if it has missed a user who had the notice before a restore, because a repeat needs its events.
+func (f *fanOut) checkRestoredUsers() error {
 	if len(f.origin.replayedEvents) == 0 || f.retracted {
 		return nil
 	}
@@ -237,23 +238,11 @@ func (f *fanOut) checkRestoredUsers(ctx context.Context, q store.Querier) error 
 		return invalid("To", "has users who are unknown since a restore; store them again, and retry the request")
 	}
 
-	var unreachable []string
+	// The user may have removed the contact, so this is no refusal.
 	for id, user := range f.knownUsers {
 		if user.getsNothing() && user.skipped(skipNoContact) && hadNotice(id) {
-			unreachable = append(unreachable, id)
+			return errContactLost
 		}
-	}
-	if unreachable == nil {
-		return nil
-	}
-
-	// The user may have removed the contact, so this is worth a refusal only if another request needs the events.
-	needed, err := f.client.store.HasOtherRequest(ctx, q, f.searchFor(unreachable))
-	if err != nil {
-		return err
-	}
-	if needed {
-		return invalid("To", "has users without a contact since a restore; retry the request if you store their contacts again")
 	}
 	return nil
 }

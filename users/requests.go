@@ -274,7 +274,7 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 	switch {
 	case err == nil:
 		return store.NoticeResult{}
-	case errors.Is(err, errUnreached):
+	case errors.Is(err, errUnreached), errors.Is(err, errContactLost):
 		return store.NoticeResult{Outcome: store.NoticeUnreached, Error: err.Error()}
 	case errors.Is(err, notifyq.ErrKeyReused):
 		return refuse("idempotencyKey: belongs to another notice")

@@ -50,7 +50,7 @@ func TestHealthReportsRequests(t *testing.T) {
 	a.await(1, "notice_requests where outcome = 'unreached'")
 	a.request("zone", "ann", `"newUsers": [{"id": "ann", "timeZone": "Mars"}]`)
 	const refused = `notices_refused .*"newUsers\[\*\]\.timeZone: must be an IANA time zone.*`
-	a.awaitProblems(a.queue, `notices_unreached .* of tenant acme reached nobody\.\n`+refused)
+	a.awaitProblems(a.queue, `notices_unreached .* of tenant acme missed users: "to: has only users who are unknown .*"\.\n`+refused)
 	a.awaitProblems(a.queue.ForTenant(""), refused)
 
 	a.sql(`update @@notice_requests set ended_at = ended_at - interval '2 hours'`)

@@ -3,6 +3,7 @@ package users_test
 // These tests restore a backup in which a request of notify_json still waits.
 
 import (
+	"encoding/binary"
 	"errors"
 	"slices"
 	"strings"
@@ -19,7 +20,10 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-const inShop = `"tenant": "shop"`
+const (
+	inShop      = `"tenant": "shop"`
+	contactLost = "to: has users who got the notice before a restore, and have no contact now"
+)
 
 func (a *app) refuse(recipients ...string) {
 	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -109,9 +113,9 @@ func TestReplayCoversEveryRequestWithTheSameKey(t *testing.T) {
 func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	for inBackup, refusal := range map[string]string{
-		"cy":  "to: has users who are unknown since a restore; store them again, and retry the request",
-		"bob": "to: has users without a contact since a restore; retry the request if you store their contacts again",
+	for inBackup, outcome := range map[string]string{
+		"cy":  "refused to: has users who are unknown since a restore; store them again, and retry the request",
+		"bob": "unreached " + contactLost,
 	} {
 		t.Run(inBackup, func(t *testing.T) {
 			t.Parallel()
@@ -130,7 +134,7 @@ func TestRequestKeepsTheEventsOfAUserWhoIsStoredLate(t *testing.T) {
 			replayTwice(t, root, events)
 			a.postponeRequests(`user_ids = '{bob}'`)
 			require.Empty(t, a.run(0))
-			require.Equal(t, []string{"hello", "hello refused " + refusal}, a.requests())
+			require.Equal(t, []string{"hello", "hello " + outcome}, a.requests())
 
 			a.put(person("bob", bobMail))
 			require.Empty(t, a.run(2*time.Hour))
@@ -156,15 +160,27 @@ func TestRetentionKeepsTheEventsThatARestoredRepeatNeeds(t *testing.T) {
 
 	restore()
 	replayLog(t, root, a.provider.Deliveries()[0])
-	_, err := a.PruneNotices(t.Context())
-	require.NoError(t, err)
-
-	require.Empty(t, a.run(0))
-	require.Equal(t, []string{"hello refused"}, a.requests())
 	require.Equal(t, 1, a.count("notice_requests where ended_at < now() - interval '14 days'"), "Health must not report it again")
+
+	pruneAfter := func(days time.Duration) {
+		require.Empty(t, a.run(days*24*time.Hour))
+		_, err := a.PruneNotices(t.Context())
+		require.NoError(t, err)
+	}
+
+	// The repeat is postponed until it is refused, and is retried shortly before it would be deleted.
+	a.sql(`update @@notice_requests set postponed = true, last_error = 'x', next_attempt_at = now() + interval '9 days' where outcome is null`)
+	pruneAfter(8)
+	pruneAfter(13)
+	a.sql(`update @@notice_requests set outcome = null, ended_at = null, last_error = null where replayed_at is null`)
+	pruneAfter(0)
+	require.Equal(t, []string{"hello refused"}, a.requests())
+
+	pruneAfter(10)
+	require.Empty(t, a.requests())
 }
 
-func TestRemovedContactDoesNotRefuseARestoredRequest(t *testing.T) {
+func TestLostContactKeepsARestoredRequestWithoutARefusal(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, users.Via{Channel: push})
@@ -182,29 +198,57 @@ func TestRemovedContactDoesNotRefuseARestoredRequest(t *testing.T) {
 	restore()
 	replayTwice(t, root, events)
 	require.Empty(t, a.run(0))
-	require.Empty(t, a.requests())
+	require.Equal(t, []string{"hello unreached " + contactLost}, a.requests())
+
+	a.addDevice("bob", "bob-phone")
+	a.notify(news("hello", "ann", "bob"))
+	require.Empty(t, a.run(0))
 }
 
-func TestReplayedEventsDoNotOutlastTheRetentionOfAKey(t *testing.T) {
+// backdate returns the ID that a job would have if it had been stored earlier.
+func backdate(id uuid.UUID, by time.Duration) uuid.UUID {
+	const timeShift = 16 // the first 48 bits are milliseconds
+	binary.BigEndian.PutUint64(id[:], binary.BigEndian.Uint64(id[:])-uint64(by.Milliseconds())<<timeShift)
+	return id
+}
+
+func TestReplayedEventsLastAsLongAsTheRecordOfTheirKey(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	a, root := newRestorable(t)
-	a.put(person("ann", annMail))
-	a.request("hello", "ann", inShop)
-	a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now()`)
-	restore := a.backUp()
+	const day = 24 * time.Hour
 
-	a.notify(news("hello", "ann"))
-	require.Len(t, a.run(0), 1)
+	for name, c := range map[string]struct {
+		jobAge, logAge time.Duration
+		mailDelay      time.Duration
+		sentAgain      int
+	}{
+		"the record has expired":      {jobAge: 100 * day, logAge: 100 * day, sentAgain: 1},
+		"the log has an earlier time": {logAge: 100 * day},
+		"the job was sent late":       {jobAge: 100 * day},
+		"another job was due later":   {jobAge: 92 * day, logAge: 92 * day, mailDelay: 3 * day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, _, root := newRestorableTenants(t, users.Via{Channel: push}, users.Via{Channel: email, Delay: c.mailDelay})
+			a.put(person("ann"))
+			a.addDevice("ann", "phone")
+			a.request("hello", "ann", inShop)
+			a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now()`)
+			restore := a.backUp()
 
-	restore()
-	log := strings.NewReader(inHours(-100*24) + " " + a.provider.Deliveries()[0].Key.String())
-	_, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: log, Operation: op})
-	require.NoError(t, err)
-	require.Equal(t, 1, a.count("notice_requests where replayed_events <> '{}'"))
+			a.notify(news("hello", "ann"))
+			require.Len(t, a.run(0), 1)
 
-	a.notify(news("hello", "ann"))
-	require.Len(t, a.run(0), 1)
+			restore()
+			record := time.Now().Add(-c.logAge).Format(time.RFC3339) + " " + backdate(a.provider.Deliveries()[0].Key, c.jobAge).String()
+			_, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(record), Operation: op})
+			require.NoError(t, err)
+			require.Equal(t, 1, a.count("notice_requests where replayed_events <> '{}'"))
+
+			a.notify(news("hello", "ann"))
+			require.Len(t, a.run(0), c.sentAgain)
+		})
+	}
 }
 
 func TestRepeatOfARequestNeedsNoPrivilegeOnWorkers(t *testing.T) {

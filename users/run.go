@@ -84,7 +84,8 @@ select count(*) from old`
 
 // A request that workers have postponed for a week is refused, because its cause is unlikely to pass.
 // One that an operator has just retried is not postponed. The spelling of that condition rules out notice_requests_postponed.
-// A replay extends a request's retention, because a restored repeat needs its events.
+// A replay extends a request's retention, because a restored repeat needs its events. That one can wait for a week, and be
+// retried for two more.
 const pruneRequestsSQL = `
 with overdue as materialized (
     select r.id from @notice_requests r
@@ -96,7 +97,7 @@ with overdue as materialized (
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from @notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
-       and coalesce(r.replayed_at < statement_timestamp() - interval '14 days', true)
+       and coalesce(r.replayed_at < statement_timestamp() - interval '30 days', true)
      order by r.ended_at limit $1 for update skip locked
 ), gone as (
     delete from @notice_requests r using old where r.id = any(array[old.id])

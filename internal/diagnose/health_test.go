@@ -212,9 +212,9 @@ var problemCases = map[ProblemCode]struct {
 	},
 	ProblemNoticesUnreached: {
 		func(s *snapshot) {
-			s.notices = []store.NoticeGroup{{Outcome: store.NoticeUnreached, Tenant: "acme", Category: "news", Count: 1}}
+			s.notices = []store.NoticeGroup{{Outcome: store.NoticeUnreached, Tenant: "acme", Category: "news", Count: 1, Error: "to: is unknown"}}
 		},
-		LevelWarning, withAdvice, "1 notice from SQL in the category news of tenant acme reached nobody.", "",
+		LevelWarning, withAdvice, `1 notice from SQL in the category news of tenant acme missed users: "to: is unknown".`, "",
 	},
 	ProblemKeysBlocked: {
 		func(s *snapshot) { s.blockedKeys.Count = 2 },

@@ -69,7 +69,7 @@ func (s *snapshot) noticeProblem(group store.NoticeGroup) (Problem, bool) {
 		problem.Do = "Correct the cause. Then retry or discard the refused rows of notice_requests."
 	case group.Outcome == store.NoticeUnreached:
 		problem.Code = ProblemNoticesUnreached
-		problem.Text = subject + " reached nobody."
+		problem.Text = subject + ` missed users: "` + group.Error + `".`
 		problem.Do = "Check that the requests name the right tenant, and that their users are stored with addresses or are in newUsers."
 	case group.Age >= s.LagWarning, group.Failures >= repeatedFailures:
 		problem.Code = ProblemNoticesWaiting

@@ -120,12 +120,6 @@ select r.id::text
          order by r.idempotency_key offset 0) r
  where r.id <> $4::uuid and ` + sharesUserSQL)
 
-	otherRequestSQL = register(`
-select r.id::text
-  from (select r.id, r.user_ids from @notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text
-         order by r.tenant offset 0) r
- where r.id <> $4::uuid and ` + sharesUserSQL + ` limit 1`)
-
 	readRequestsSQL = register(`
 select ` + noticeRequestSQL + `
   from unnest($1::text[]) x (id) cross join lateral (select * from @notice_requests r where r.id = x.id::uuid offset 0) n`)
@@ -156,12 +150,6 @@ func (s *Store) DeferRelatedRequests(unit *Unit, search RequestSearch, found *Re
 // ReplayedRequests returns the IDs of the selected requests that have replayed events.
 func (s *Store) ReplayedRequests(ctx context.Context, q Querier, search RequestSearch) ([]string, error) {
 	return collectWithForcedPlan(ctx, s, q, s.sql(replayedRequestsSQL), search.args(), pgx.RowTo[string])
-}
-
-// HasOtherRequest reports whether search selects any request.
-func (s *Store) HasOtherRequest(ctx context.Context, q Querier, search RequestSearch) (bool, error) {
-	ids, err := collectWithForcedPlan(ctx, s, q, s.sql(otherRequestSQL), search.args(), pgx.RowTo[string])
-	return len(ids) > 0, err
 }
 
 // ReadRequests visits those of the requests that still exist, in the order of ids. visit may use q.

@@ -42,7 +42,6 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 		"add events":    {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
 		"replayed":      {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
 		"related":       {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_lists", replayed}, pages: 20},
-		"other":         {sql: sql(otherRequestSQL), args: search, reads: []string{byKey}, pages: 10},
 		"read":          {sql: sql(readRequestsSQL), args: []any{[]string{anID.String()}}, reads: []string{byID, policyByKey, policyExpiry, "tenant_purges_pkey"}, pages: 10},
 		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{byKey, byID}, most: 100},
 		"addresses":     {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},

@@ -6798,12 +6798,6 @@ select b.position - 1, x.*
         and coalesce(n.digest_key, '') = b.digest_key and coalesce(n.category, '') = b.category
         and exists (select from "notifyq".notification_queue q where q.id = n.id and q.cancel_reason is null offset 0) and n.recipient <> b.recipient) x;
 
--- name: store.otherRequestSQL
-select r.id::text
-  from (select r.id, r.user_ids from "notifyq".notice_requests r where r.tenant = any(array[$1::text]) and r.idempotency_key = $2::text
-         order by r.tenant offset 0) r
- where r.id <> $4::uuid and exists (select unnest(r.user_ids) intersect select unnest($3::text[])) limit 1;
-
 -- name: store.outboxPrivilegesSQL
 select has_column_privilege('"notifyq".outbox_events', 'order_key', 'select') and has_column_privilege('"notifyq".outbox_events', 'headers', 'select'),
        has_table_privilege('"notifyq".outbox_signals', 'select');
@@ -11904,7 +11898,7 @@ with overdue as materialized (
       from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
-       and coalesce(r.replayed_at < statement_timestamp() - interval '14 days', true)
+       and coalesce(r.replayed_at < statement_timestamp() - interval '30 days', true)
      order by r.ended_at limit $1 for update skip locked
 ), gone as (
     delete from "notifyq".notice_requests r using old where r.id = any(array[old.id])
