@@ -123,7 +123,7 @@ func (n *Notice) version() (ref, key string) {
 
 const maxZoneDifference = 26 * time.Hour
 
-// lastDue returns when the last job is due if the notice is stored at storedAt, whoever its users are.
+// lastDue returns when the last job of any user can be due, if the notice is stored at storedAt.
 func (f *fanOut) lastDue(storedAt time.Time) time.Time {
 	var wait time.Duration
 	for _, via := range f.category.Via {
