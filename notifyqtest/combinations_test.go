@@ -232,6 +232,27 @@ func TestRunDueRetriesAJobThatFillsItsQuota(t *testing.T) {
 	require.EqualValues(t, 8, started.Load())
 }
 
+// An unknown outcome keeps the quota full while the job waits for its retry.
+func TestRunDueAwaitsARetryThatHoldsItsQuota(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	w := newWorld(t)
+	limits := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Monthly: 1}}}
+	require.NoError(t, w.client.Limits().Set(t.Context(), "acme", limits, notifyq.Operation{}))
+	id := w.schedule("a", func(n *notifyq.Notification) {
+		n.Tenant = "acme"
+		n.MaxAttempts = 4
+	})
+
+	provider := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.RetryAfter(notifyq.Ambiguous(errors.New("no reply")), 45*time.Millisecond)
+	})
+	w.cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}}
+
+	require.NoError(t, notifyqtest.RunDue(t.Context(), w.Pool, dbtest.WithMargins(w.cfg)))
+	require.Equal(t, notifyq.StatusDeadLettered, w.job(id).Status)
+}
+
 func TestRunDuePublishesRequestEvents(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -187,7 +187,7 @@ func countDueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, c
 	}
 
 	countDue := func() (count int, anyFull bool, err error) {
-		full, err := tenant.FullQuotas(ctx, queue, pool, limits)
+		full, err := tenant.FullQuotas(ctx, queue, pool, limits, dueSoonMargin)
 		if err != nil {
 			return 0, false, err
 		}

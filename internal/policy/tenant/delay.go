@@ -49,12 +49,23 @@ func JobDelay(
 	return delay, nil
 }
 
-// FullQuotas returns the quotas that let no HIGH job start, and those that let no other job start. A due job that holds a
-// reservation can start, so its quota is not full for its priority.
-func FullQuotas(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits []store.TenantLimits) ([]store.FullQuota, error) {
+// FullQuotas returns the quotas that let no HIGH job start, and those that let no other job start. A job that holds a reservation
+// can start, so its quota is not full for its priority if it is due within margin.
+func FullQuotas(
+	ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits []store.TenantLimits, margin time.Duration,
+) ([]store.FullQuota, error) {
 	state, err := readState(ctx, s, pool, limits)
 	if err != nil {
 		return nil, err
+	}
+
+	// Moving state.Now instead could start the next day.
+	for _, use := range state.Quotas {
+		for i := range use.Reservations {
+			if r := &use.Reservations[i]; !r.ActiveAt.IsZero() {
+				r.ActiveAt = r.ActiveAt.Add(-margin)
+			}
+		}
 	}
 	return fullQuotas(state), nil
 }
