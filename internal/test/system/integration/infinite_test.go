@@ -111,6 +111,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 			user_ids, options, ended_at, outcome, last_error)
 		select gen_random_uuid(), now(), now(), 2, false, '', 'k', 'news', 'news', '{ann}', '{}', s.*
 		  from (values (now(), 'refused', 'to: x'), (now(), 'unreached', 'to: x'), (null, null, null)) s`)
+	b.exec(`update @notice_requests set replayed_at = now()`)
 	b.exec(`select @store_content('shared')`)
 	b.recordReports(reportOf(ids[1], notifyq.ReportDelivered))
 	b.endpoint("a", "2 hours", "1 hour")
