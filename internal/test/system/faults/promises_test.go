@@ -206,7 +206,13 @@ func TestSystemSlowWorkersKeepTheirLeases(t *testing.T) {
 		p.environ = append(p.environ, "WORKER_CONCURRENCY=2")
 		require.NoError(t, p.restart(t.Context(), 0))
 		defer p.link.Delay(50 * time.Millisecond)()
+		signalAll([]int{p.life.Load().cmd.Process.Pid}, syscall.SIGSTOP)
 	}
+
+	// The workers are stopped until all jobs exist, so the last job waits for all of the calls: 12.5 seconds.
+	defer s.gateway.temper.take(slow)()
+	ids := s.schedule(t, "slow", 100)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var starving sync.WaitGroup
 	defer starving.Wait()
@@ -214,8 +220,7 @@ func TestSystemSlowWorkersKeepTheirLeases(t *testing.T) {
 	for _, p := range s.workers {
 		starving.Go(func() { p.starve(ctx) })
 	}
-	defer s.gateway.temper.take(slow)()
-	ids := s.schedule(t, "slow", 100)
+
 	require.True(t, s.settle(t.Context()), s.standing(t.Context()))
 	var longest time.Duration
 	require.NoError(t, s.server.admin.QueryRow(t.Context(), `
