@@ -87,6 +87,11 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"064_account_counts.sql":     "d4a1d9846eec5b93d82c136d1bb6fdb3b4531aab41575b5dad8621c9c2831dcc",
 		"065_moves.sql":              "187b8f00fd25ebbf310e918a171e734cec7afe81fa64691e4b24a237c0514b08",
 		"066_requests.sql":           "1987ff4b21b0a1ff49bef879e7a0257b224e57cff79f6c124885383a939e0ae6",
+		"067_long_numbers.sql":       "da195a3e1b094715dd2bacedaa5f25cff4d2df24ed83798e5a6a6631833f60dd",
+		"068_arrivals.sql":           "ed70ea13c443404313cc0a6c5e8b7ec8f43d4fae909e055f9ba2a9d8cf1c2353",
+		"069_moved_contents.sql":     "6549654d178a9b432f872c666efba9e7e658318388b0e26a70ff17a8b580bb16",
+		"070_webhooks.sql":           "289e7b5e9b565f8562f8fd81a5b9f511caba75f5b5230aa60a82fb7162c85eeb",
+		"071_notice_requests.sql":    "ac679651e697b8afb582951056b4b8b0b54f96d95a0a9e24955ad2fe728472c3",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")
