@@ -91,8 +91,9 @@ services:
     command: [/notifyq-api]
     environment:
       DATABASE_URL: *database-url
-      HOST: 0.0.0.0 # requires an API key
+      HOST: 0.0.0.0
       PORT: "3000"
+      METRICS_PORT: "9090" # it needs no API key, so it is reachable only inside the Compose network
       PROVIDER: *provider
       # The format is key:tenant:scopes. The first key schedules and reads jobs without a tenant. The second is an
       # operator key for all tenants. The third is only for clients that already use it.

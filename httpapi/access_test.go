@@ -226,21 +226,21 @@ func TestKeyIsRequiredOnceOneWasStored(t *testing.T) {
 	for name, c := range map[string]struct {
 		known       auth.Known
 		err         error
-		set, public bool // a key is configured; the address is public
+		set, closed bool // a key is configured; the API is not keyless
 		none, wrong int  // statuses for a request without a key and with an unknown key
 	}{
-		"none is stored":                      {none: 200, wrong: 200},
-		"one is revoked":                      {known: auth.Known{Ever: true}, none: 401, wrong: 401},
-		"keys are unreadable":                 {err: errDown, none: 503, wrong: 503},
-		"none is stored, and others can call": {public: true, none: 401, wrong: 401},
-		"the settings have one":               {set: true, none: 401, wrong: 401},
-		"keys are set, and unreadable":        {set: true, err: errDown, none: 401, wrong: 503},
+		"none is stored":                    {none: 200, wrong: 200},
+		"one is revoked":                    {known: auth.Known{Ever: true}, none: 401, wrong: 401},
+		"keys are unreadable":               {err: errDown, none: 503, wrong: 503},
+		"none is stored, and one is needed": {closed: true, none: 401, wrong: 401},
+		"the settings have one":             {set: true, none: 401, wrong: 401},
+		"keys are set, and unreadable":      {set: true, err: errDown, none: 401, wrong: 503},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := serve(t, func(cfg *standalone.Config) {
 				cfg.Stored = auth.NewRing((&ring{known: c.known, err: c.err}).read)
-				cfg.Public = c.public
+				cfg.Keyless = !c.closed
 				if c.set {
 					keys(t, keyOfSettings+":acme:read")(cfg)
 				}

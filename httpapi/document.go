@@ -77,9 +77,9 @@ func newDocument() *huma.OpenAPI {
 			SecuritySchemes: map[string]*huma.SecurityScheme{securityScheme: {
 				Type:   "http",
 				Scheme: "bearer",
-				Description: "An API key. A server with no keys configured accepts requests without one, provided that the Host " +
-					"header is a loopback address or a name without a dot and the request is not a cross-origin browser " +
-					"request.",
+				Description: "An API key. With -dev or API_KEYS=none, a server that has no keys accepts requests without one. Their " +
+					"Host header must be a loopback address or a name without a dot, and they must not be cross-origin " +
+					"browser requests.",
 			}},
 		},
 		OnAddOperation: []huma.AddOpFunc{adjustForGenerators},

@@ -455,13 +455,14 @@ func TestDocsCanBeSwitchedOff(t *testing.T) {
 	}
 }
 
-func TestMountedHandlersNeedNoKey(t *testing.T) {
+func TestProbesAndTheDemoReceiverNeedNoKey(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
-	for _, target := range []string{"/health", "/livez", "/readyz", "/metrics"} {
+	for _, target := range []string{"/health", "/livez", "/readyz"} {
 		require.Equal(t, http.StatusOK, s.get(t, target+"?verbose=1").status)
 	}
+	require.Equal(t, http.StatusOK, s.get(t, "/metrics?verbose=1", bearer(allSystem)...).status)
 	require.Equal(t, http.StatusOK, s.post(t, "/webhooks/mock", "{}").status)
 	require.Equal(t, 1, strings.Count(s.logs.String(), "http.request"), "probes that succeed are not logged")
 }

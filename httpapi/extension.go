@@ -20,12 +20,27 @@ func (a *apiHandler) Add(routes ...route.Route) {
 			}
 		}
 
-		if r.Serve != nil {
+		switch {
+		case r.Serve != nil:
 			a.addServedRoute(r)
-		} else {
+		case r.Handler != nil && r.Scope != "":
+			a.addAuthorizedHandler(&r)
+		default:
 			a.addHandler(&r)
 		}
 	}
+}
+
+// addAuthorizedHandler adds a route that needs a scope, but takes no part of the caller's quotas.
+func (a *apiHandler) addAuthorizedHandler(rt *route.Route) {
+	a.register(a.documentRoute(rt), func(w http.ResponseWriter, r *http.Request) {
+		if err := a.authorize(new(route.Call), r, rt); err != nil {
+			a.writeError(w, r, err)
+			return
+		}
+
+		rt.Handler.ServeHTTP(w, r)
+	})
 }
 
 // addHandler adds a route that does its own authentication, if any. A request is evictable at least until its body is read, so

@@ -200,7 +200,11 @@ func TestSlowCallsDoNotTakeAllConnections(t *testing.T) {
 func TestConcurrentRequestsAreLimitedPerKey(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	s := serveBoth(t, func(c *standalone.Config) { c.MaxRequests = 4; everything(c) })
+	s := serve(t, func(c *standalone.Config) {
+		keys(t, strings.Replace(bothKeys, ":greedy:", ":*:", 1))(c) // for /metrics
+		c.MaxRequests = 4
+		everything(c)
+	})
 	became := s.hold(t, 3, "POST /notifications", "{").count()
 	require.Equal(t, map[int]int{stuck: 2, http.StatusTooManyRequests: 1}, became)
 	s.get(t, "/notifications", by(greedy)...).requireProblem(t, http.StatusTooManyRequests, "too_many_requests")

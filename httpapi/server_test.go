@@ -65,7 +65,7 @@ func serveOn(t *testing.T, db *dbtest.DB, change func(*standalone.Config)) *serv
 	var err error
 	s.client, err = notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: logger}))
 	require.NoError(t, err)
-	cfg := standalone.Config{Docs: true, Config: httpapi.Config{
+	cfg := standalone.Config{Keyless: true, Docs: true, Config: httpapi.Config{
 		Client: s.client, Logger: logger,
 		Channels: []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
 		Timeout:  time.Minute, // generous for busy machines; outage tests shorten it

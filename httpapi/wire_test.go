@@ -168,7 +168,7 @@ func TestSlowBodyGetsAResponse(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := serve(t, nil)
-	handler, err := standalone.New(standalone.Config{Config: httpapi.Config{Client: s.client}})
+	handler, err := standalone.New(standalone.Config{Keyless: true, Config: httpapi.Config{Client: s.client}})
 	require.NoError(t, err)
 	impatient := httptest.NewUnstartedServer(handler)
 	impatient.Config.ReadTimeout = 100 * time.Millisecond

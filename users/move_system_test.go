@@ -4,16 +4,13 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -25,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/internal/test/nginxtest"
 	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/unsubscribe"
 	"github.com/notifyq/notifyq/users"
@@ -347,7 +345,7 @@ func TestSystemProxyRulesWorkTogetherAndLogNoLink(t *testing.T) {
 		"next API is down": {proxyRule(t, old, broken.URL, home), []string{page, unsubscribeLink}, http.StatusBadGateway},
 	} {
 		t.Run(name, func(t *testing.T) {
-			proxy, stop := startNginx(t, `location ~ \.js$ { return 404; } location /shop { return 410; }`+"\n"+c.rules)
+			proxy, stop := nginxtest.Start(t, `location ~ \.js$ { return 404; } location /shop { return 410; }`+"\n"+c.rules)
 			for _, link := range append(c.links, "/me/inbox?limit=1") {
 				assert.Equal(t, c.want, statusOf(t, "GET", proxy+link, token, ""))
 			}
@@ -416,15 +414,6 @@ func servePublic(a *app) (url string) {
 	return server.URL
 }
 
-const nginxConfig = `
-daemon off; pid nginx.pid;
-events {}
-http {
-    access_log all.log; error_log all.log info;
-    client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
-    server { listen %s; %s }
-}`
-
 // guideBlock returns the first block of code in a language that contains text, from the manual's page at path.
 func guideBlock(t *testing.T, path, language, text string) string {
 	page, err := os.ReadFile("../docs/" + path)
@@ -459,44 +448,8 @@ func proxyRule(t *testing.T, apis ...string) string {
 
 // startProxy runs nginx with the guide's rule.
 func startProxy(t *testing.T, apis ...string) (url string) {
-	url, _ = startNginx(t, proxyRule(t, apis...))
+	url, _ = nginxtest.Start(t, proxyRule(t, apis...))
 	return url
-}
-
-// startNginx runs nginx until the test ends or calls stop. It inherits its socket, so requests wait until it is ready.
-func startNginx(t *testing.T, rules string) (url string, stop func() (logs string)) {
-	skipWithout(t, "nginx")
-
-	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	require.NoError(t, err)
-	defer listener.Close()
-	socket, err := listener.File()
-	require.NoError(t, err)
-	defer socket.Close()
-
-	// The worker process of nginx drops root's privileges, and must reach its temporary files.
-	dir := t.TempDir()
-	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), rules), 0o600))
-
-	ctx, cancel := context.WithCancel(t.Context())
-	cmd := exec.CommandContext(ctx, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	cmd.Env = []string{"NGINX=3;"}
-	cmd.ExtraFiles = []*os.File{socket}
-	cmd.Stderr = t.Output()
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // this also stops its worker
-
-	stop = sync.OnceValue(func() string {
-		cancel()
-		_ = cmd.Wait() // it reports the cancellation
-
-		logs, _ := os.ReadFile(filepath.Join(dir, "all.log"))
-		return string(logs)
-	})
-	t.Cleanup(func() { stop() })
-
-	require.NoError(t, cmd.Start())
-	return "http://" + listener.Addr().String(), stop
 }
 
 func skipWithout(t *testing.T, tool string) {

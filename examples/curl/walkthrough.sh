@@ -12,7 +12,7 @@
 #
 #     examples/curl/walkthrough.sh                          # http://127.0.0.1:3000
 #     examples/curl/walkthrough.sh http://127.0.0.1:3900    # a different address
-#     API_KEY=... examples/curl/walkthrough.sh              # a key with the schedule, read and operate scopes
+#     API_KEY=... examples/curl/walkthrough.sh              # a key for all tenants with schedule, read and operate
 #
 # The script needs a worker that can deliver to ann@example.com, which -dev provides. It is safe to rerun, because
 # each run uses new idempotency keys.

@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -31,7 +30,7 @@ func newKeyRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring 
 
 		failing.Store(false)
 
-		// Revoked keys stay in the table, so only a manual DELETE empties it. That must not open an API on loopback.
+		// Revoked keys stay in the table, so only a manual DELETE empties it. That must not open an API with API_KEYS=none.
 		if ever {
 			hadKeys.Store(true)
 			emptied.Store(false)
@@ -47,21 +46,44 @@ func newKeyRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring 
 	})
 }
 
-// awaitKeys reads the keys until one exists, so that an API without any request also learns that it must require one.
-func (n *Node) awaitKeys(ctx context.Context) {
+var errNoKey = errors.New("API_KEYS: is required, because no key is stored; set it, or run notifyq-api keys create; " +
+	"to admit every caller on loopback, including the visitors of a proxy, set API_KEYS=none")
+
+// requireKeys fails if no key exists, unless the settings allow that. If the stored keys cannot be read, the process starts,
+// and awaitKeys repeats the check.
+func (n *Node) requireKeys(ctx context.Context) error {
 	s := n.cfg.Settings
-	alwaysRequired := len(s.APIKeys) > 0 || auth.RequireKeys(s.Host, nil) != nil
-	if !n.cfg.API || alwaysRequired {
-		return
+	if !n.cfg.API || s.Keyless || len(s.APIKeys) > 0 {
+		return nil
+	}
+
+	if _, err := n.keys.Find(ctx, ""); errors.Is(err, auth.ErrNoKeys) {
+		return errNoKey
+	}
+	return nil
+}
+
+// awaitKeys reads the stored keys until one exists, so that a keyless API learns of it even without requests. Any other API
+// fails if there is none, because it would look ready and refuse every caller.
+func (n *Node) awaitKeys(ctx context.Context) error {
+	s := n.cfg.Settings
+	if !n.cfg.API || len(s.APIKeys) > 0 {
+		return nil
 	}
 
 	n.health.AwaitReady(ctx)
 	for ctx.Err() == nil {
-		if _, err := n.keys.Find(ctx, ""); errors.Is(err, auth.ErrUnknownKey) {
-			return
+		_, err := n.keys.Find(ctx, "")
+		if errors.Is(err, auth.ErrUnknownKey) {
+			return nil
 		}
+		if errors.Is(err, auth.ErrNoKeys) && !s.Keyless {
+			return errNoKey
+		}
+
 		timing.Sleep(ctx, store.ProcessInterval)
 	}
+	return nil
 }
 
 // consoleSessions returns the console's session store, or nil if the console is disabled.
@@ -70,19 +92,4 @@ func (n *Node) consoleSessions() *store.ConsoleSessions {
 		return nil
 	}
 	return store.NewConsoleSessions(n.pool, n.cfg.Settings.DatabaseSchema)
-}
-
-// requireKeys fails if the API is reachable from other machines and no key exists. If the database is unavailable, the
-// process starts but rejects all callers until it can read the keys.
-func (n *Node) requireKeys(ctx context.Context) error {
-	refused := auth.RequireKeys(n.cfg.Settings.Host, n.cfg.Settings.APIKeys)
-	if !n.cfg.API || refused == nil {
-		return nil
-	}
-
-	if _, err := n.keys.Find(ctx, ""); !errors.Is(err, auth.ErrNoKeys) {
-		return nil
-	}
-
-	return fmt.Errorf("%w or a key has been created with notifyq-api keys create", refused)
 }

@@ -27,7 +27,7 @@ var update = flag.Bool("update", false, "regenerate the routes in docs/reference
 // openNode runs an in-process API with every feature enabled.
 func openNode(t *testing.T, environ ...string) (base string) {
 	t.Helper()
-	environ = append(environ, "PORT=0", "DEMO=true", "WEBHOOK_SECRET="+canarySecret)
+	environ = append(environ, "PORT=0", "API_KEYS=none", "DEMO=true", "WEBHOOK_SECRET="+canarySecret)
 	s, err := settings.Load(environ, settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{

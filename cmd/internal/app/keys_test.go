@@ -16,7 +16,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
@@ -179,36 +178,11 @@ func TestCreatingKeysRequiresMigrationRole(t *testing.T) {
 	require.True(t, grant(p.Environ, role, exitOK))
 }
 
-func TestPublicListenerRequiresAKey(t *testing.T) {
-	t.Parallel()
-	db := dbtest.New(t)
-	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "HOST=0.0.0.0", "PORT=0"}
-	refused := func(environ []string) error {
-		s, err := settings.Load(environ, settings.Options{Role: settings.RoleAPI})
-		require.NoError(t, err)
-		n, err := NewNode(t.Context(), NodeConfig{Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true})
-		require.NoError(t, err)
-		defer n.Close()
-		return n.requireKeys(t.Context())
-	}
-	err := refused(environ)
-	require.ErrorContains(t, err, "HOST: must be a loopback address unless API_KEYS is set")
-	require.ErrorContains(t, err, "notifyq-api keys create")
-	require.NoError(t, refused(append([]string{"HOST=localhost"}, environ...)))
-	require.NoError(t, refused(append([]string{"API_KEYS=0123456789abcdef:x:" + string(auth.ScopeRead)}, environ...)))
-	require.NoError(t, refused(append([]string{"DATABASE_SCHEMA=not_there_yet"}, environ...)), "the keys cannot be read, so all requests are refused")
-	_, _, code := keysCommand(t, environ, "create", "ann", "-tenant", "*", "-scopes", "read")
-	require.Zero(t, code)
-	_, _, code = keysCommand(t, environ, "revoke", "ann")
-	require.Zero(t, code)
-	require.NoError(t, refused(environ))
-}
-
-func TestAPIOnLoopbackKeepsRequiringAKeyAfterAllAreDeleted(t *testing.T) {
+func TestKeylessAPIKeepsRequiringAKeyAfterAllAreDeleted(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema}
+	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "API_KEYS=none"}
 	s, err := settings.Load(environ, settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
 
@@ -236,7 +210,7 @@ func TestAPIOnLoopbackKeepsRequiringAKeyAfterAllAreDeleted(t *testing.T) {
 
 	// No request arrives while the key exists.
 	deleted := create()
-	n.awaitKeys(t.Context())
+	require.NoError(t, n.awaitKeys(t.Context()))
 	_, err = db.Pool.Exec(t.Context(), "delete from "+db.Schema+".api_keys")
 	require.NoError(t, err)
 

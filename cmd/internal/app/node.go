@@ -321,18 +321,15 @@ func (n *Node) apiRoutes() (http.Handler, error) {
 		},
 		Keys:       s.APIKeys,
 		Stored:     n.keys,
-		Public:     auth.RequireKeys(s.Host, nil) != nil,
+		Keyless:    s.Keyless,
 		SenderName: s.SenderName,
 		Docs:       s.Docs,
 		Console:    n.consoleSessions(),
 		Health:     n.health,
+		Metrics:    n.metrics,
 		Reports:    webhooks,
 		Users:      n.users,
 		Templates:  n.templates,
-	}
-
-	if s.MetricsPort == nil {
-		cfg.Metrics = n.metrics
 	}
 
 	if s.Demo {
@@ -413,7 +410,6 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	wg.Go(func() { n.metrics.Run(serveCtx) })
 	wg.Go(func() { n.health.Watch(serveCtx) })
 	wg.Go(func() { n.expectReports(serveCtx) })
-	wg.Go(func() { n.awaitKeys(workCtx) })
 	wg.Go(func() { n.register(workCtx) })
 	wg.Go(func() { n.checkBroker(workCtx) })
 
@@ -429,7 +425,13 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	}
 
 	// If the worker or a server fails, the others stop too.
-	var serveErr, metricsErr, declareErr error
+	var serveErr, metricsErr, declareErr, keysErr error
+	wg.Go(func() {
+		keysErr = n.awaitKeys(workCtx)
+		if keysErr != nil {
+			stopWork()
+		}
+	})
 	wg.Go(func() {
 		declareErr = n.declarer.retry(workCtx)
 		if declareErr != nil {
@@ -452,7 +454,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	stopWork()
 	stopServing()
 	wg.Wait()
-	return errors.Join(workErr, serveErr, metricsErr, declareErr)
+	return errors.Join(workErr, serveErr, metricsErr, declareErr, keysErr)
 }
 
 // closeListeners skips those that are nil.
@@ -488,7 +490,7 @@ func (n *Node) listenForMetrics(ctx context.Context) (net.Listener, error) {
 	return ln, nil
 }
 
-// serveMetrics serves only /metrics, until ctx is cancelled.
+// serveMetrics serves only /metrics, without an API key, until ctx is cancelled.
 func (n *Node) serveMetrics(ctx context.Context, ln net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", n.metrics)

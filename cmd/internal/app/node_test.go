@@ -122,7 +122,7 @@ func (l *slowStoppingLog) Write(p []byte) (int, error) {
 func TestIdleNodeLogsThatItStopsBeforeRunReturns(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	s, err := settings.Load(append(fast(dbtest.New(t)), "PORT=0"), settings.Options{Role: settings.RoleAPI})
+	s, err := settings.Load(append(fast(dbtest.New(t)), "PORT=0", "API_KEYS=none"), settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

@@ -55,7 +55,11 @@ func launch(t *testing.T, role settings.Role, environ ...string) *running {
 	t.Helper()
 	p := &running{t: t, exited: make(chan struct{}), waiters: map[string]chan struct{}{}}
 	p.cmd = exec.CommandContext(context.Background(), os.Args[0])
-	p.cmd.Env = append([]string{"PORT=0", "PROVIDER=mock", runAs + "=" + string(role)}, environ...)
+	p.cmd.Env = []string{"PORT=0", "PROVIDER=mock", runAs + "=" + string(role)}
+	if role == settings.RoleAPI {
+		p.cmd.Env = append(p.cmd.Env, "API_KEYS=none")
+	}
+	p.cmd.Env = append(p.cmd.Env, environ...) // the last value of a name wins
 	p.cmd.Stderr = &p.stderr
 	stdout, err := p.cmd.StdoutPipe()
 	require.NoError(t, err)

@@ -19,7 +19,7 @@ func TestAPIDeclaresTheChannelsOfItsReportSources(t *testing.T) {
 	db := dbtest.New(t)
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s, err := settings.Load(append(fast(db), "REPORTS_POSTMARK_TOKEN=0123456789abcdefgh"), settings.Options{Role: settings.RoleAPI})
+	s, err := settings.Load(append(fast(db), "API_KEYS=none", "REPORTS_POSTMARK_TOKEN=0123456789abcdefgh"), settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true})
 	require.NoError(t, err)

@@ -126,7 +126,7 @@ func TestSystemNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
 		"mysql://nobody:canary@127.0.0.1:1/nowhere",
 		"canary",
 	} {
-		environ := []string{"DATABASE_URL=" + url, "PORT=0", "LOG_LEVEL=debug", "DEMO=true"}
+		environ := []string{"DATABASE_URL=" + url, "PORT=0", "LOG_LEVEL=debug", "DEMO=true", "API_KEYS=none"}
 		for _, c := range []struct {
 			role settings.Role
 			args string

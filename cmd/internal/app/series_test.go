@@ -18,7 +18,7 @@ import (
 func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=false"), settings.Options{Role: settings.RoleAPI})
+	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=false", "API_KEYS=none"), settings.Options{Role: settings.RoleAPI})
 	require.NoError(t, err)
 	node, err := NewNode(t.Context(), NodeConfig{
 		Name: "notifyq-api", Settings: s, Logger: slog.New(slog.DiscardHandler), API: true,
@@ -29,7 +29,7 @@ func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
 	for _, path := range []string{"/webhooks/mock", "/unknown"} {
 		node.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, path, nil))
 	}
-	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/metrics", nil)
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil)
 	r.Header.Set("Accept", "text/plain")
 	node.handler.ServeHTTP(w, r)
 	require.Contains(t, w.Body.String(), `notifyq_http_requests_total{code="404",method="POST",route="/webhooks/mock"} 1`)
@@ -49,10 +49,8 @@ func TestSystemRequestsCannotInflateMetricCardinality(t *testing.T) {
 	})
 	require.NoError(t, err)
 	defer node.Close()
-	ask := func(method, target string) string {
-		w := httptest.NewRecorder()
-		node.handler.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader("x")))
-		return w.Body.String()
+	ask := func(method, target string) {
+		node.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, target, strings.NewReader("x")))
 	}
 	patterns, err := standalone.Patterns()
 	require.NoError(t, err)
@@ -67,8 +65,10 @@ func TestSystemRequestsCannotInflateMetricCardinality(t *testing.T) {
 			}
 		}
 	}
+	scraped := httptest.NewRecorder()
+	node.metrics.ServeHTTP(scraped, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	series := 0
-	for line := range strings.Lines(ask(http.MethodGet, "/metrics")) {
+	for line := range strings.Lines(scraped.Body.String()) {
 		if !strings.HasPrefix(line, "#") {
 			series++
 		}

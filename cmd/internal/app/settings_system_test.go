@@ -39,14 +39,19 @@ func TestSystemMisplacedSettingsAreReported(t *testing.T) {
 	status(`"problems":\[\]`)
 }
 
-func TestSystemMetricsMoveToTheirOwnPort(t *testing.T) {
+func TestSystemMetricsPortNeedsNoKey(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
-	for _, role := range []settings.Role{settings.RoleAPI, settings.RoleWorker} {
-		p := launch(t, role, append(fast(db), "METRICS_PORT=0")...)
+	const key = "operator-01234567"
+	for role, onMainPort := range map[settings.Role]int{settings.RoleAPI: http.StatusUnauthorized, settings.RoleWorker: http.StatusNotFound} {
+		p := launch(t, role, append(fast(db), "METRICS_PORT=0", "API_KEYS="+key+":*:read")...)
 		code, _ := p.get("/metrics")
-		require.Equal(t, http.StatusNotFound, code)
+		require.Equal(t, onMainPort, code)
+		if role == settings.RoleAPI { // notifyq status reads its counts there
+			require.Equal(t, http.StatusOK, statusWith(t, key, "http://"+p.address+"/metrics"))
+		}
+
 		own := &running{t: t, address: regexp.MustCompile(`"metricsAddress":"(.*?)"`).FindStringSubmatch(p.stdout())[1]}
 		code, body := own.get("/metrics")
 		require.Equal(t, http.StatusOK, code)

@@ -120,6 +120,14 @@ func TestComposeSettingsAreValid(t *testing.T) {
 	require.Equal(t, 4, keys)
 }
 
+func TestComposeExampleScrapesThePortsThatNeedNoKey(t *testing.T) {
+	t.Parallel()
+	services := compose(t).Services
+	guide := read(t, "deploy/README.md")
+	require.Contains(t, guide, "{names: [api], type: A, port: "+services["api"].Environment["METRICS_PORT"]+"}")
+	require.Contains(t, guide, "{names: [worker], type: A, port: "+services["worker"].Environment["PORT"]+"}")
+}
+
 // The key shown in the file's header must be one that the API accepts.
 func TestComposeShowsAKeyThatWorks(t *testing.T) {
 	t.Parallel()

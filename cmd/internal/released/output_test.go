@@ -231,7 +231,12 @@ func serveAPI(t *testing.T, client *notifyq.Client) string {
 		counts.ServeHTTP(w, r)
 		status = w.Code
 	}
-	h, err := standalone.New(standalone.Config{Config: httpapi.Config{Client: client, Timeout: time.Minute}, Metrics: counts, Reports: bounces})
+	h, err := standalone.New(standalone.Config{
+		Config:  httpapi.Config{Client: client, Timeout: time.Minute},
+		Keyless: true,
+		Metrics: counts,
+		Reports: bounces,
+	})
 	require.NoError(t, err)
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)

@@ -62,11 +62,9 @@ func (c *checker) check() {
 		c.addProblem("RATE_LIMIT_RESERVE", "must be less than RATE_LIMIT_MAX")
 	}
 
-	// Only -dev is checked here. Otherwise the database may hold keys, which the API checks when it starts.
-	if c.opts.servesAPI() && c.opts.Dev && c.valid("HOST", "API_KEYS") {
-		if err := auth.RequireKeys(s.Host, s.APIKeys); err != nil {
-			c.problems = append(c.problems, err)
-		}
+	// Whether the API has any key is checked when it starts, because the database may hold one.
+	if c.opts.servesAPI() && s.Keyless && c.valid("HOST", "API_KEYS") && !auth.IsLoopback(s.Host) {
+		c.addProblem("HOST", "must be a loopback address unless API_KEYS lists a key, because -dev and API_KEYS=none admit every caller")
 	}
 
 	if c.opts.delivers() {
@@ -141,7 +139,7 @@ func (c *checker) checkMetrics() {
 	samePort := s.Port != 0 && *s.MetricsPort == s.Port
 	sameHost := s.MetricsHost == "" || s.MetricsHost == s.Host
 	if samePort && sameHost {
-		c.addProblem("METRICS_PORT", "must differ from PORT; leave it unset to serve /metrics on PORT")
+		c.addProblem("METRICS_PORT", "must differ from PORT; leave it unset to serve /metrics only on PORT")
 	}
 }
 

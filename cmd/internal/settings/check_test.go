@@ -71,7 +71,11 @@ func TestSettingCombinations(t *testing.T) {
 		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=canary", worker, "WEBHOOK_URL: must begin with"},
 		{databaseEnv + " HOST=0.0.0.0", worker, ""},
 		{databaseEnv + " HOST=0.0.0.0", api, ""}, // the database may have keys
-		{"HOST=0.0.0.0", dev, "HOST: must be a loopback address unless API_KEYS is set"},
+		{"HOST=0.0.0.0", dev, "HOST: must be a loopback address unless API_KEYS lists a key"},
+		{databaseEnv + " HOST=0.0.0.0 API_KEYS=none", api, "HOST: must be a loopback address unless API_KEYS lists a key"},
+		{databaseEnv + " HOST=0.0.0.0 API_KEYS=none", worker, ""},
+		{databaseEnv + " HOST=::1 API_KEYS=None", api, ""},
+		{databaseEnv + " API_KEYS=none," + key, api, "API_KEYS: key 1 must have the form"},
 		{"HOST=example.com", dev, "HOST"},
 		{"HOST=0.0.0.0 API_KEYS=" + key, dev, ""},
 		{databaseEnv + " HOST=0.0.0.0 API_KEYS=" + key, api, ""},

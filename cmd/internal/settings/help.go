@@ -11,9 +11,9 @@ import (
 var commonSettings = map[Role][]struct{ name, meaning string }{
 	RoleAPI: {
 		{"DATABASE_URL", "PostgreSQL connection string (required)"},
-		{"HOST", "address to listen on; any but loopback needs an API key"},
+		{"HOST", "address to listen on"},
 		{"PORT", "port to listen on"},
-		{"API_KEYS", "API keys, in addition to those from keys create"},
+		{"API_KEYS", "API keys; required unless keys create has stored one"},
 		{"CHANNELS", "channels that the API accepts"},
 		{"PUBLIC_URL", "the API's public URL, for unsubscribe links"},
 		{"TEMPLATES_DIR", "directory of templates"},

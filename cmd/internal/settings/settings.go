@@ -39,12 +39,13 @@ type Settings struct {
 	Port     int // 0 picks a free port
 	LogLevel slog.Level
 	APIKeys  []auth.Key
+	Keyless  bool // API_KEYS=none, or -dev without API_KEYS: callers need no key until one is stored
 	Docs     bool
 	Console  bool
 	Demo     bool
 
 	MetricsHost string
-	MetricsPort *int // nil serves /metrics on Port
+	MetricsPort *int // nil if only Port serves /metrics
 
 	APIRequireReason bool
 
@@ -237,6 +238,9 @@ func Load(environ []string, o Options) (Settings, error) {
 	c := &checker{settings: s, opts: o, given: given, invalid: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
 	s.deriveDefaults(given)
+	if o.Dev && len(s.APIKeys) == 0 {
+		s.Keyless = true
+	}
 	if o.Dev && s.DatabaseURL == "" && given["USERS"] == "" {
 		s.Users = true
 	}
@@ -383,7 +387,7 @@ func (s *Settings) deriveDefaults(given map[string]string) {
 	}
 }
 
-// MetricsAddress returns the address that serves /metrics, or "" if the main port does.
+// MetricsAddress returns the address of METRICS_PORT, or "" if that is unset.
 func (s Settings) MetricsAddress() string {
 	if s.MetricsPort == nil {
 		return ""

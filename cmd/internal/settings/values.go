@@ -275,10 +275,18 @@ func role(into *string) value {
 	})
 }
 
-func apiKeys(into *[]auth.Key) value {
+// noKeys is the value of API_KEYS that admits callers without a key.
+const noKeys = "none"
+
+func apiKeys(into *[]auth.Key, keyless *bool) value {
 	return value{
-		form: "key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate, users and tenants",
+		form: "key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate, users and tenants; or none",
 		read: func(given string) error {
+			if Keyword(given) == noKeys {
+				*keyless = true
+				return nil
+			}
+
 			keys, err := auth.ParseKeys(joinLines(given))
 			if err != nil {
 				return err
@@ -290,7 +298,12 @@ func apiKeys(into *[]auth.Key) value {
 			*into = keys
 			return nil
 		},
-		show: func() string { return countText(len(*into)) },
+		show: func() string {
+			if *keyless {
+				return noKeys
+			}
+			return countText(len(*into))
+		},
 	}
 }
 

@@ -91,18 +91,13 @@ func TestPresentedKey(t *testing.T) {
 	require.Empty(t, Presented(r))
 }
 
-func TestWithoutKeysOnlyTheLoopbackIsServed(t *testing.T) {
+func TestOnlyLocalhostAndLoopbackAddressesAreLoopback(t *testing.T) {
 	t.Parallel()
-	for _, host := range []string{"127.0.0.1", "127.8.9.1", "::1", "[::1]", "localhost", "LocalHost", "::ffff:127.0.0.1"} {
-		require.NoError(t, RequireKeys(host, nil), host)
+	for _, host := range []string{"127.0.0.1", "127.8.9.1", "::1", "localhost", "LocalHost", "::ffff:127.0.0.1"} {
+		require.True(t, IsLoopback(host), host)
 	}
-	keys, err := ParseKeys("first-key-012345:acme:read")
-	require.NoError(t, err)
 	for _, host := range []string{"", "0.0.0.0", "::", "10.0.0.1", "example.test", "localhost.example.test", "127.0.0.1.example.test", "2130706433"} {
-		err := RequireKeys(host, nil)
-		require.ErrorContains(t, err, "HOST", host)
-		require.ErrorContains(t, err, "API_KEYS", host)
-		require.NoError(t, RequireKeys(host, keys), host)
+		require.False(t, IsLoopback(host), host)
 	}
 }
 

@@ -13,8 +13,8 @@ type Door struct {
 	// Stored holds the keys from the database. It may be nil.
 	Stored *Ring
 
-	// Public means that other machines can reach the server, so a key is required even if none exists yet.
-	Public bool
+	// Keyless admits callers without a key, until a key exists.
+	Keyless bool
 }
 
 // Find returns the presented key or an error from Ring.Find. It returns ErrNoKeys only if no key is required.
@@ -24,7 +24,7 @@ func (d *Door) Find(ctx context.Context, presented string) (Key, error) {
 		return key, nil
 	}
 
-	keyRequired := len(d.Keys) > 0 || d.Public
+	keyRequired := len(d.Keys) > 0 || !d.Keyless
 	if keyRequired && presented == "" {
 		return Key{}, ErrUnknownKey
 	}

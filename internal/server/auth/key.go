@@ -208,14 +208,3 @@ func (k Key) LogValue() slog.Value { return slog.StringValue(k.Name()) }
 
 // MarshalText is the name, for JSON.
 func (k Key) MarshalText() ([]byte, error) { return []byte(k.Name()), nil }
-
-// RequireKeys returns an error naming HOST and API_KEYS if there are no keys and host is neither localhost nor a
-// loopback address. An empty host means all addresses.
-func RequireKeys(host string, keys []Key) error {
-	host = strings.TrimPrefix(host, "[")
-	host = strings.TrimSuffix(host, "]")
-	if len(keys) > 0 || isLoopback(host) {
-		return nil
-	}
-	return errors.New("HOST: must be a loopback address unless API_KEYS is set")
-}

@@ -18,9 +18,11 @@ var (
 // and DNS rebinding also lets it read the responses. A request must therefore not be cross-origin, and its Host must be
 // a loopback address or a single label, such as localhost or a container name, with any port. A public site cannot own
 // a single label, because it resolves only on the machine or its local network.
+//
+// It does not keep out the visitors of a proxy, which can replace their Host with its upstream's.
 func RequireLoopback(r *http.Request) error {
 	target := url.URL{Host: r.Host}
-	if host := target.Hostname(); !isLoopback(host) && !isLabel(host) {
+	if host := target.Hostname(); !IsLoopback(host) && !isLabel(host) {
 		return ErrUnknownHost
 	}
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
@@ -29,8 +31,9 @@ func RequireLoopback(r *http.Request) error {
 	return nil
 }
 
-// isLoopback rejects IPv6 zones, which can contain any text, including a domain name.
-func isLoopback(host string) bool {
+// IsLoopback reports whether host is localhost or a loopback address. It rejects IPv6 zones, which can contain any text,
+// including a domain name.
+func IsLoopback(host string) bool {
 	if strings.EqualFold(host, "localhost") {
 		return true
 	}

@@ -91,7 +91,8 @@ type Route struct {
 	// DryRun marks a route that takes an operator action's body, but needs no reason.
 	DryRun bool
 
-	// Handler replaces Serve. It does its own authentication, validation and limiting, and the other fields only document it.
+	// Handler replaces Serve. It does its own validation and limiting. Without Scope, it also does its own authentication.
+	// Fields other than Scope and AllTenants only document it.
 	Handler http.Handler
 
 	// EndUser marks a Handler whose credential is a user's token.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 )
 
@@ -63,8 +64,8 @@ type (
 	}
 )
 
-// addKeylessRoutes adds the routes whose handlers are configured. They need no API key and expose no job data.
-func (h *Handler) addKeylessRoutes() {
+// addMountedRoutes adds the routes whose handlers are configured. Only /metrics needs an API key, because it has all tenants' totals.
+func (h *Handler) addMountedRoutes() {
 	op := func(id, path, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id,
@@ -97,8 +98,9 @@ func (h *Handler) addKeylessRoutes() {
 			Type:   reflect.TypeFor[metricsSummaryBody](),
 			File:   route.PlainText,
 		}},
-		Problems: []int{http.StatusServiceUnavailable},
-		Handler:  h.cfg.Metrics,
+		Scope:      auth.ScopeRead,
+		AllTenants: true,
+		Handler:    h.cfg.Metrics,
 	}, {
 		Op: huma.Operation{
 			OperationID: "receive-demo-webhook",

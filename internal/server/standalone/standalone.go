@@ -22,14 +22,14 @@ import (
 type Config struct {
 	httpapi.Config
 
-	// Keys are the keys from API_KEYS. With no keys here or in Stored, local callers have full access.
+	// Keys are the keys from API_KEYS.
 	Keys []auth.Key
 
 	// Stored holds the keys from the database. It may be nil.
 	Stored *auth.Ring
 
-	// Public means that other machines can reach the server, so a key is required even if none exists yet.
-	Public bool
+	// Keyless gives local callers full access while there are no keys in Keys or Stored.
+	Keyless bool
 
 	// Docs enables /openapi.json and /docs.
 	Docs bool
@@ -40,7 +40,7 @@ type Config struct {
 	// Health serves /health, /livez and /readyz. Nil disables them.
 	Health http.Handler
 
-	// Metrics serves /metrics. Nil disables it.
+	// Metrics serves /metrics, to callers that may read all tenants. Nil disables it.
 	Metrics http.Handler
 
 	// Demo serves POST /webhooks/mock. Nil disables it.
@@ -81,7 +81,7 @@ type Handler struct {
 
 // New returns the handler, including its middleware.
 func New(cfg Config) (*Handler, error) {
-	keys := &auth.Door{Keys: cfg.Keys, Stored: cfg.Stored, Public: cfg.Public}
+	keys := &auth.Door{Keys: cfg.Keys, Stored: cfg.Stored, Keyless: cfg.Keyless}
 	cfg.Authenticate = func(r *http.Request) (httpapi.Identity, error) { return authenticate(keys, r) }
 	api, err := usersapi.New(usersapi.Config{Config: cfg.Config, Users: cfg.Users})
 	if err != nil {
@@ -90,7 +90,7 @@ func New(cfg Config) (*Handler, error) {
 
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
 	h.OnKeysChanged(cfg.Stored.Reload)
-	h.addKeylessRoutes()
+	h.addMountedRoutes()
 	h.addUnsubscribe()
 
 	if cfg.Reports != nil {

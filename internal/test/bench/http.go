@@ -69,7 +69,9 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 	return out, api.stop()
 }
 
-// process is notifyq-api or notifyq-worker. It listens on loopback and requires no API key.
+const apiKey = "benchmark-0123456789"
+
+// process is notifyq-api or notifyq-worker. It listens on loopback.
 type process struct {
 	base string
 	cmd  *exec.Cmd
@@ -84,7 +86,7 @@ func startBinary(ctx context.Context, t task, name string, settings ...string) (
 	port := listener.Addr().(*net.TCPAddr).Port
 	_ = listener.Close()
 	a := &process{base: "http://127.0.0.1:" + strconv.Itoa(port), cmd: exec.CommandContext(ctx, filepath.Join(t.Binaries, name))}
-	a.cmd.Env = append(os.Environ(), "DATABASE_URL="+t.DSN, "PORT="+strconv.Itoa(port), "LOG_LEVEL=error")
+	a.cmd.Env = append(os.Environ(), "DATABASE_URL="+t.DSN, "PORT="+strconv.Itoa(port), "LOG_LEVEL=error", "API_KEYS="+apiKey+":*:schedule+read")
 	a.cmd.Env = append(a.cmd.Env, settings...)
 	a.cmd.Stderr = os.Stderr
 	if err := a.cmd.Start(); err != nil {
@@ -246,6 +248,7 @@ func (l *load) request(ctx context.Context, method, path string, in any, want in
 		return err
 	}
 
+	r.Header.Set("Authorization", "Bearer "+apiKey)
 	if in != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}

@@ -105,7 +105,7 @@ func TestSystemCommandLines(t *testing.T) {
 	}
 	out, code := run("notifyq-api", append(slices.Clone(s.environ), "API_KEYS=", "HOST=0.0.0.0"))
 	require.Equal(t, 2, code)
-	require.Contains(t, out, "HOST: must be a loopback address unless API_KEYS is set or a key has been created")
+	require.Contains(t, out, "API_KEYS: is required, because no key is stored")
 	for _, p := range s.processes {
 		port := "PORT=" + p.base()[len("http://127.0.0.1:"):]
 		until(t, p.name+" is ready", func() bool { return s.probe(p).get("/readyz").status == http.StatusOK })

@@ -32,7 +32,7 @@ func TestSystemIdleMemoryUse(t *testing.T) {
 	for _, name := range []string{"notifyq-api", "notifyq-worker"} {
 		begun := time.Now()
 		p := launchFile(t, filepath.Join(folder, name), []string{
-			"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "PROVIDER=mock",
+			"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "PROVIDER=mock", "API_KEYS=none",
 		})
 		processes = append(processes, p)
 		p.listens()

@@ -24,7 +24,7 @@ func (s *system) keys(args ...string) string {
 
 func TestSystemKeysAreCreatedRotatedAndRevokedLive(t *testing.T) {
 	begin(t)
-	s := assemble(t, 0, "API_KEYS=")
+	s := assemble(t, 0, "API_KEYS=none")
 	other := s.start("notifyq-api", "API_KEYS="+apiKeys)
 	both := func(key string, status int) {
 		t.Helper()

@@ -50,7 +50,7 @@ func TestSystemNotificationsAreDeliveredOnceAndReported(t *testing.T) {
 	c.get("/notifications?idempotencyKey=ann").want(http.StatusOK).into(&stored)
 	require.Equal(t, asked.ID, stored.Items[0].ID)
 	until(t, "the metrics count them", func() bool {
-		text := c.get("/metrics", "Accept", "application/json").want(http.StatusOK).body
+		text := s.as(owner).get("/metrics", "Accept", "application/json").want(http.StatusOK).body
 		return strings.Contains(text, `"sent":1,"failed":1,`) && strings.Contains(text, `"delivered":2`)
 	})
 }

@@ -13,7 +13,7 @@ import (
 func TestBinariesDeliverAndShutDownGracefully(t *testing.T) {
 	begin(t)
 	db := dbtest.New(t)
-	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "LOG_LEVEL=debug", "PROVIDER=mock"}
+	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "PORT=0", "LOG_LEVEL=debug", "PROVIDER=mock", "API_KEYS=none"}
 	api, worker := launch(t, "notifyq-api", environ), launch(t, "notifyq-worker", environ)
 	defer requireEndOf(t, []*process{api, worker})
 	api.listens()

@@ -77,7 +77,7 @@ func TestSystemUsersWorkWithTheBinariesAlone(t *testing.T) {
 	browser.get("/me/inbox").refused(http.StatusUnauthorized, "unauthorized")
 	require.NotContains(t, app.get("/notifications/"+jobs[0]).want(http.StatusOK).body, "example.test")
 
-	metrics := s.as("").get("/metrics").want(http.StatusOK).body
+	metrics := s.as(owner).get("/metrics").want(http.StatusOK).body
 	require.Contains(t, metrics, `route="/users/{user}/erase"`)
 	for _, private := range []string{id, issued.Token, link, "@example.test"} {
 		require.NotContains(t, metrics+s.api.log()+s.workers[0].log(), private)

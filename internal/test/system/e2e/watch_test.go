@@ -65,7 +65,7 @@ func TestSystemProbesAndMetrics(t *testing.T) {
 		}
 	}
 	require.Equal(t, map[string]float64{"sent": 2, "failed": 1}, outcomes)
-	text := s.probe(s.api).get("/metrics").want(http.StatusOK).body
+	text := s.as(owner).get("/metrics").want(http.StatusOK).body
 	require.InDelta(t, 5, value(t, text, `notifyq_http_requests_total{code="201",method="POST",route="/notifications"}`), 0)
 	require.InDelta(t, 1, value(t, text, `notifyq_http_requests_total{code="400",method="POST",route="/notifications"}`), 0)
 	require.NotRegexp(t, `\bann`, text)

@@ -39,7 +39,7 @@ func (s *system) metrics() (m struct {
 },
 ) {
 	s.t.Helper()
-	s.probe(s.api).get("/metrics", "Accept", "application/json").want(http.StatusOK).into(&m)
+	s.as(owner).get("/metrics", "Accept", "application/json").want(http.StatusOK).into(&m)
 	return m
 }
 

@@ -346,7 +346,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 		history: &s.history,
 		journal: log,
 		environ: append([]string{
-			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
+			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info", "API_KEYS=none",
 			"PROVIDER=http", "PROVIDER_URL=" + s.gateway.url + "/" + name,
 			fmt.Sprintf("PROVIDER_TIMEOUT_MS=%d", milliseconds(cmp.Or(s.cfg.CallTimeout, providerTimeout))),
 			fmt.Sprintf("JOB_VISIBILITY_TIMEOUT_SECONDS=%d", int(cmp.Or(s.cfg.Lease, lease).Seconds())),
