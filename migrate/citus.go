@@ -41,37 +41,27 @@ func onCitus(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	return citus, nil
 }
 
-// configureForCitus rewrites the migrations into statements that Citus supports.
-func configureForCitus(migrator *migrate.Migrator, opts runOptions, from int) {
-	// The early migrations have no steps, so they are only split into statements.
-	for _, migration := range migrator.Migrations[:firstInSteps-1] {
-		statements := forCitus(migration.UpSQL)
-		migration.UpSQL = ""
-		migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error { return execEach(ctx, conn, statements) }
+// stepsForCitus rewrites a migration into steps that Citus supports.
+func stepsForCitus(migration *migrate.Migration, schemaName string, from int) []step {
+	steps := stepsOf(migration)
+	for i, s := range steps {
+		// A new schema is not in use, so it needs no concurrent index builds.
+		if from == 0 {
+			s.sql = inOneTransaction(s.sql)
+		}
+		if !concurrentPattern.MatchString(s.sql) {
+			s.separateStatements = forCitus(s.sql)
+		}
+		steps[i] = s
 	}
 
-	for _, migration := range migrator.Migrations[firstInSteps-1:] {
-		steps := stepsOf(migration)
-		for i, s := range steps {
-			// A new schema is not in use, so it needs no concurrent index builds.
-			if from == 0 {
-				s.sql = inOneTransaction(s.sql)
-			}
-			if !concurrentPattern.MatchString(s.sql) {
-				s.separateStatements = forCitus(s.sql)
-			}
-			steps[i] = s
-		}
-
-		if migration.Sequence == schema.Version {
-			steps = append(steps, step{
-				description: "make check_invariants() run on Citus",
-				sql:         fmt.Sprintf(inPLpgSQL, schema.Quote(opts.Schema)),
-			})
-		}
-
-		setSteps(migration, opts, steps)
+	if migration.Sequence == schema.Version {
+		steps = append(steps, step{
+			description: "make check_invariants() run on Citus",
+			sql:         fmt.Sprintf(inPLpgSQL, schema.Quote(schemaName)),
+		})
 	}
+	return steps
 }
 
 // forCitus splits sql into equivalent single statements. Citus forwards the whole query text to its nodes, so each

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/jackc/tern/v2/migrate"
 )
 
 // QuickUp is Up with short waits between tries and between progress messages.
@@ -30,24 +29,23 @@ func UpToOnCitus(ctx context.Context, pool *pgxpool.Pool, name string, version i
 	if err != nil {
 		return err
 	}
-	return pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
-		if err := createSchema(ctx, conn.Conn(), name); err != nil {
-			return err
-		}
-		m, err := migrate.NewMigrator(ctx, conn.Conn(), versionTable(name))
-		if err != nil {
-			return err
-		}
-		if err := loadTemplates(m, name); err != nil {
-			return err
-		}
-		configureForCitus(m, opts, 0)
-		if err := m.MigrateTo(ctx, version); err != nil {
-			return err
-		}
-		_, err = conn.Exec(ctx, fmt.Sprintf(inPLpgSQL, name))
+
+	s, err := connect(ctx, pool, opts)
+	if err != nil {
 		return err
-	})
+	}
+	defer s.close(ctx)
+
+	if err := s.begin(ctx); err != nil {
+		return err
+	}
+	if err := s.lockForMigrations(ctx); err != nil {
+		return err
+	}
+	if err := s.applyMigrations(ctx, 0, int(version)); err != nil {
+		return err
+	}
+	return execEach(ctx, s.conn, []string{fmt.Sprintf(inPLpgSQL, name), "commit"})
 }
 
 // CitusStatements returns the statements that create the notifyq schema on Citus.

@@ -29,23 +29,29 @@ func lockKey(schemaName string) int64 {
 	return int64(h.Sum64())
 }
 
-// acquireLocks acquires the schema's lock and then tern's. The fixed order prevents deadlocks. Both locks are released when the
-// session ends.
-func acquireLocks(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
-	deadline := time.Now().Add(opts.LockTimeout)
-	for _, key := range []int64{lockKey(opts.Schema), ternLock} {
-		err := retryWhileHeld(ctx, opts, deadline, func() error { return tryLock(ctx, conn, key, sessionScope) })
-		if err != nil {
+// lockKeys returns the locks that pending migrations need.
+func lockKeys(schemaName string) []int64 { return []int64{lockKey(schemaName), ternLock} }
+
+// These statements carry the locks across a commit. They never wait, because the backend already holds the locks in the other scope.
+const (
+	locksToSessionSQL     = "select pg_catalog.pg_advisory_lock(k) from pg_catalog.unnest($1::bigint[]) k"
+	locksToTransactionSQL = "select pg_catalog.pg_advisory_xact_lock(k), pg_catalog.pg_advisory_unlock(k) from pg_catalog.unnest($1::bigint[]) k"
+)
+
+// lockForMigrations acquires the schema's lock and tern's, or returns a *heldError. It then begins a new transaction, which sees all
+// that the previous holder has done.
+func (s *session) lockForMigrations(ctx context.Context) error {
+	for _, key := range lockKeys(s.opts.Schema) {
+		if err := tryLock(ctx, s.conn, key); err != nil {
 			return err
 		}
 	}
-	return nil
+	return s.commitAndChain(ctx)
 }
 
-// lockSchema acquires the schema's lock until the transaction ends, or returns a *heldError. It does not wait, because an open
-// transaction would occupy a pooler's backend, and could stall the holder's index builds.
+// lockSchema acquires the schema's lock, or returns a *heldError.
 func lockSchema(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
-	return tryLock(ctx, conn, lockKey(opts.Schema), transactionScope)
+	return tryLock(ctx, conn, lockKey(opts.Schema))
 }
 
 // heldError means that another session holds an advisory lock.
@@ -56,12 +62,10 @@ type heldError struct {
 
 func (e *heldError) Error() string { return fmt.Sprintf("backend %d holds the lock", e.backend) }
 
-// tryLock acquires an advisory lock, or returns a *heldError. Locks of the two scopes exclude each other.
-func tryLock(ctx context.Context, conn *pgx.Conn, key int64, within scope) error {
-	sql := "select pg_catalog.pg_try_advisory_xact_lock($1)"
-	if within == sessionScope {
-		sql = "select pg_catalog.pg_try_advisory_lock($1)"
-	}
+// tryLock acquires an advisory lock until the transaction ends, or returns a *heldError. It does not wait, because an open
+// transaction would occupy a pooler's backend, and could stall the holder's index builds.
+func tryLock(ctx context.Context, conn *pgx.Conn, key int64) error {
+	const sql = "select pg_catalog.pg_try_advisory_xact_lock($1)"
 
 	var acquired bool
 	if err := conn.QueryRow(ctx, sql, key).Scan(&acquired); err != nil {
@@ -73,8 +77,9 @@ func tryLock(ctx context.Context, conn *pgx.Conn, key int64, within scope) error
 	return nil
 }
 
-// retryWhileHeld repeats try until the deadline, as long as it returns a *heldError.
-func retryWhileHeld(ctx context.Context, opts runOptions, deadline time.Time, try func() error) error {
+// retryWhileHeld repeats try for LockTimeout, as long as it returns a *heldError.
+func retryWhileHeld(ctx context.Context, opts runOptions, try func() error) error {
+	deadline := time.Now().Add(opts.LockTimeout)
 	pause := firstPoll
 	nextNotice := time.Now()
 	for {

@@ -31,16 +31,15 @@ import (
 // DefaultLockTimeout is the default for Options.LockTimeout.
 const DefaultLockTimeout = time.Minute
 
-// Options configures [Up], [Status] and [Validate]. The zero value works unless migrations are pending and the pool
-// connects through a transaction pooler.
+// Options configures [Up], [Status] and [Validate]. The zero value works.
 type Options struct {
 	// Schema is the PostgreSQL schema for the notifyq tables. It must match [a-z_][a-z0-9_]* and be at most 63 bytes.
 	// The default is "notifyq".
 	Schema string
 
-	// DirectURL is a connection string that bypasses a transaction pooler, such as PgBouncer in transaction mode. Only Up
-	// uses it, because migrations need a dedicated session. It has the same syntax as for psql; unsupported parameters cause
-	// an error. If it is empty, Up uses the pool's connection settings and its BeforeConnect hook.
+	// DirectURL is a connection string that bypasses a pooler, such as PgBouncer in statement mode. Only Up uses it. It has the
+	// same syntax as for psql; unsupported parameters cause an error. If it is empty, Up uses the pool's connection settings and
+	// its BeforeConnect hook.
 	DirectURL string
 
 	// LockTimeout is how long Up waits for another migration or for a table lock. The minimum is 1 ms. Zero means
@@ -74,8 +73,7 @@ var (
 	ErrSchema = schema.ErrIncompatible
 	// ErrLocked means that another migration or session held a lock for longer than LockTimeout.
 	ErrLocked = errors.New("another migration is running")
-	// ErrPooled means that the connection goes through a pooler, where Up cannot hold the session lock that pending migrations
-	// need. If Up could not tell, the error also wraps the failure of its second connection.
+	// ErrPooled means that the connection goes through a pooler that refuses transactions, or a parameter of the connection string.
 	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to connect directly")
 )
 
@@ -107,9 +105,8 @@ func (o Options) withDefaults() (runOptions, error) {
 // does not run the pool's AfterConnect hook. To create the tables under a different owner, set the "role" connection
 // parameter. If the schema was loaded from a schema-only dump, Up first restores its version.
 //
-// If no migration is pending, Up also works through a transaction pooler. Pending migrations need a direct connection, or a
-// proxy that gives each connection its own backend. Behind any proxy, Up briefly opens a second connection to check that.
-// It waits at most 15 s for a pooler to provide a backend.
+// Up also works through a pooler in session or transaction mode. It occupies one backend, and leaves no setting or lock on it.
+// It waits at most 15 s for the pooler to provide that backend.
 //
 // If the application's objects have names that a pending migration introduces, Up lists them in an error and changes nothing.
 //
@@ -131,90 +128,82 @@ func Up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 
 func up(ctx context.Context, pool *pgxpool.Pool, opts runOptions) (Result, error) {
 	// Each try has a new connection, because idle_session_timeout could end one that waits.
-	var s *session
-	var version int
-	err := retryWhileHeld(ctx, opts, time.Now().Add(opts.LockTimeout), func() (err error) {
-		s, err = connect(ctx, pool, opts)
+	var from int
+	err := retryWhileHeld(ctx, opts, func() error {
+		s, err := connect(ctx, pool, opts)
 		if err != nil {
 			return err
 		}
+		defer s.close(ctx)
 
-		version, err = s.finishIfUpToDate(ctx)
-		if err != nil {
-			s.close(ctx)
-		}
+		from, err = s.run(ctx)
 		return err
 	})
 	if err != nil {
 		return Result{}, err
 	}
-	defer s.close(ctx)
 
-	if version < schema.Version {
-		return s.upgrade(ctx)
-	}
-
-	logAhead(ctx, opts, version)
-	return Result{From: version, To: version}, nil
+	logAhead(ctx, opts, from)
+	return Result{From: from, To: max(from, schema.Version)}, nil
 }
 
-// finishIfUpToDate returns the schema version. If no migration is pending, it also does the rest of Up's work. It uses one
-// transaction, so it is safe behind a transaction pooler.
-func (s *session) finishIfUpToDate(ctx context.Context) (version int, err error) {
-	err = s.inTransaction(ctx, func() error {
-		version, err = preflight(ctx, s.conn, s.opts)
-		if err != nil {
-			return err
-		}
-
-		if version == 0 {
-			version, err = restoreLatestVersion(ctx, s.conn, s.opts)
-			if err != nil {
-				return err
-			}
-		}
-		if version < schema.Version {
-			return nil
-		}
-
-		if err := checkComplete(ctx, s.conn, s.opts); err != nil {
-			return err
-		}
-		return settlePrivileges(ctx, s.conn, s.opts)
-	})
-	return version, err
-}
-
-// upgrade applies the pending migrations, which need a backend of their own.
-func (s *session) upgrade(ctx context.Context) (Result, error) {
-	if err := s.claim(ctx); err != nil {
-		return Result{}, err
-	}
-	if err := acquireLocks(ctx, s.conn, s.opts); err != nil {
-		return Result{}, err
+// run does Up's work, and returns the version that it found. If it returns a *heldError, it has changed nothing.
+func (s *session) run(ctx context.Context) (from int, err error) {
+	if err := s.begin(ctx); err != nil {
+		return 0, err
 	}
 
-	// The previous lock holder may have migrated the schema already.
-	from, err := startingVersion(ctx, s.conn, s.opts)
+	from, err = s.lockIfPending(ctx)
 	if err != nil {
-		return Result{}, err
+		return 0, err
 	}
 
 	if from < schema.Version {
-		err = s.applyMigrations(ctx, from)
+		err = s.applyMigrations(ctx, from, schema.Version)
 	} else {
 		err = checkComplete(ctx, s.conn, s.opts)
 	}
 	if err != nil {
-		return Result{}, err
+		return 0, err
 	}
 
-	if err := s.inTransaction(ctx, func() error { return settlePrivileges(ctx, s.conn, s.opts) }); err != nil {
-		return Result{}, err
+	if err := settlePrivileges(ctx, s.conn, s.opts); err != nil {
+		return 0, err
 	}
 
-	logAhead(ctx, s.opts, from)
-	return Result{From: from, To: max(from, schema.Version)}, nil
+	tag, err := s.conn.Exec(ctx, "commit")
+	if err != nil {
+		return 0, err
+	}
+	if tag.String() == "ROLLBACK" {
+		return 0, pgx.ErrTxCommitRollback
+	}
+	return from, nil
+}
+
+// lockIfPending returns the schema version. If a migration is pending, the session then holds the locks.
+func (s *session) lockIfPending(ctx context.Context) (int, error) {
+	version, err := preflight(ctx, s.conn, s.opts)
+	if err != nil {
+		return 0, err
+	}
+
+	if version == 0 {
+		version, err = restoreLatestVersion(ctx, s.conn, s.opts)
+		if err != nil {
+			return 0, err
+		}
+	}
+	if version >= schema.Version {
+		return version, nil
+	}
+
+	if err := s.lockForMigrations(ctx); err != nil {
+		return 0, err
+	}
+
+	// The previous lock holder may have migrated the schema already.
+	return startingVersion(ctx, s.conn, s.opts)
 }
 
 // startingVersion returns the schema version, after checking that the later migrations can run. The caller must hold the lock.
@@ -255,7 +244,7 @@ func checkComplete(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	return err
 }
 
-// settlePrivileges grants and revokes what an up-to-date schema needs. It must run in a transaction.
+// settlePrivileges grants and revokes what an up-to-date schema needs.
 func settlePrivileges(ctx context.Context, conn *pgx.Conn, opts runOptions) error {
 	if opts.GrantTo != "" {
 		if err := runGrants(ctx, conn, opts); err != nil {
@@ -269,14 +258,21 @@ func settlePrivileges(ctx context.Context, conn *pgx.Conn, opts runOptions) erro
 	return warnOfCopiedPrivileges(ctx, conn, opts)
 }
 
-// applyMigrations creates the schema and applies pending migrations. The caller must hold the lock. tern only loads them, because
-// it would reset the session's settings after each one.
-func (s *session) applyMigrations(ctx context.Context, from int) error {
+// applyMigrations creates the schema and applies the migrations after version from. The session must hold the locks. tern only
+// loads the migrations, because its runner keeps a lock in the session, and resets the session's settings.
+func (s *session) applyMigrations(ctx context.Context, from, to int) error {
 	if err := createSchema(ctx, s.conn, s.opts.Schema); err != nil {
 		return err
 	}
+	if err := s.commitAndChain(ctx); err != nil {
+		return err
+	}
+
 	if err := writeVersion(ctx, s.conn, s.opts.Schema, from); err != nil {
 		return fmt.Errorf("create the version table: %w", explainError(err))
+	}
+	if err := s.commitAndChain(ctx); err != nil {
+		return err
 	}
 
 	all, err := loadMigrations(ctx, s.opts.Schema)
@@ -289,64 +285,45 @@ func (s *session) applyMigrations(ctx context.Context, from int) error {
 		return err
 	}
 
-	migrator := &migrate.Migrator{Migrations: all}
-	if citus {
-		configureForCitus(migrator, s.opts, from)
-	} else {
-		configureSteps(migrator, s.opts, from)
-	}
-
 	started := time.Now()
-	for _, migration := range all[from:schema.Version] {
-		if err := s.checkBackend(ctx); err != nil {
-			return err
+	for _, migration := range all[from:to] {
+		steps := stepsFrom(migration, from)
+		if citus {
+			steps = stepsForCitus(migration, s.opts.Schema, from)
 		}
 
 		s.opts.Logger.InfoContext(ctx, "migration starts", "schema", s.opts.Schema, "version", migration.Sequence, "name", migration.Name)
-		if err := runMigration(ctx, s.conn, s.opts, migration); err != nil {
-			return explainError(err)
+		if err := s.runMigration(ctx, migration, steps); err != nil {
+			return explainError(fmt.Errorf("%s: %w", migration.Name, err))
 		}
 	}
 
 	s.opts.Logger.InfoContext(ctx, "schema migrated",
 		"schema", s.opts.Schema,
 		"from", from,
-		"to", schema.Version,
+		"to", to,
 		"seconds", time.Since(started).Seconds(),
 	)
 	return nil
 }
 
-// runMigration applies a migration and records its version. One without steps does both in a transaction, which ends with the
-// session if it fails.
-func runMigration(ctx context.Context, conn *pgx.Conn, opts runOptions, migration *migrate.Migration) error {
-	atomic := !migration.DisableFuncTx
-	if atomic {
-		if _, err := conn.Exec(ctx, "begin"); err != nil { // if ctx is done, Begin would close the session without resetting it
-			return err
-		}
+// runMigration applies a migration and records its version. The early ones have a single step, which cannot be repeated. It
+// therefore commits together with the version.
+func (s *session) runMigration(ctx context.Context, migration *migrate.Migration, steps []step) error {
+	var err error
+	if migration.Sequence < firstInSteps {
+		err = steps[0].exec(ctx, s.conn)
+	} else {
+		err = s.runSteps(ctx, migration.Name, steps)
 	}
-
-	if migration.UpFunc != nil {
-		if err := migration.UpFunc(ctx, conn); err != nil {
-			return err
-		}
-	} else if _, err := conn.Exec(ctx, migration.UpSQL); err != nil {
-		return fmt.Errorf("%s: %w", migration.Name, err)
-	}
-
-	if err := setLockTimeout(ctx, conn, opts.LockTimeout); err != nil { // steps shorten it
+	if err != nil {
 		return err
 	}
-	if _, err := conn.Exec(ctx, "update "+versionTable(opts.Schema)+" set version = $1", migration.Sequence); err != nil {
+
+	if _, err := s.conn.Exec(ctx, "update "+versionTable(s.opts.Schema)+" set version = $1", migration.Sequence); err != nil {
 		return err
 	}
-	if !atomic {
-		return nil
-	}
-
-	_, err := conn.Exec(ctx, "commit")
-	return err
+	return s.commitAndChain(ctx)
 }
 
 const schemaExistsSQL = "select exists (select from pg_catalog.pg_namespace where nspname = $1)"

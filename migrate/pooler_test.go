@@ -2,6 +2,7 @@ package migrate_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -12,9 +13,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -34,7 +35,14 @@ const (
 var (
 	dropping  = dbtest.Gateway{Login: dbtest.DropParameters}
 	installed = migrate.Result{From: 0, To: schema.Version}
+	upgraded  = migrate.Result{From: beforeIndexBuild, To: schema.Version}
 	unchanged = migrate.Result{From: schema.Version, To: schema.Version}
+)
+
+// An upgrade from beforeIndexBuild is short, and has both kinds of step. downgradeSQL makes it pending again.
+const (
+	beforeIndexBuild = 69
+	downgradeSQL     = "update notifyq.schema_version set version = 69; drop index if exists notifyq.webhook_deliveries_endpoint_due"
 )
 
 // refusing returns a Login hook that refuses all settings.
@@ -46,16 +54,6 @@ func refusing(code string) func(map[string]string) *pgproto3.ErrorResponse {
 			}
 		}
 		return nil
-	}
-}
-
-// pinning mocks RDS Proxy, which moves a connection between transactions until it changes a session's setting.
-func pinning() func(sql string) bool {
-	pinned := false
-	return func(sql string) bool {
-		moves := !pinned && strings.HasPrefix(sql, "begin")
-		pinned = pinned || strings.Contains(sql, "set statement_timeout")
-		return moves
 	}
 }
 
@@ -101,8 +99,8 @@ func TestSystemUpMigratesThroughAProxyWithItsOwnSettingsAndRole(t *testing.T) {
 	}{
 		"ignores parameters": {dropping, "role=%s"},
 		"refuses with 08P01": {dbtest.Gateway{Login: refusing("08P01")}, "options=--role%%3D%s"},
-		"refuses with 0A000, and pins": {
-			dbtest.Gateway{Login: refusing("0A000"), Mover: pinning},
+		"refuses with 0A000": {
+			dbtest.Gateway{Login: refusing("0A000")},
 			"statement_timeout=5&options=-c%%20role%%3D%s%%20-csearch_path%%3Dpublic",
 		},
 	} {
@@ -120,6 +118,8 @@ func TestSystemUpMigratesThroughAProxyWithItsOwnSettingsAndRole(t *testing.T) {
 
 			exec(t, admin, "truncate public.seen")
 			requireUp(t, pool, migrate.Options{GrantTo: "pg_monitor"}, unchanged)
+			exec(t, admin, "set session_replication_role = replica; %s; reset session_replication_role", downgradeSQL)
+			requireUp(t, pool, migrate.Options{}, upgraded)
 			require.Equal(t, role+" pg_catalog 0 0 0 0 read committed UTF8 t",
 				text(t, admin, "select string_agg(distinct settings, ', ') from public.seen"))
 			exec(t, admin, "drop event trigger note")
@@ -163,25 +163,27 @@ func TestSystemIndexBuildBehindAProxyIsLoggedAndTimesOut(t *testing.T) {
 	require.ErrorContains(t, err, "55P03")
 }
 
-func TestSystemPgBouncerInSessionModeMigratesAndKeepsNothing(t *testing.T) {
+func TestSystemPgBouncerMigratesAndKeepsNothing(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		backends int
 		setting  string
 	}{
-		"default":     {2, ""},
-		"round robin": {2, roundRobin + "\n" + ignoring},
-		"one backend": {1, ""},
+		"session mode":                  {2, sessionMode + "\n" + ignoring},
+		"session mode with one backend": {1, sessionMode},
+		"transaction mode":              {2, roundRobin},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			admin, role, _ := withRole(t)
 			exec(t, admin, "create schema notifyq authorization %s", role)
-			pooler := dbtest.NewPooler(t, urlOf(admin), c.backends, sessionMode, noReset, c.setting)
+			pooler := dbtest.NewPooler(t, urlOf(admin), c.backends, noReset, c.setting)
 			before := backendStates(t, pooler, c.backends)
 
 			requireUp(t, open(t, pooler+"&role="+role), migrate.Options{}, installed)
+			exec(t, admin, downgradeSQL)
+			requireUp(t, open(t, pooler+"&role="+role), migrate.Options{}, upgraded)
 			require.Equal(t, before, backendStates(t, pooler, c.backends))
 		})
 	}
@@ -213,40 +215,226 @@ func TestFailureInSessionModeKeepsNothing(t *testing.T) {
 	cancelAt("migration step starts")
 }
 
-func TestTransactionPoolerRefusesPendingMigrations(t *testing.T) {
+// Each pooler is idle until the migration has begun, so it first gives Up the same backend again and again.
+func TestApplicationBehindThreePoolersIsUnaffectedByAMigration(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	for name, c := range map[string]struct {
-		backends int
-		setting  string
-		busy     bool
-	}{
-		"idle":                 {3, "", false},
-		"one backend":          {1, "", false},
-		"ignoring parameters":  {3, ignoring, false},
-		"round robin of two":   {2, roundRobin, false},
-		"round robin of three": {3, roundRobin, false},
-		"busy":                 {3, "", true},
-		"busy round robin":     {3, roundRobin, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			admin := open(t, dbtest.NewDatabase(t))
-			pooler := dbtest.NewPooler(t, urlOf(admin), c.backends, c.setting)
-			before := backendStates(t, pooler, c.backends)
-			if c.busy {
-				keepBusy(t, pooler, c.backends+1)
-			}
+	admin := atVersion(t, beforeIndexBuild)
+	exec(t, admin, "create table public.orders ()")
 
-			for range 5 {
-				err := upError(t, open(t, pooler+"&role="+admin.Config().ConnConfig.User), migrate.Options{})
-				require.ErrorIs(t, err, migrate.ErrPooled)
-				require.ErrorContains(t, err, "DirectURL")
+	const backends = 3
+	var poolers []string
+	var before [][]string
+	for range 3 {
+		pooler := dbtest.NewPooler(t, urlOf(admin), backends)
+		poolers = append(poolers, pooler)
+		before = append(before, backendStates(t, pooler, backends))
+	}
+	pool := openBalanced(t, poolers)
+
+	var clients []*pgx.Conn
+	for range 2 * len(poolers) {
+		conn, err := pool.Acquire(t.Context())
+		require.NoError(t, err)
+		clients = append(clients, conn.Hijack())
+	}
+
+	var stop func() error
+	startTraffic := sync.OnceFunc(func() { stop = readOrders(t, clients) })
+	result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{Logger: onMessage("migration starts", startTraffic)})
+	require.NotNil(t, stop, "no migration began: %v", err)
+	assert.NoError(t, stop())
+	assert.NoError(t, err)
+	assert.Equal(t, upgraded, result)
+
+	assert.Zero(t, count(t, admin, "select count(*) from ("+advisoryLocksSQL+") l"))
+	for i, pooler := range poolers {
+		assert.Equal(t, before[i], backendStates(t, pooler, backends))
+	}
+}
+
+// openBalanced returns a pool for one address, which leads each connection to the next pooler.
+func openBalanced(t *testing.T, poolers []string) *pgxpool.Pool {
+	t.Helper()
+	balancer := dbtest.NewProxy(t, poolers[0])
+	cfg, err := pgxpool.ParseConfig(balancer.URL() + "&default_query_exec_mode=exec")
+	require.NoError(t, err)
+
+	var connections atomic.Int32
+	cfg.BeforeConnect = func(context.Context, *pgx.ConnConfig) error {
+		balancer.Lead(t, poolers[int(connections.Add(1))%len(poolers)])
+		return nil
+	}
+
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	return pool
+}
+
+// readOrders runs an application's transactions until stop is called, which closes the clients. When it returns, each client has
+// taken a backend.
+func readOrders(t *testing.T, clients []*pgx.Conn) (stop func() error) {
+	t.Helper()
+	var stopped atomic.Bool
+	var running sync.WaitGroup
+	errs := make([]error, len(clients))
+	for i, conn := range clients {
+		_, err := conn.Exec(t.Context(), "begin")
+		require.NoError(t, err)
+
+		running.Go(func() {
+			defer func() { _ = conn.Close(t.Context()) }()
+			for errs[i] == nil {
+				_, errs[i] = conn.Exec(t.Context(), "select pg_sleep(0.01), count(*) from orders; commit")
+				if errs[i] != nil || stopped.Load() {
+					return
+				}
+				_, errs[i] = conn.Exec(t.Context(), "begin")
 			}
-			require.Equal(t, before, backendStates(t, pooler, c.backends))
-			requireNoSchema(t, admin)
 		})
 	}
+
+	return func() error {
+		stopped.Store(true)
+		running.Wait()
+		return errors.Join(errs...)
+	}
+}
+
+// A pooler's connect_query can give each backend settings that the application relies on.
+func TestMigrationKeepsTheSettingsOfAPooledBackend(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin := atVersion(t, beforeIndexBuild)
+	pooler := dbtest.NewPooler(t, urlOf(admin), 1, ignoring)
+	pool := open(t, pooler+"&default_query_exec_mode=exec")
+	exec(t, pool, `set search_path = "läden", public; set statement_timeout = '77s'; set role pg_monitor`)
+	before := backendStates(t, pooler, 1)
+
+	requireUp(t, open(t, pooler+"&role="+admin.Config().ConnConfig.User), migrate.Options{}, upgraded)
+	require.Equal(t, before, backendStates(t, pooler, 1))
+}
+
+// The build runs outside a transaction, so the pooler would reuse its backend after an error.
+func TestFailedIndexBuildLeavesNothingInATransactionPooler(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin := atVersion(t, beforeIndexBuild)
+	pooler := dbtest.NewPooler(t, urlOf(admin), 2)
+	pool := open(t, pooler)
+	before := backendStates(t, pooler, 2)
+	requireNothingLeft := func() {
+		t.Helper()
+		require.Equal(t, before, backendStates(t, pooler, 2))
+		waitUntil(t, "the locks are free", func() bool { return count(t, admin, "select count(*) from ("+advisoryLocksSQL+") l") == 0 })
+	}
+
+	reader := session(t, admin)
+	_, err := reader.Exec(t.Context(), "begin isolation level repeatable read; select 1") // a build waits for older snapshots
+	require.NoError(t, err)
+
+	require.ErrorIs(t, upError(t, pool, migrate.Options{LockTimeout: 200 * time.Millisecond}), migrate.ErrLocked)
+	requireNothingLeft()
+
+	const builder = "from pg_stat_activity where datname = current_database() and query ~ 'index concurrently' and wait_event_type = 'Lock'"
+	wait := background(t, pool, migrate.Options{})
+	waitUntil(t, "the build waits", func() bool { return count(t, admin, "select count(*) "+builder) == 1 })
+	require.Equal(t, 2, count(t, admin, "select count(*) from ("+advisoryLocksSQL+") l"), "other migrations stay out")
+	exec(t, admin, "select pg_cancel_backend(pid) %s", builder)
+	require.ErrorContains(t, wait(), "57014")
+	requireNothingLeft()
+
+	// Up disconnects in the middle of its request, like a process that is killed.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cancelled := make(chan error, 1)
+	go func() {
+		_, err := migrate.QuickUp(ctx, pool, migrate.Options{})
+		cancelled <- err
+	}()
+	waitUntil(t, "the build waits", func() bool { return count(t, admin, "select count(*) "+builder) == 1 })
+	cancel()
+	require.ErrorIs(t, <-cancelled, context.Canceled)
+	require.NoError(t, reader.Close(t.Context()))
+	requireNothingLeft()
+
+	requireUp(t, pool, migrate.Options{}, upgraded)
+	requireNothingLeft()
+}
+
+// Some poolers roll back the transaction of a client that has died, and pass its backend on without a reset.
+func TestSystemRollbackAfterAnyRequestOfUpLeavesNothing(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin := atVersion(t, schema.Version)
+	cfg, err := pgxpool.ParseConfig(dropping.Start(t, urlOf(admin)) + "&role=" + admin.Config().ConnConfig.User)
+	require.NoError(t, err)
+
+	before := backendStates(t, urlOf(admin), 1)[0]
+	killer := &killer{t: t}
+	cfg.ConnConfig.Tracer = killer
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	// Later migrations have the same kinds of request, so the test ends with the one that builds the index.
+	for requests := 1; count(t, admin, "select version from notifyq.schema_version") != beforeIndexBuild+1; requests++ {
+		exec(t, admin, downgradeSQL)
+		killer.left = requests
+		killer.state = ""
+		_, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
+		require.Error(t, err)
+		require.Equal(t, before, killer.state, "after %d requests", requests)
+	}
+}
+
+// killer is a tracer that closes a connection after some requests. It first rolls back, and notes what is left.
+type killer struct {
+	t     *testing.T
+	left  int
+	state string
+}
+
+func (k *killer) count(conn *pgx.Conn) {
+	k.left--
+	if k.left != 0 {
+		return
+	}
+
+	results, err := conn.PgConn().Exec(k.t.Context(), "rollback;"+backendStateSQL).ReadAll()
+	require.NoError(k.t, err)
+	k.state = string(results[1].Rows[0][0])
+	require.NoError(k.t, conn.Close(k.t.Context()))
+}
+
+func (*killer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
+	return ctx
+}
+
+func (*killer) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
+	return ctx
+}
+
+func (k *killer) TraceQueryEnd(_ context.Context, conn *pgx.Conn, _ pgx.TraceQueryEndData) {
+	k.count(conn)
+}
+
+func (k *killer) TraceBatchEnd(_ context.Context, conn *pgx.Conn, _ pgx.TraceBatchEndData) {
+	k.count(conn)
+}
+func (*killer) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
+
+// Behind a proxy, any error during an index build ends the session, even one that a trigger catches.
+func TestEventTriggerMayCatchErrorsOnADirectConnection(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin := atVersion(t, beforeIndexBuild)
+	exec(t, admin, `
+		create function public.audit() returns event_trigger language plpgsql as
+			'begin perform 1 / 0; exception when others then null; end';
+		create event trigger audit on ddl_command_end execute function public.audit()`)
+	requireUp(t, admin, migrate.Options{}, upgraded)
 }
 
 func TestPoolerThatCannotServeUpIsRefused(t *testing.T) {
@@ -263,30 +451,18 @@ func TestPoolerThatCannotServeUpIsRefused(t *testing.T) {
 	}
 }
 
-func TestProxyThatAllowsOneConnectionIsRefused(t *testing.T) {
-	level.Slow(t)
-	t.Parallel()
-	admin := open(t, dbtest.NewDatabase(t))
-	var logins atomic.Int32
-	gateway := dbtest.Gateway{Login: func(map[string]string) *pgproto3.ErrorResponse {
-		if logins.Add(1) > 1 {
-			return dbtest.Fatal("XX000", "the pool is full")
-		}
-		return nil
-	}}
-
-	err := upError(t, open(t, gateway.Start(t, urlOf(admin))), migrate.Options{})
-	require.ErrorIs(t, err, migrate.ErrPooled)
-	require.ErrorAs(t, err, new(*pgconn.ConnectError), "a caller can tell that a retry may help")
-	requireNoSchema(t, admin)
-}
-
-func TestSystemDirectConnectionNeedsNoSecondOne(t *testing.T) {
+func TestSystemUpNeedsOnlyOneConnection(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	admin, role, pool := withRole(t)
 	exec(t, admin, "create schema notifyq authorization %[1]s; alter role %[1]s connection limit 1", role)
 	requireUp(t, pool, migrate.Options{}, installed)
+
+	exec(t, admin, downgradeSQL)
+	waitUntil(t, "the connection has ended", func() bool {
+		return count(t, admin, "select count(*) from pg_stat_activity where usename = $1", role) == 0
+	})
+	requireUp(t, open(t, dropping.Start(t, urlOf(pool))), migrate.Options{}, upgraded)
 }
 
 func TestSystemExhaustedPoolerDoesNotHangUp(t *testing.T) {
@@ -299,23 +475,6 @@ func TestSystemExhaustedPoolerDoesNotHangUp(t *testing.T) {
 
 	require.ErrorIs(t, background(t, pool, migrate.Options{})(), context.DeadlineExceeded)
 	requireNoSchema(t, admin)
-}
-
-// This pooler breaks the probe's assumptions: it leaves each client on its backend until the migrations have begun.
-func TestUpStopsWhenItsBackendChangesAfterTheProbe(t *testing.T) {
-	level.Slow(t)
-	t.Parallel()
-	admin := open(t, dbtest.NewDatabase(t))
-	gateway := dbtest.Gateway{Mover: func() func(string) bool {
-		migrated := false
-		return func(sql string) bool {
-			migrated = migrated || strings.Contains(sql, "set version = $1")
-			return migrated && strings.HasPrefix(sql, "begin")
-		}
-	}}
-
-	require.ErrorIs(t, upError(t, open(t, gateway.Start(t, urlOf(admin))), migrate.Options{}), migrate.ErrPooled)
-	require.Equal(t, 1, count(t, admin, "select version from notifyq.schema_version"))
 }
 
 func TestUpToDateSchemaPassesThroughATransactionPooler(t *testing.T) {
@@ -352,8 +511,8 @@ func TestUpToDateSchemaPassesThroughATransactionPooler(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 9999, state.Current)
 
-	exec(t, admin, "update notifyq.schema_version set version = %d", schema.Version-1)
-	require.ErrorIs(t, upError(t, pool, migrate.Options{GrantTo: role}), migrate.ErrPooled)
+	exec(t, admin, downgradeSQL)
+	requireUp(t, pool, migrate.Options{GrantTo: role}, upgraded)
 	require.Equal(t, before, backendStates(t, pooler, 2))
 }
 
@@ -420,15 +579,18 @@ func requireNoSchema(t *testing.T, pool *pgxpool.Pool) {
 const advisoryLocksSQL = `select l.pid from pg_locks l join pg_database d on d.oid = l.database
 	where l.locktype = 'advisory' and d.datname = current_database()`
 
+// backendStateSQL also lists a setting that was set to its default, because a reload of the configuration would skip it.
+// PostgreSQL marks exit_on_error in that way, because Up resets and overrides it in one transaction.
+const backendStateSQL = `
+	select concat_ws(' ', current_user,
+		(select string_agg(name || '=' || setting, ' ' order by name) from pg_settings
+		  where setting <> reset_val or (source = 'session' and name !~ '^(transaction_(isolation|read_only|deferrable)|exit_on_error)$')),
+		(select count(*) from pg_prepared_statements),
+		(select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))`
+
 // backendStates describes what each of a pooler's n backends passes on to its next client. It also makes the pooler open them all.
 func backendStates(t *testing.T, pooler string, n int) (states []string) {
 	t.Helper()
-	const sql = `
-		select concat_ws(' ', current_user,
-			(select string_agg(name || '=' || setting, ' ' order by name) from pg_settings where setting <> reset_val),
-			(select count(*) from pg_prepared_statements),
-			(select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))`
-
 	for range n {
 		conn, err := pgx.Connect(t.Context(), pooler+"&default_query_exec_mode=exec")
 		require.NoError(t, err)
@@ -439,25 +601,10 @@ func backendStates(t *testing.T, pooler string, n int) (states []string) {
 		defer func() { _ = tx.Rollback(t.Context()) }() // otherwise the pooler would close the backend
 
 		var state string
-		require.NoError(t, tx.QueryRow(t.Context(), sql).Scan(&state))
+		require.NoError(t, tx.QueryRow(t.Context(), backendStateSQL).Scan(&state))
 		states = append(states, state)
 	}
 	return states
-}
-
-// keepBusy runs short statements on n connections until the test ends.
-func keepBusy(t *testing.T, pooler string, n int) {
-	t.Helper()
-	var clients sync.WaitGroup
-	for range n {
-		conn := session(t, open(t, pooler))
-		clients.Go(func() {
-			for t.Context().Err() == nil {
-				_, _ = conn.Exec(t.Context(), "select pg_sleep(random() / 200)")
-			}
-		})
-	}
-	t.Cleanup(clients.Wait)
 }
 
 // onMessage returns a logger that calls do for each entry with the message.

@@ -18,27 +18,20 @@ const progressSQL = `
 	select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), coalesce(p.current_locker_pid, 0)
 	  from pg_catalog.pg_stat_progress_create_index p where p.pid = $1`
 
-// logProgress logs the progress of conn's index build until stop is called. It logs nothing if it cannot open a second
+// logProgress logs the progress of the session's index build until stop is called. It logs nothing if it cannot open a second
 // connection.
-func logProgress(ctx context.Context, conn *pgx.Conn, opts runOptions, s step) (stop func(), err error) {
-	pid, err := backendOf(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-
+func (s *session) logProgress(ctx context.Context, st step) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	pool, _ := conn.PgConn().CustomData()[poolKey].(*pgxpool.Pool)
-
 	done := make(chan struct{})
-	go guard.Run(guard.Logger(opts.Logger), "migration progress", func() {
+	go guard.Run(guard.Logger(s.opts.Logger), "migration progress", func() {
 		defer close(done)
-		watchIndexBuild(ctx, pool, pid, opts, s)
+		watchIndexBuild(ctx, s.pool, s.backend, s.opts, st)
 	})
 
 	return func() {
 		cancel()
 		<-done
-	}, nil
+	}
 }
 
 // watchIndexBuild logs the progress of the backend pid until ctx ends. It connects for each message, because

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -29,23 +28,16 @@ const (
 	codeInsufficientRights = "42501"
 )
 
-// poolKey names the pool in a connection's custom data. A second connection must run the pool's BeforeConnect hook again, because
-// the first one's password may have expired.
-const poolKey = "notifyq: pool"
-
-// backendWait limits the wait for a backend, which a pooler with an exhausted pool could withhold forever.
-const backendWait = 15 * time.Second
-
-// session is a dedicated connection. It may go through a transaction pooler, so its settings and locks must end with their
-// transaction until claim has succeeded.
+// session is a dedicated connection, which may go through a transaction pooler. See transaction.go.
 type session struct {
 	conn *pgx.Conn
 	pool *pgxpool.Pool
 	opts runOptions
 	role string // from the connection string
 
-	backend uint32 // set by ruleOutPooler
-	claimed bool
+	// begin sets these.
+	backend  uint32   // its process ID; behind a proxy, the handshake has another
+	original settings // the backend's own values of the overridden settings
 }
 
 // connect opens a session.
@@ -68,8 +60,7 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts runOptions) (*session
 		return nil, explainConnect(err)
 	}
 
-	conn.PgConn().CustomData()[poolKey] = pool
-	return &session{conn: conn, pool: pool, opts: opts, role: role}, nil
+	return &session{conn: conn, pool: pool, opts: opts, role: role, original: settings{}}, nil
 }
 
 // logIn first asks for a session without two timeouts, because a very short default would expire before any statement could
@@ -116,82 +107,6 @@ func explainConnect(err error) error {
 		return fmt.Errorf("%w: %w", ErrPooled, err)
 	}
 	return err
-}
-
-// inTransaction runs do in a transaction that has the overrides and the role.
-func (s *session) inTransaction(ctx context.Context, do func() error) error {
-	tx, err := s.begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback(ctx) }() // a failure closes the connection
-
-	if err := s.setRole(ctx, transactionScope); err != nil {
-		return err
-	}
-	if err := do(); err != nil {
-		return err
-	}
-	return tx.Commit(ctx)
-}
-
-func (s *session) begin(ctx context.Context) (pgx.Tx, error) {
-	ctx, cancel := context.WithTimeout(ctx, backendWait)
-	defer cancel()
-
-	// PgBouncer has one code for an outage and for a transaction in statement mode. The ping rules out the first.
-	if err := s.conn.Ping(ctx); err != nil {
-		return nil, fmt.Errorf("wait for a backend: %w", err)
-	}
-
-	// One message leaves a default timeout no time to expire.
-	sql := "begin isolation level read committed; set local statement_timeout = 0;" + overridesSQL(s.opts, transactionScope)
-	tx, err := s.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: sql})
-	if hasCode(err, codeProtocolViolation) {
-		return nil, fmt.Errorf("%w: %w", ErrPooled, err)
-	}
-	return tx, err
-}
-
-// claim rules out a transaction pooler, and then applies the overrides and the role to the whole session.
-func (s *session) claim(ctx context.Context) error {
-	if err := s.ruleOutPooler(ctx); err != nil {
-		return err
-	}
-
-	return s.inTransaction(ctx, func() error {
-		pid, err := backendOf(ctx, s.conn)
-		if err != nil {
-			return err
-		}
-		if pid != s.backend {
-			return ErrPooled
-		}
-
-		s.claimed = true
-		if _, err := s.conn.Exec(ctx, overridesSQL(s.opts, sessionScope)); err != nil {
-			return err
-		}
-		return s.setRole(ctx, sessionScope)
-	})
-}
-
-// backendOf returns the backend's process ID. Behind a proxy, the handshake has another.
-func backendOf(ctx context.Context, conn *pgx.Conn) (pid uint32, err error) {
-	err = conn.QueryRow(ctx, "select pg_catalog.pg_backend_pid()").Scan(&pid)
-	return pid, err
-}
-
-// close ends the session, even if ctx is done. It ignores errors, because the result no longer depends on the connection.
-func (s *session) close(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-	defer cancel()
-
-	// A pooler in session mode may pass the backend on without resetting it. It closes one that is in a transaction.
-	if s.claimed && s.conn.PgConn().TxStatus() == 'I' && s.checkBackend(ctx) == nil {
-		_, _ = s.conn.Exec(ctx, "discard all")
-	}
-	_ = s.conn.Close(ctx)
 }
 
 // preflight checks the prerequisites of a migration and returns the schema version, or 0 if there is no schema.

@@ -1,18 +1,21 @@
 package migrate
 
 import (
-	"context"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 )
 
+// settings maps the names of PostgreSQL's settings to their values.
+type settings map[string]string
+
 // overrides returns the settings that replace role and database defaults that could break a migration.
-func overrides(opts runOptions) map[string]string {
-	return map[string]string{
+func overrides(opts runOptions) settings {
+	return settings{
 		"search_path":                         "pg_catalog",
 		"statement_timeout":                   "0",
 		"lock_timeout":                        strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10),
@@ -22,10 +25,35 @@ func overrides(opts runOptions) map[string]string {
 		"default_transaction_isolation":       "read committed",
 		"client_encoding":                     "UTF8",
 		"client_min_messages":                 "warning",
+		"exit_on_error":                       "off",
 	}
 }
 
-// scope says how long a setting or a lock lasts.
+// queueOverrides applies the overrides and the role to the transaction. The role comes second, because its name is in UTF-8.
+func (s *session) queueOverrides(b *pgx.Batch) []*pgx.QueuedQuery {
+	queries := []*pgx.QueuedQuery{overrides(s.opts).queueSet(b, transactionScope)}
+	if s.role != "" {
+		queries = append(queries, settings{"role": s.role}.queueSet(b, transactionScope))
+	}
+	return queries
+}
+
+// sessionSettings returns the settings for a statement outside a transaction.
+func (s *session) sessionSettings() settings {
+	all := overrides(s.opts)
+	if s.role != "" {
+		all["role"] = s.role
+	}
+
+	// exit_on_error also applies to an error that an event trigger would catch. A direct connection does not need it. A pooler
+	// never sends a backend's process ID in the handshake, because it must route cancel requests itself.
+	if s.backend != s.conn.PgConn().PID() {
+		all["exit_on_error"] = "on"
+	}
+	return all
+}
+
+// scope says how long a setting lasts.
 type scope int
 
 const (
@@ -33,32 +61,46 @@ const (
 	sessionScope
 )
 
-// overridesSQL applies the overrides. It skips those that the server lacks, such as transaction_timeout before PostgreSQL 17.
-func overridesSQL(opts runOptions, within scope) string {
-	const sql = `
-		select pg_catalog.set_config(s.name, s.value, %t) from (values %s) s (name, value)
-		 where pg_catalog.current_setting(s.name, true) is not null`
+// knownSettingsSQL skips the settings that the server lacks, such as transaction_timeout before PostgreSQL 17.
+const knownSettingsSQL = `
+	  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+	 where pg_catalog.current_setting(s.name, true) is not null`
 
-	settings := overrides(opts)
-	var rows []string
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		rows = append(rows, fmt.Sprintf("('%s', '%s')", name, settings[name]))
-	}
+// queueSet applies the settings. The query returns their previous values, for scan.
+func (s settings) queueSet(b *pgx.Batch, within scope) *pgx.QueuedQuery {
+	const sql = "select s.name, pg_catalog.current_setting(s.name), pg_catalog.set_config(s.name, s.value, $3)" + knownSettingsSQL
 
-	return fmt.Sprintf(sql, within == transactionScope, strings.Join(rows, ", "))
+	names, values := s.columns()
+	return b.Queue(sql, names, values, within == transactionScope)
 }
 
-// setRole applies the connection string's role. It must follow the overrides, because the name is in UTF-8.
-func (s *session) setRole(ctx context.Context, within scope) error {
-	if s.role == "" {
+func (s settings) scan(rows pgx.Rows) error {
+	var name, value string
+	_, err := pgx.ForEachRow(rows, []any{&name, &value, nil}, func() error {
+		s[name] = value
 		return nil
-	}
+	})
+	return err
+}
 
-	const sql = "select pg_catalog.set_config('role', $1, $2)"
-	if _, err := s.conn.Exec(ctx, sql, s.role, within == transactionScope); err != nil {
-		return fmt.Errorf("set the role: %w", err)
+// queueRestore gives the session these values. A null value resets a setting, so that it follows the server's configuration again.
+// That is not enough if the pooler has set its own value. exit_on_error stays on until the commit.
+func (s settings) queueRestore(b *pgx.Batch) {
+	const sql = exitOnErrorSQL + ` from (
+		select count(pg_catalog.set_config(s.name, nullif(s.value, pg_catalog.set_config(s.name, null, false)), false))` +
+		knownSettingsSQL + `) restored (settings) where restored.settings > 0`
+
+	names, values := s.columns()
+	b.Queue(sql, names, values)
+}
+
+// columns sorts by name. client_encoding then precedes search_path, whose previous value the server must send in UTF-8.
+func (s settings) columns() (names, values []string) {
+	names = slices.Sorted(maps.Keys(s))
+	for _, name := range names {
+		values = append(values, s[name])
 	}
-	return nil
+	return names, values
 }
 
 var (

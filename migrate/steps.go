@@ -65,96 +65,114 @@ func stepsOf(migration *migrate.Migration) []step {
 // inOneTransaction removes CONCURRENTLY, which is unnecessary for tables that are not in use yet.
 func inOneTransaction(sql string) string { return concurrentPattern.ReplaceAllString(sql, "$1 ") }
 
-// configureSteps makes migrations run step by step so that they do not block users of large tables. On a new schema, each
-// runs in one transaction, because a concurrent index build would wait for all of the application's transactions.
-func configureSteps(migrator *migrate.Migrator, opts runOptions, from int) {
-	for _, migration := range migrator.Migrations[firstInSteps-1:] {
-		steps := stepsOf(migration)
-		if from == 0 {
-			steps = []step{{description: migration.Name, sql: inOneTransaction(migration.UpSQL)}}
-		}
-		setSteps(migration, opts, steps)
+// stepsFrom returns the steps of a migration in an upgrade that began at version from. Steps do not block users of large tables. A
+// new schema needs only one, and its concurrent index builds would wait for all of the application's transactions.
+func stepsFrom(migration *migrate.Migration, from int) []step {
+	if from == 0 {
+		return []step{{description: migration.Name, sql: inOneTransaction(migration.UpSQL)}}
 	}
+	return stepsOf(migration)
 }
 
-// setSteps replaces a migration's SQL with a function that runs the steps outside a transaction.
-func setSteps(migration *migrate.Migration, opts runOptions, steps []step) {
-	migration.UpSQL = ""
-	migration.DisableFuncTx = true
-	migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error {
-		for _, s := range steps {
-			started := time.Now()
-			opts.Logger.InfoContext(ctx, "migration step starts", "schema", opts.Schema, "name", migration.Name, "step", s.description)
-
-			if err := runStep(ctx, conn, opts, s); err != nil {
-				return fmt.Errorf("%s: %s: %w", migration.Name, s.description, err)
-			}
-
-			opts.Logger.InfoContext(ctx, "migration step done",
-				"schema", opts.Schema,
-				"name", migration.Name,
-				"step", s.description,
-				"seconds", time.Since(started).Seconds(),
-			)
-		}
-		return nil
+// exec runs a step in the current transaction.
+func (s step) exec(ctx context.Context, conn *pgx.Conn) error {
+	if s.separateStatements != nil {
+		return execEach(ctx, conn, s.separateStatements)
 	}
+
+	_, err := conn.Exec(ctx, s.sql)
+	return err
+}
+
+// runSteps runs and commits each step of the named migration.
+func (s *session) runSteps(ctx context.Context, name string, steps []step) error {
+	for _, st := range steps {
+		started := time.Now()
+		s.opts.Logger.InfoContext(ctx, "migration step starts", "schema", s.opts.Schema, "name", name, "step", st.description)
+
+		run := s.runStep
+		if concurrentPattern.MatchString(st.sql) {
+			run = s.runConcurrentStep
+		}
+		if err := run(ctx, st); err != nil {
+			return fmt.Errorf("%s: %w", st.description, err)
+		}
+
+		s.opts.Logger.InfoContext(ctx, "migration step done",
+			"schema", s.opts.Schema,
+			"name", name,
+			"step", st.description,
+			"seconds", time.Since(started).Seconds(),
+		)
+	}
+	return nil
 }
 
 // runStep retries a step until it acquires its locks or LockTimeout passes.
-func runStep(ctx context.Context, conn *pgx.Conn, opts runOptions, s step) error {
-	if concurrentPattern.MatchString(s.sql) {
-		// A concurrent statement blocks no workers, and a retry would restart its build. It gets the whole timeout at
-		// once.
-		return tryStep(ctx, conn, opts, s, opts.LockTimeout)
-	}
-
+func (s *session) runStep(ctx context.Context, st step) error {
 	const sql = `select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout'`
 	var deadlockTimeoutMillis int64
-	if err := conn.QueryRow(ctx, sql).Scan(&deadlockTimeoutMillis); err != nil {
+	if err := s.conn.QueryRow(ctx, sql).Scan(&deadlockTimeoutMillis); err != nil {
 		return err
 	}
 
 	maxWait := time.Duration(deadlockTimeoutMillis)*time.Millisecond + extraLockWait
-	deadline := time.Now().Add(opts.LockTimeout)
+	deadline := time.Now().Add(s.opts.LockTimeout)
 	for {
 		wait := min(maxWait, time.Until(deadline))
 		wait = max(wait, time.Millisecond) // 0 would disable lock_timeout
 
-		err := tryStep(ctx, conn, opts, s, wait)
+		err := s.tryStep(ctx, st, wait)
+		if err == nil {
+			return s.commitAndChain(ctx)
+		}
 		if !isLockConflict(err) || time.Now().After(deadline) {
 			return err
 		}
 
-		pid, age := oldestUser(ctx, conn, opts.Schema)
-		opts.Logger.InfoContext(ctx, "waiting for a lock on a table",
-			"schema", opts.Schema,
-			"step", s.description,
-			"backend", pid,
-			"transactionSeconds", age,
-			"secondsLeft", int(time.Until(deadline).Seconds()),
-		)
-
-		remaining := max(time.Until(deadline), 0)
-		if err := sleep(ctx, min(opts.lockPause, remaining)); err != nil {
+		if err := s.yield(ctx, st, deadline); err != nil {
 			return err
 		}
 	}
 }
 
-func setLockTimeout(ctx context.Context, conn *pgx.Conn, wait time.Duration) error {
-	_, err := conn.Exec(ctx, "select pg_catalog.set_config('lock_timeout', $1, false)", strconv.FormatInt(wait.Milliseconds(), 10))
-	return err
+func (s *session) tryStep(ctx context.Context, st step, wait time.Duration) error {
+	const sql = "select pg_catalog.set_config('lock_timeout', $1, true)"
+	if _, err := s.conn.Exec(ctx, sql, strconv.FormatInt(wait.Milliseconds(), 10)); err != nil {
+		return err
+	}
+	return st.exec(ctx, s.conn)
 }
 
-func tryStep(ctx context.Context, conn *pgx.Conn, opts runOptions, s step, wait time.Duration) error {
-	if err := setLockTimeout(ctx, conn, wait); err != nil {
+// yield undoes a step that could not get a lock, and lets the workers run.
+func (s *session) yield(ctx context.Context, st step, deadline time.Time) error {
+	if _, err := s.conn.Exec(ctx, undoStepSQL); err != nil {
 		return err
 	}
 
-	if index := indexBuildPattern.FindStringSubmatch(s.sql); index != nil {
+	pid, age := oldestUser(ctx, s.conn, s.opts.Schema)
+	s.opts.Logger.InfoContext(ctx, "waiting for a lock on a table",
+		"schema", s.opts.Schema,
+		"step", st.description,
+		"backend", pid,
+		"transactionSeconds", age,
+		"secondsLeft", int(time.Until(deadline).Seconds()),
+	)
+
+	// The transaction may have an ID, which would hold back VACUUM. It also caches pg_stat_activity.
+	if err := s.commitAndChain(ctx); err != nil {
+		return err
+	}
+
+	remaining := max(time.Until(deadline), 0)
+	return sleep(ctx, min(s.opts.lockPause, remaining))
+}
+
+// runConcurrentStep gets all of LockTimeout at once, because it blocks no workers, and a retry would restart its build.
+func (s *session) runConcurrentStep(ctx context.Context, st step) error {
+	if index := indexBuildPattern.FindStringSubmatch(st.sql); index != nil {
 		// On Citus, IF NOT EXISTS on an existing index is treated as a failed build.
-		exists, err := built(ctx, conn, opts.Schema, index[1])
+		exists, err := s.built(ctx, index[1])
 		if err != nil {
 			return err
 		}
@@ -163,31 +181,21 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts runOptions, s step, wait 
 		}
 	}
 
-	if concurrentPattern.MatchString(s.sql) {
-		stop, err := logProgress(ctx, conn, opts, s)
-		if err != nil {
-			return err
-		}
-		defer stop()
-	}
+	stop := s.logProgress(ctx, st)
+	defer stop()
 
-	if s.separateStatements == nil {
-		_, err := conn.Exec(ctx, s.sql)
-		return err
-	}
-
-	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return execEach(ctx, tx.Conn(), s.separateStatements) })
+	return s.execOutsideTransaction(ctx, st.sql)
 }
 
 // built reports whether a valid index exists. It drops an invalid index left by a failed build.
-func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid bool, err error) {
+func (s *session) built(ctx context.Context, index string) (valid bool, err error) {
 	const sql = `
 		select i.indisvalid from pg_catalog.pg_index i
 		  join pg_catalog.pg_class c on c.oid = i.indexrelid
 		  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 		 where n.nspname = $1 and c.relname = $2`
 
-	err = conn.QueryRow(ctx, sql, schemaName, index).Scan(&valid)
+	err = s.conn.QueryRow(ctx, sql, s.opts.Schema, index).Scan(&valid)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return false, nil
 	}
@@ -198,8 +206,7 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 		return true, nil
 	}
 
-	_, err = conn.Exec(ctx, "drop index concurrently if exists "+schema.Quote(schemaName)+"."+schema.Quote(index))
-	return false, err
+	return false, s.execOutsideTransaction(ctx, "drop index concurrently if exists "+schema.Quote(s.opts.Schema)+"."+schema.Quote(index))
 }
 
 // isLockConflict reports whether err is a lock timeout or deadlock, after which the step can be retried.

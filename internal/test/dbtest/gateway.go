@@ -20,10 +20,6 @@ type Gateway struct {
 
 	// Statement sees each statement's text. If it returns an error, that replaces the response and ends the connection.
 	Statement func(sql string) *pgproto3.ErrorResponse
-
-	// Mover is called for each connection. The function that it returns sees the text of each statement, and reports whether to move
-	// to a new backend first.
-	Mover func() func(sql string) bool
 }
 
 // DropParameters is a Login hook that ignores all settings.
@@ -79,7 +75,7 @@ func (g Gateway) Start(t testing.TB, address string) string {
 	return u.String()
 }
 
-// gatewayConn is a client's connection and its current backend.
+// gatewayConn is a client's connection and its backend.
 type gatewayConn struct {
 	Gateway
 	client net.Conn
@@ -99,7 +95,7 @@ func (c *gatewayConn) serve(ctx context.Context) {
 	if !c.authenticate() || !c.attach(ctx) {
 		return
 	}
-	defer func() { c.detach() }()
+	defer c.detach()
 
 	c.wire.Send(&pgproto3.AuthenticationOk{})
 	for name, value := range c.server.ParameterStatuses {
@@ -108,7 +104,7 @@ func (c *gatewayConn) serve(ctx context.Context) {
 
 	c.wire.Send(&pgproto3.BackendKeyData{ProcessID: c.server.PID + 1<<30, SecretKey: []byte("mock")})
 	if c.send(&pgproto3.ReadyForQuery{TxStatus: 'I'}) {
-		c.forward(ctx)
+		c.forward()
 	}
 }
 
@@ -187,19 +183,14 @@ func (c *gatewayConn) attach(ctx context.Context) bool {
 	return true
 }
 
-func (c *gatewayConn) forward(ctx context.Context) {
-	moves := func(string) bool { return false }
-	if c.Mover != nil {
-		moves = c.Mover()
-	}
-
+func (c *gatewayConn) forward() {
 	for {
 		m, err := c.wire.Receive()
 		if err != nil {
 			return
 		}
 
-		if sql, ok := statementText(m); ok && !c.route(ctx, sql, moves) {
+		if sql, ok := statementText(m); ok && !c.allow(sql) {
 			return
 		}
 
@@ -213,22 +204,20 @@ func (c *gatewayConn) forward(ctx context.Context) {
 	}
 }
 
-// route runs the hooks for a statement, and reports whether to forward it.
-func (c *gatewayConn) route(ctx context.Context, sql string, moves func(string) bool) bool {
-	if c.Statement != nil {
-		if failure := c.Statement(sql); failure != nil {
-			c.detach()
-			c.send(failure)
-			return false
-		}
+// allow runs the hook for a statement, and reports whether to forward it.
+func (c *gatewayConn) allow(sql string) bool {
+	if c.Statement == nil {
+		return true
 	}
 
-	if !moves(sql) {
+	failure := c.Statement(sql)
+	if failure == nil {
 		return true
 	}
 
 	c.detach()
-	return c.attach(ctx)
+	c.send(failure)
+	return false
 }
 
 func statementText(m pgproto3.FrontendMessage) (string, bool) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
-	"github.com/notifyq/notifyq/migrate"
 )
 
 // However a transaction was begun, the same calls return the same results and leave the same rows.
@@ -101,19 +100,6 @@ func TestSystemEverythingWorksThroughPgBouncer(t *testing.T) {
 			require.NotContains(t, b.logs.written(), "_failed")
 		})
 	}
-}
-
-func TestSystemMigrationsThroughPgBouncerNeedADirectConnection(t *testing.T) {
-	t.Parallel()
-	direct := dbtest.NewDatabase(t)
-	pool := openPool(t, dbtest.NewPooler(t, direct, 2), func(cfg *pgxpool.Config) {
-		cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
-	})
-	_, err := migrate.Up(t.Context(), pool, migrate.Options{})
-	require.ErrorIs(t, err, migrate.ErrPooled)
-	_, err = migrate.Up(t.Context(), pool, migrate.Options{DirectURL: direct})
-	require.NoError(t, err)
-	require.NoError(t, migrate.Validate(t.Context(), pool, migrate.Options{}))
 }
 
 func TestSystemRedriveWorksInEveryQueryMode(t *testing.T) {
