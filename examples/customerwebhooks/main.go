@@ -15,7 +15,6 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -54,7 +53,14 @@ func run(ctx context.Context) (err error) {
 	}
 	defer pool.Close()
 
-	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
+	// The default schema may hold a real application's work, which this worker must not take.
+	schema := fmt.Sprint("notifyq_customerwebhooks_", os.Getpid())
+	defer func() {
+		_, dropErr := pool.Exec(context.WithoutCancel(ctx), "drop schema if exists "+schema+" cascade")
+		err = errors.Join(err, dropErr)
+	}()
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
 		return err
 	}
 
@@ -72,7 +78,7 @@ func run(ctx context.Context) (err error) {
 		Sender:         sender,
 	}
 
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{TenantWebhooks: webhooks})
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, TenantWebhooks: webhooks})
 	if err != nil {
 		return err
 	}
@@ -97,20 +103,17 @@ func run(ctx context.Context) (err error) {
 }
 
 // serveCustomer registers the customer's endpoint, sends an event and waits until it arrives.
-func serveCustomer(ctx context.Context, pool *pgxpool.Pool, endpoints notifyq.WebhookEndpoints) (err error) {
+func serveCustomer(ctx context.Context, pool *pgxpool.Pool, endpoints notifyq.WebhookEndpoints) error {
 	customer := &receiver{seen: map[string]bool{}, handled: make(chan struct{}, 1)}
 	server := httptest.NewServer(customer)
 	defer server.Close()
 
 	op := notifyq.Operation{Actor: "acme", Reason: "settings page"}
 	settings := notifyq.WebhookSettings{URL: server.URL, Events: []string{"invoice.*"}}
-	endpoint, secret, err := endpoints.Create(ctx, "crm-"+uuid.NewString(), settings, op)
+	_, secret, err := endpoints.Create(ctx, "crm", settings, op)
 	if err != nil {
 		return err
 	}
-
-	// The database may outlive this receiver.
-	defer func() { err = errors.Join(err, endpoints.Delete(context.WithoutCancel(ctx), endpoint.ID, op)) }()
 	customer.setSecret(secret)
 
 	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {

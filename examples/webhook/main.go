@@ -17,7 +17,6 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -56,7 +55,14 @@ func run(ctx context.Context) (err error) {
 	}
 	defer pool.Close()
 
-	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
+	// The default schema may hold a real application's work, which this worker must not take.
+	schema := fmt.Sprint("notifyq_webhook_", os.Getpid())
+	defer func() {
+		_, dropErr := pool.Exec(context.WithoutCancel(ctx), "drop schema if exists "+schema+" cascade")
+		err = errors.Join(err, dropErr)
+	}()
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
 		return err
 	}
 
@@ -74,12 +80,12 @@ func run(ctx context.Context) (err error) {
 	}
 	defer publisher.CloseIdleConnections()
 
-	return send(ctx, pool, publisher, receiver.done)
+	return send(ctx, pool, schema, publisher, receiver.done)
 }
 
 // send schedules one SMS, and runs a worker until received is closed.
-func send(ctx context.Context, pool *pgxpool.Pool, publisher notifyq.Publisher, received <-chan struct{}) (err error) {
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
+func send(ctx context.Context, pool *pgxpool.Pool, schema string, publisher notifyq.Publisher, received <-chan struct{}) (err error) {
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema})
 	if err != nil {
 		return err
 	}
@@ -104,7 +110,7 @@ func send(ctx context.Context, pool *pgxpool.Pool, publisher notifyq.Publisher, 
 	}()
 
 	_, err = client.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: "order-" + time.Now().String(),
+		IdempotencyKey: "order-17",
 		Recipient:      "+15550100",
 		Channel:        notifyq.ChannelSMS,
 		Payload:        []byte(`{"text":"Your order is on its way."}`),
