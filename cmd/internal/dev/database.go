@@ -4,15 +4,24 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/dev/demo"
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
+	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// prepareDatabase migrates the schema and marks it as used by -dev.
+// An inherited DATABASE_URL may be a real system's, whose jobs the mock provider would mark as sent. So -dev uses only a schema
+// that it created. It cannot go by the jobs: a real queue may be idle, pruned or about to get its first one.
+
+// markerTable is an empty table in each schema that -dev created. It precedes the migrations, so that a run that died can resume.
+const markerTable = "created_by_dev"
+
+const remedy = "unset DATABASE_URL, or set DATABASE_SCHEMA to a new name"
+
+// prepareDatabase migrates the schema, unless it is another system's.
 func prepareDatabase(ctx context.Context, s settings.Settings, temporaryDB bool, show screen) error {
 	cfg, err := dsn.Parse(s.DatabaseURL)
 	if err != nil {
@@ -26,35 +35,53 @@ func prepareDatabase(ctx context.Context, s settings.Settings, temporaryDB bool,
 	defer pool.Close()
 
 	if !temporaryDB {
-		if err := refuseForeign(ctx, pool, s); err != nil {
-			return err
+		if err := claimSchema(ctx, pool, s.DatabaseSchema); err != nil {
+			return fmt.Errorf("DATABASE_URL: %w", err)
 		}
 		show.printDatabase(pool.Config().ConnConfig, s.DatabaseSchema)
 	}
 
-	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: s.DatabaseSchema}); err != nil {
-		return err
-	}
-
-	// Create the table now, because the next run uses it to recognize unfinished work as demo data.
-	receiver, err := demo.NewReceiver(pool, demo.ReceiverConfig{Schema: s.DatabaseSchema})
-	if err != nil {
-		return err
-	}
-
-	return receiver.Setup(ctx)
+	_, err = migrate.Up(ctx, pool, migrate.Options{Schema: s.DatabaseSchema})
+	return err
 }
 
-// refuseForeign stops -dev from processing a real system's queue through an inherited DATABASE_URL. The mock provider
-// would mark jobs as sent without delivering them.
-func refuseForeign(ctx context.Context, pool *pgxpool.Pool, s settings.Settings) error {
-	foreign, err := demo.Foreign(ctx, pool, s.DatabaseSchema)
-	if err != nil {
-		return err
-	}
-	if foreign {
-		return fmt.Errorf("DATABASE_URL: the schema %s has unfinished notifications or events that -dev did not create "+
-			"but would deliver; unset DATABASE_URL or choose a different DATABASE_SCHEMA", s.DatabaseSchema)
-	}
-	return nil
+const (
+	claimLockSQL = "select pg_advisory_xact_lock(hashtextextended('notifyq -dev', 0))"
+
+	// Either table shows that notifyq is installed. The first one precedes the migrations, but a dump may have excluded it.
+	schemaStateSQL = `
+		select count(*) > 0, count(*) filter (where c.relname = $2) > 0,
+		       count(*) filter (where c.relname in ('` + schema.VersionTable + `', 'notification_queue')) > 0
+		  from pg_namespace n left join pg_class c on c.relnamespace = n.oid
+		 where n.nspname = $1`
+)
+
+// claimSchema marks a schema in which notifyq is not installed yet. It fails if notifyq is installed without the marker.
+func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
+	return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, claimLockSQL); err != nil {
+			return err
+		}
+
+		var exists, marked, installed bool
+		err := tx.QueryRow(ctx, schemaStateSQL, pgx.QueryExecModeExec, name, markerTable).Scan(&exists, &marked, &installed)
+		if err != nil {
+			return err
+		}
+		if marked {
+			return nil
+		}
+		if installed {
+			return fmt.Errorf("-dev did not create the schema %s, and could mark real notifications as sent; %s", name, remedy)
+		}
+
+		sql := "create table " + schema.Quote(name) + "." + markerTable + " ()"
+		if !exists { // even IF NOT EXISTS needs the CREATE privilege on the database
+			sql = "create schema " + schema.Quote(name) + "; " + sql
+		}
+		if _, err := tx.Exec(ctx, sql); err != nil {
+			return fmt.Errorf("create the schema %s: %w", name, err)
+		}
+		return nil
+	})
 }
