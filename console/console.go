@@ -26,7 +26,6 @@ import (
 	"maps"
 	"net/http"
 	"strings"
-	"sync/atomic"
 
 	"github.com/notifyq/notifyq"
 
@@ -61,8 +60,8 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Viewer is an authenticated user of the console. Set either Tenant or AllTenants. With neither, the user sees every
-// tenant, and the console logs the warning console.viewer_unrestricted.
+// Viewer is an authenticated user of the console. Set either Tenant or AllTenants. With neither, access is denied, and
+// the console logs the error console.viewer_unrestricted.
 type Viewer struct {
 	// Actor identifies the user in the audit log. It is required.
 	Actor string
@@ -70,8 +69,7 @@ type Viewer struct {
 	// MayOperate allows the user to make changes, such as redriving jobs, pausing channels and erasing recipients.
 	MayOperate bool
 
-	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers. If it is nil,
-	// the user sees all tenants.
+	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers.
 	Tenant *string
 
 	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors.
@@ -81,12 +79,15 @@ type Viewer struct {
 	// client must be the one that was given to users.New, or App.Queue.
 	MayViewUsers bool
 
-	// AllTenants confirms that a nil Tenant is intended. It is ignored if Tenant is set.
+	// AllTenants lets the user see every tenant. It is ignored if Tenant is set.
 	AllTenants bool
 }
 
 // errNoActor denies access if Options.Viewer is nil or returns an empty Actor.
 var errNoActor = errors.New("console: Options.Viewer must be set and return a non-empty Actor")
+
+// errNoTenant denies access, because a lookup that found no tenant must not show those of all customers.
+var errNoTenant = errors.New("console: access denied; set Viewer.Tenant or Viewer.AllTenants")
 
 // Handler returns a handler that serves the console at "/". Use [http.StripPrefix] to mount it under a prefix.
 func Handler(client *notifyq.Client, o Options) http.Handler {
@@ -124,13 +125,11 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 type site struct {
 	backend
 
-	options        Options
-	pages          pages
-	mux            *http.ServeMux
-	crossOrigin    http.CrossOriginProtection
-	shared         *sharedCache // use request.cache to read it
-	warnedOfView   atomic.Bool
-	warnedOfReveal atomic.Bool
+	options     Options
+	pages       pages
+	mux         *http.ServeMux
+	crossOrigin http.CrossOriginProtection
+	shared      *sharedCache // use request.cache to read it
 }
 
 // routes maps patterns to handlers. GET requests never change anything.
@@ -304,7 +303,6 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 			return
 		}
 
-		s.warnIfUnrestricted(r.Context(), viewer)
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout+s.parts.margin)
 		defer cancel()
 
@@ -325,18 +323,6 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 	}
 }
 
-// warnIfUnrestricted logs once for the viewers who can reveal personal data, and once for the others.
-func (s *site) warnIfUnrestricted(ctx context.Context, v Viewer) {
-	warned := &s.warnedOfReveal
-	if v.NoReveal {
-		warned = &s.warnedOfView
-	}
-	if v.Tenant == nil && !v.AllTenants && !warned.Swap(true) {
-		s.options.Logger.WarnContext(ctx, "console.viewer_unrestricted", "mayReveal", !v.NoReveal,
-			"warning", "A Viewer has neither Tenant nor AllTenants, so it sees every tenant. Set one of them.")
-	}
-}
-
 func (s *site) viewer(r *http.Request) (Viewer, error) {
 	if s.options.Viewer == nil {
 		return Viewer{}, errNoActor
@@ -348,6 +334,10 @@ func (s *site) viewer(r *http.Request) (Viewer, error) {
 	}
 	if viewer.Actor == "" {
 		return Viewer{}, errNoActor
+	}
+	if viewer.Tenant == nil && !viewer.AllTenants {
+		s.options.Logger.ErrorContext(r.Context(), "console.viewer_unrestricted", "error", errNoTenant)
+		return Viewer{}, errNoTenant
 	}
 	return viewer, nil
 }

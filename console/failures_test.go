@@ -40,7 +40,9 @@ func (b *browser) refused(tenant string, n int) (ids []uuid.UUID) {
 }
 
 // readOnly authenticates a viewer who cannot make changes.
-func readOnly(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "bob"}, nil }
+func readOnly(*http.Request) (console.Viewer, error) {
+	return console.Viewer{Actor: "bob", AllTenants: true}, nil
+}
 
 // of authenticates an operator who is limited to one tenant.
 func of(tenant string) func(*http.Request) (console.Viewer, error) {

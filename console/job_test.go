@@ -32,7 +32,9 @@ func TestJobPageMasksPersonalData(t *testing.T) {
 
 func TestRevealRequiresAuditEntry(t *testing.T) {
 	t.Parallel()
-	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "sue"}, nil }})
+	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Actor: "sue", AllTenants: true}, nil
+	}})
 	job := b.scheduleEmail("k", "ann.lee@example.com")
 	at := "jobs/" + job.ID.String()
 
@@ -84,7 +86,9 @@ func TestOnlyOperatorsRedriveAndCancel(t *testing.T) {
 	_, page = b.post(at+"/cancel", nil)
 	require.Contains(t, page, "Job cancelled.")
 
-	onlooker := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return console.Viewer{Actor: "sue"}, nil }})
+	onlooker := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Actor: "sue", AllTenants: true}, nil
+	}})
 	job = onlooker.scheduleEmail("k", "ann@example.com")
 	at = "jobs/" + job.ID.String()
 	require.NotContains(t, onlooker.get(at), at+"/cancel")

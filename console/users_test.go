@@ -28,7 +28,7 @@ import (
 // openWithUsers has a user u42 in two tenants. It returns the path of the one in acme, and the viewer to change.
 func openWithUsers(t *testing.T) (*browser, string, *atomic.Pointer[console.Viewer]) {
 	viewer := new(atomic.Pointer[console.Viewer])
-	viewer.Store(&console.Viewer{Actor: "support", MayOperate: true, MayViewUsers: true})
+	viewer.Store(&console.Viewer{Actor: "support", AllTenants: true, MayOperate: true, MayViewUsers: true})
 	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return *viewer.Load(), nil }})
 	require.NotContains(t, b.get("activity"), ">Users<")
 	people, err := users.New(b.db.Pool, b.client, users.Config{})
@@ -69,7 +69,7 @@ func TestAUsersPageNeedsItsRights(t *testing.T) {
 	t.Parallel()
 	b, path, viewer := openWithUsers(t)
 	for v, want := range map[console.Viewer][2]int{
-		{Actor: "a", MayOperate: true}:                                          {403, 403},
+		{Actor: "a", AllTenants: true, MayOperate: true}:                        {403, 403},
 		{Actor: "a", MayOperate: true, MayViewUsers: true, Tenant: new("zeta")}: {404, 404},
 		{Actor: "a", NoReveal: true, MayViewUsers: true, Tenant: new("acme")}:   {200, 403},
 	} {
@@ -182,7 +182,7 @@ func BenchmarkUserPageAmongAMillion(b *testing.B) {
 		require.NoError(b, err)
 	}
 	server := httptest.NewServer(console.Handler(client, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
-		return console.Viewer{Actor: "support", MayViewUsers: true}, nil
+		return console.Viewer{Actor: "support", AllTenants: true, MayViewUsers: true}, nil
 	}}))
 	defer server.Close()
 	for _, term := range []string{"u7", "u7@example.com", "u500000"} {
@@ -203,7 +203,7 @@ func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
 	t.Parallel()
 	b, path, viewer := openWithUsers(t)
 	b.post(path+"/reveal", url.Values{"reason": {"r"}})
-	viewer.Store(&console.Viewer{Actor: "a", MayOperate: true})
+	viewer.Store(&console.Viewer{Actor: "a", AllTenants: true, MayOperate: true})
 	_, page := b.post("erase", url.Values{"Recipient": {"wlee@example.com"}})
 	require.Contains(t, page, "This erases only the address.")
 	require.NotRegexp(t, `\bu42\b`, page+b.get("audit"))
