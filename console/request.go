@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/scheme"
 )
 
 const (
@@ -157,7 +158,7 @@ func (req *request) setWarningCookie(text string, maxAge int) {
 		Path:     "/",
 		MaxAge:   maxAge,
 		HttpOnly: true,
-		Secure:   req.r.TLS != nil,
+		Secure:   scheme.IsHTTPS(req.r),
 		SameSite: http.SameSiteStrictMode,
 	})
 }

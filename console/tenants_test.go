@@ -159,3 +159,29 @@ func TestStaleLimitsFormNamesWhatItRemoved(t *testing.T) {
 	_, page := b.post("tenants/limits?name=acme", url.Values{"Weight": {"2"}})
 	require.Contains(t, page, "removed backlog: 9.")
 }
+
+func TestWarningCookieIsSecureOverHTTPS(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k", Channel: "EMAIL", Recipient: "u@example.test", Payload: []byte(`{}`)})
+	handler := console.Handler(b.client, console.Options{Viewer: operator})
+
+	for _, c := range []struct {
+		header, value string
+		secure        bool
+	}{
+		{"Origin", "https://example.com", true},
+		{"X-Forwarded-Proto", "https", true},
+		{"Origin", "http://example.com", false},
+	} {
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/tenants/pause?name=Acme", nil)
+		request.Header.Set(c.header, c.value)
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, request)
+
+		cookie, err := http.ParseSetCookie(response.Header().Get("Set-Cookie"))
+		require.NoError(t, err)
+		require.Equal(t, c.secure, cookie.Secure, c.value)
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -28,6 +27,9 @@ type session struct {
 	key            string
 	idleExpiry     time.Time // idle expiry
 	absoluteExpiry time.Time // absolute expiry
+
+	// secure means that the sign-in used HTTPS. A renewal is a GET, which has no Origin to show that.
+	secure bool
 }
 
 func newSession(key string, now time.Time) session {
@@ -47,17 +49,23 @@ func (s session) renewable(now time.Time) bool {
 	return s.renewed(now).idleExpiry.Sub(s.idleExpiry) >= renewAfter
 }
 
-// marshal returns the idle and the absolute expiry in Unix seconds (8 bytes each), the ID (16 bytes) and the key.
+// marshal returns the idle and the absolute expiry in Unix seconds (8 bytes each), the ID (16 bytes), secure (1 byte) and the key.
 func (s session) marshal() []byte {
 	text := binary.BigEndian.AppendUint64(nil, uint64(s.idleExpiry.Unix()))     //nolint:gosec // long after 1970
 	text = binary.BigEndian.AppendUint64(text, uint64(s.absoluteExpiry.Unix())) //nolint:gosec // the same
 	text = append(text, s.id[:]...)
+
+	var secure byte
+	if s.secure {
+		secure = 1
+	}
+	text = append(text, secure)
 	return append(text, s.key...)
 }
 
 // unmarshalSession reverses marshal. It returns nil if text is too short.
 func unmarshalSession(text []byte) *session {
-	const keyOffset = 32
+	const keyOffset = 33
 	if len(text) < keyOffset {
 		return nil
 	}
@@ -69,7 +77,8 @@ func unmarshalSession(text []byte) *session {
 	return &session{
 		idleExpiry:     unixTime(text[0:8]),
 		absoluteExpiry: unixTime(text[8:16]),
-		id:             uuid.UUID(text[16:keyOffset]),
+		id:             uuid.UUID(text[16:32]),
+		secure:         text[32] == 1,
 		key:            string(text[keyOffset:]),
 	}
 }
@@ -126,7 +135,7 @@ func (s *cookieSealer) loadCipher(ctx context.Context) (cipher.AEAD, error) {
 }
 
 // purpose is authenticated data that stops other values encrypted with this secret from being used as sessions.
-var purpose = []byte("session 2")
+var purpose = []byte("session 3")
 
 func (s *cookieSealer) encrypt(ctx context.Context, sess session) (string, error) {
 	box, err := s.loadCipher(ctx)
@@ -173,14 +182,13 @@ func (s *cookieSealer) decrypt(r *http.Request) (*session, error) {
 
 // newCookie omits Path, because a process behind a proxy cannot know its public path. Browsers then use the directory of
 // the page that sets the cookie, so only pages at the console's root may set it.
-func newCookie(r *http.Request, value string, maxAge int) *http.Cookie {
-	proto, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Proto"), ",")
+func newCookie(value string, maxAge int, secure bool) *http.Cookie {
 	return &http.Cookie{
 		Name:     cookieName,
 		Value:    value,
 		MaxAge:   maxAge,
 		HttpOnly: true,
 		SameSite: http.SameSiteStrictMode,
-		Secure:   r.TLS != nil || strings.EqualFold(strings.TrimSpace(proto), "https"),
+		Secure:   secure,
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/server/quota"
+	"github.com/notifyq/notifyq/internal/server/scheme"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -301,6 +302,8 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 // startSession signs in a user with a valid key.
 func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to string) {
 	s := newSession(key, time.Now())
+	s.secure = scheme.IsHTTPS(r)
+
 	u, err := h.userForKey(r, &s, key)
 	if isKeyRefused(err) {
 		h.refuseKey(w, r, to, err)
@@ -346,7 +349,7 @@ func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	http.SetCookie(w, newCookie(r, "", -1))
+	http.SetCookie(w, newCookie("", -1, scheme.IsHTTPS(r)))
 	w.Header().Set("Clear-Site-Data", `"cache"`) // the browser cache may hold search results
 	redirect(w, r, "signin")
 }
@@ -374,7 +377,7 @@ func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) b
 	}
 
 	maxAge := int(time.Until(s.idleExpiry) / time.Second)
-	http.SetCookie(w, newCookie(r, sealed, maxAge))
+	http.SetCookie(w, newCookie(sealed, maxAge, s.secure || scheme.IsHTTPS(r)))
 	return true
 }
 

@@ -1,0 +1,104 @@
+package signin
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// nginxConfig sets no header, so the console gets neither X-Forwarded-Proto nor the public Host.
+const nginxConfig = `
+daemon off; pid nginx.pid;
+events {}
+http {
+    access_log off;
+    client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
+    server {
+        listen %s ssl;
+        ssl_certificate tls.pem; ssl_certificate_key tls.pem;
+        location / { proxy_pass %s; }
+    }
+}`
+
+// behindNginx moves the browser's site behind an nginx that terminates TLS. nginx inherits its socket, so requests wait until it
+// is ready.
+func (b *browser) behindNginx(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("nginx is not installed")
+	}
+
+	// This server only provides a certificate, and a transport that trusts it.
+	issuer := httptest.NewTLSServer(http.NotFoundHandler())
+	issuer.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(issuer.TLS.Certificates[0].PrivateKey)
+	require.NoError(t, err)
+	keyPair := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw})
+	keyPair = append(keyPair, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+
+	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	require.NoError(t, err)
+	defer listener.Close()
+	socket, err := listener.File()
+	require.NoError(t, err)
+	defer socket.Close()
+
+	// The worker process of nginx drops root's privileges, and must reach its temporary files.
+	dir := t.TempDir()
+	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "tls.pem"), keyPair, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), b.server.URL), 0o600))
+
+	cmd := exec.CommandContext(t.Context(), "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+	cmd.Env = []string{"NGINX=3;"}
+	cmd.ExtraFiles = []*os.File{socket}
+	cmd.Stderr = t.Output()
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // this also stops its worker
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // it reports the cancellation
+
+	b.server = &httptest.Server{URL: "https://" + listener.Addr().String()}
+	b.http.Transport = issuer.Client().Transport
+	t.Cleanup(b.http.CloseIdleConnections)
+}
+
+// requireSessionCookies signs in, renews the session and signs out. Like a browser, it sends Origin only with a form.
+func (b *browser) requireSessionCookies(t *testing.T, secure bool) {
+	t.Helper()
+	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	check := func(step string, r response) {
+		cookie, err := http.ParseSetCookie(r.header.Get("Set-Cookie"))
+		require.NoError(t, err, step)
+		require.Equal(t, secure, cookie.Secure, step)
+	}
+
+	check("sign-in", b.send(t, http.MethodPost, "signin", url.Values{"key": {operator}}, "Origin", b.server.URL))
+	check("renewal", b.get(t, "signin"))
+	check("second renewal", b.get(t, "signin"))
+	require.Equal(t, http.StatusOK, b.get(t, "find").status)
+
+	check("sign-out", b.send(t, http.MethodPost, "signout", nil, "Origin", b.server.URL))
+	require.Empty(t, b.cookies(t, "/x/y/"))
+}
+
+func TestCookieIsSecureBehindNginxWithHTTPS(t *testing.T) {
+	t.Parallel()
+	b := open(t).browser(t)
+	b.behindNginx(t)
+	b.requireSessionCookies(t, true)
+}
+
+func TestPlainHTTPSignsInWithoutASecureCookie(t *testing.T) {
+	t.Parallel()
+	open(t).browser(t).requireSessionCookies(t, false)
+}
