@@ -62,6 +62,11 @@ func (t timedProvider) CheckPayload(payload json.RawMessage) error {
 	return declared.CheckPayload(t.Provider, payload)
 }
 
+// CheckRecipient forwards to the wrapped provider's validator.
+func (t timedProvider) CheckRecipient(recipient string) error {
+	return declared.CheckRecipient(t.Provider, recipient)
+}
+
 // CloseIdleConnections forwards to the wrapped provider.
 func (t timedProvider) CloseIdleConnections() { declared.CloseIdleConnections(t.Provider) }
 

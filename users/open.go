@@ -168,6 +168,8 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 		cfg.Payloads[channel] = check
 	}
 
+	cfg.ValidateRecipient = recipientValidator(maps.Clone(s.Worker.Providers), cfg.ValidateRecipient)
+
 	if s.Config.Templates != nil {
 		s.Config.Templates.Attach(&cfg)
 	}
@@ -208,6 +210,44 @@ func validatorOf(provider notifyq.ProviderConfig) func(json.RawMessage) error {
 		}
 		return err
 	}
+}
+
+// recipientValidator runs the providers' checks before own, which may be nil.
+func recipientValidator(
+	providers map[notifyq.Channel]notifyq.ProviderConfig,
+	own func(notifyq.Notification) error,
+) func(notifyq.Notification) error {
+	return func(n notifyq.Notification) error {
+		if err := checkRecipient(providers[n.Channel], n.Recipient); err != nil {
+			return err
+		}
+		if own == nil {
+			return nil
+		}
+		return own(n)
+	}
+}
+
+// checkRecipient refuses only a recipient whom none of a channel's providers could reach.
+func checkRecipient(provider notifyq.ProviderConfig, recipient string) error {
+	route := provider.Route
+	if route == nil {
+		return declared.CheckRecipient(provider.Provider, recipient)
+	}
+	if route.LookUp != nil { // its providers are not known yet
+		return nil
+	}
+
+	var err error
+	for _, members := range [][]notifyq.ProviderConfig{route.Failover, route.Accounts} {
+		for _, m := range members {
+			err = declared.CheckRecipient(m.Provider, recipient)
+			if err == nil {
+				return nil
+			}
+		}
+	}
+	return err
 }
 
 func (a *App) configureWorker() error {

@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/providers/apns"
+	"github.com/notifyq/notifyq/providers/slack"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/providers/tracing"
 	"github.com/notifyq/notifyq/templates"
@@ -144,6 +145,51 @@ func TestOpenGivesEveryProcessItsValidators(t *testing.T) {
 			n.Payload, _ = templates.Payload("news", "", map[string]string{"text": "a"})
 			_, err = app.Queue.Schedule(t.Context(), n)
 			require.NoError(t, err, "%s: %s", name, channel)
+		}
+	}
+}
+
+func TestOpenRefusesARecipientThatNoProviderAccepts(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+
+	webhook, err := slack.New(slack.Config{WebhookURL: "http://127.0.0.1:1/hook"})
+	require.NoError(t, err)
+	bot, err := slack.New(slack.Config{Token: "xoxb-1", URL: "http://127.0.0.1:1"})
+	require.NoError(t, err)
+	both := []notifyq.ProviderConfig{{Name: "bot", Provider: bot}, {Name: "webhook", Provider: webhook}}
+
+	for name, c := range map[string]struct {
+		chat    notifyq.ProviderConfig
+		refused bool
+	}{
+		"webhook":         {chat: notifyq.ProviderConfig{Provider: webhook}, refused: true},
+		"wrapped webhook": {chat: notifyq.ProviderConfig{Provider: tracing.Provider(webhook, tracing.Config{})}, refused: true},
+		"bot":             {chat: notifyq.ProviderConfig{Provider: bot}},
+		"failover":        {chat: notifyq.ProviderConfig{Route: &notifyq.Route{Failover: both}}},
+	} {
+		app := openApp(t, db, func(s *users.Setup, _ *users.Declaration) {
+			s.Worker.Providers["CHAT"] = c.chat
+			s.Client.ValidateRecipient = func(n notifyq.Notification) error {
+				if n.Recipient == "SECRETS" {
+					return notifyq.ErrInvalid
+				}
+				return nil
+			}
+		})
+		schedule := func(recipient string) error {
+			n := notifyq.Notification{IdempotencyKey: name + recipient, Channel: "CHAT", Recipient: recipient, Payload: []byte(`{"text":"Hi"}`)}
+			_, err := app.Queue.Schedule(t.Context(), n)
+			return err
+		}
+
+		require.NoError(t, schedule("UPDATES"), name)
+		require.ErrorIs(t, schedule("SECRETS"), notifyq.ErrInvalid, "the application's check still runs")
+		if c.refused {
+			require.ErrorContains(t, schedule("U024BE7LH"), "Slack user", name)
+		} else {
+			require.NoError(t, schedule("U024BE7LH"), name)
 		}
 	}
 }

@@ -4,7 +4,7 @@
 //
 // The payload is a JSON object whose "text" field (alias "body") has at most 40,000 characters. Fields of the "slack"
 // object are merged into the message, as in {"slack":{"blocks":[…]}}. Other fields are ignored. The recipient is a
-// channel ID or a user ID. An incoming webhook ignores the recipient and posts to its own channel.
+// channel ID or a user ID. An incoming webhook posts to its own channel, so it refuses a user ID and ignores any other recipient.
 //
 // # Duplicates
 //
@@ -126,19 +126,24 @@ func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 //
 // [docs/providers/slack.md]: https://github.com/notifyq/notifyq/blob/main/docs/providers/slack.md
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	receipt, err := p.api.DeliverMessage(ctx, d, members.Text)
-	if err != nil {
-		return notifyq.Receipt{}, err
+	if err := p.CheckRecipient(d.Recipient); err != nil {
+		return notifyq.Receipt{}, notifyq.Permanent(fmt.Errorf("slack: %w", err))
 	}
-
-	if p.usesWebhook && isUser(d.Recipient) {
-		const warning = "the recipient is a user, but the message went to the webhook's channel, so use a Token instead"
-		receipt.Warning = strings.TrimSuffix(warning+"; "+receipt.Warning, "; ")
-	}
-	return receipt, nil
+	return p.api.DeliverMessage(ctx, d, members.Text)
 }
 
-var userID = lazyregexp.New(`^[UW][A-Z0-9]{8,}$`)
+// CheckRecipient refuses a user ID if the provider has a WebhookURL, because the whole channel would read that user's message.
+// users.Open calls it at scheduling.
+func (p *Provider) CheckRecipient(recipient string) error {
+	if p.usesWebhook && isUser(recipient) {
+		const rule = "must not be a Slack user ID, because WebhookURL posts only to its channel; use a Token, or name the channel"
+		return &notifyq.InvalidError{Field: "Recipient", Rule: rule}
+	}
+	return nil
+}
+
+// userID also matches an ID that is written as a mention.
+var userID = lazyregexp.New(`^<?@?[UW][A-Z0-9]{8,}>?$`)
 
 // isUser requires a digit, so that it does not match a label such as WAREHOUSE.
 func isUser(recipient string) bool {

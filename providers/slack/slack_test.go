@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -171,19 +172,39 @@ func TestWebhookRateLimitCoversAllRecipients(t *testing.T) {
 	require.Equal(t, notifyq.ScopeProvider, notifyq.ScopeOf(err))
 }
 
-func TestWebhookWarnsOfAMessageForOneUser(t *testing.T) {
+func TestWebhookRefusesAMessageForOneUser(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok")) }))
+	var posts atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		posts.Add(1)
+		_, _ = w.Write([]byte("ok"))
+	}))
 	defer server.Close()
-	p, err := New(Config{WebhookURL: server.URL, URL: server.URL})
-	require.NoError(t, err)
-	for recipient, warned := range map[string]bool{"U024BE7LH": true, "W012A3CDE45": true, "C024BE7LH": false, "WAREHOUSE": false} {
+
+	deliver := func(cfg Config, recipient string) error {
+		p, err := New(cfg)
+		require.NoError(t, err)
+
 		d := notification("Hi")
 		d.Recipient = recipient
-		receipt, err := p.Deliver(t.Context(), d)
-		require.NoError(t, err)
-		require.Equal(t, warned, receipt.Warning != "", recipient)
+		_, err = p.Deliver(t.Context(), d)
+		return err
 	}
+	webhook := Config{WebhookURL: server.URL, URL: server.URL}
+
+	users := []string{"U024BE7LH", "W012A3CDE45", "@U024BE7LH", "<@U024BE7LH>"}
+	for _, user := range users {
+		err := deliver(webhook, user)
+		require.True(t, notifyq.IsPermanent(err), "%s: %v", user, err)
+		require.ErrorContains(t, err, "Token")
+		require.NotContains(t, err.Error(), user)
+	}
+	require.Zero(t, posts.Load())
+
+	for _, name := range []string{"C024BE7LH", "UPDATES", "WAREHOUSE", "WEB1", "#updates2027"} {
+		require.NoError(t, deliver(webhook, name), name)
+	}
+	require.NoError(t, deliver(Config{Token: "xoxb-1", URL: server.URL}, users[0]))
 }
 
 func TestWebhookRefusesAMessageForAUsersOwnWebhook(t *testing.T) {

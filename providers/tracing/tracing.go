@@ -129,6 +129,11 @@ func (t *traced) CheckPayload(payload json.RawMessage) error {
 	return declared.CheckPayload(t.provider, payload)
 }
 
+// CheckRecipient forwards to the wrapped provider's validator.
+func (t *traced) CheckRecipient(recipient string) error {
+	return declared.CheckRecipient(t.provider, recipient)
+}
+
 // CloseIdleConnections forwards to the wrapped provider.
 func (t *traced) CloseIdleConnections() { declared.CloseIdleConnections(t.provider) }
 

@@ -25,6 +25,14 @@ func CheckPayload(provider any, payload json.RawMessage) error {
 	return nil
 }
 
+// CheckRecipient returns the result of the provider's CheckRecipient, or nil.
+func CheckRecipient(provider any, recipient string) error {
+	if p, ok := provider.(interface{ CheckRecipient(string) error }); ok {
+		return p.CheckRecipient(recipient)
+	}
+	return nil
+}
+
 // CloseIdleConnections calls the provider's CloseIdleConnections, if it has one.
 func CloseIdleConnections(provider any) {
 	if p, ok := provider.(interface{ CloseIdleConnections() }); ok {
