@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
@@ -95,6 +96,91 @@ func TestRoleCredentialsThatExpireAreRefreshed(t *testing.T) {
 			require.NoError(t, send())
 		})
 	}
+}
+
+// useMetadata makes handler the only metadata service.
+func useMetadata(t *testing.T, handler http.HandlerFunc) {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", server.URL)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "false")
+}
+
+// lacksToken reports whether a metadata service that requires IMDSv2 refuses r.
+func lacksToken(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.Header.Get("X-Aws-Ec2-Metadata-Token") == ""
+}
+
+func TestContainerBeyondTheHopLimitFallsBackToIMDSv1(t *testing.T) {
+	var aws fakeAWS
+	useMetadata(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			<-r.Context().Done()
+			return
+		}
+		aws.metadata(w, r)
+	})
+
+	require.NoError(t, aws.sender(t)())
+}
+
+func TestErrorNamesTheHopLimitIfIMDSv2IsRequired(t *testing.T) {
+	level.Slow(t)
+	useMetadata(t, func(w http.ResponseWriter, r *http.Request) {
+		if lacksToken(r) {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		<-r.Context().Done()
+	})
+
+	err := new(fakeAWS).sender(t)()
+	require.True(t, notifyq.IsUnavailable(err), "%v", err)
+	require.ErrorContains(t, err, "hop limit")
+}
+
+func TestSlowIMDSv2StillGivesCredentials(t *testing.T) {
+	level.Slow(t)
+	for _, v1Disabled := range []string{"false", "true"} {
+		var aws fakeAWS
+		t.Setenv("AWS_EC2_METADATA_V1_DISABLED", v1Disabled)
+		useMetadata(t, func(w http.ResponseWriter, r *http.Request) {
+			if lacksToken(r) {
+				w.WriteHeader(http.StatusUnauthorized)
+				return
+			}
+			if r.Method == http.MethodPut {
+				time.Sleep(700 * time.Millisecond) // longer than the wait before the fallback
+			}
+			aws.metadata(w, r)
+		})
+
+		require.NoError(t, aws.sender(t)(), v1Disabled)
+	}
+}
+
+// During an outage, EC2 extends the validity of credentials but still reports their old expiry.
+func TestExpiredCredentialsAreUsedUntilAWSRefusesThem(t *testing.T) {
+	var aws fakeAWS
+	useMetadata(t, func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/worker") {
+			aws.metadata(w, r)
+			return
+		}
+
+		const expired = `{"Code":"Success","AccessKeyId":"KEY%d","SecretAccessKey":"s","Token":"t","Expiration":"2020-01-01T00:00:00Z"}`
+		_, _ = fmt.Fprintf(w, expired, aws.issued.Add(1))
+	})
+
+	send := aws.sender(t)
+	for range 4 {
+		require.NoError(t, send())
+	}
+	require.EqualValues(t, 1, aws.issued.Load())
+
+	aws.issued.Add(1) // revokes KEY1
+	require.True(t, notifyq.IsMisconfigured(send()))
+	require.NoError(t, send())
 }
 
 func TestCredentialsAreReloadedUntilTheyWork(t *testing.T) {

@@ -72,6 +72,7 @@ func defaultChain(transport http.RoundTripper, region string) (chain aws.Credent
 			}
 			return key, key.Expires, nil
 		},
+		KeepExpired: true, // AWS extends the validity of a role's credentials while it cannot issue new ones
 	}
 
 	chain = func(ctx context.Context) (aws.Credentials, error) {
@@ -89,19 +90,21 @@ func defaultChain(transport http.RoundTripper, region string) (chain aws.Credent
 // retrieveCredentials loads the configuration each time, so that a refresh sees rewritten credential files.
 func retrieveCredentials(ctx context.Context, transport http.RoundTripper, region string) (aws.Credentials, error) {
 	exchange := credentials.NewExchange(ctx, transport)
+	var token metadataToken
 	cfg, err := config.LoadDefaultConfig(
 		ctx,
 		config.WithRegion(region),
 		config.WithLogger(logging.Nop{}),
-		config.WithAPIOptions([]func(*middleware.Stack) error{sendWith(exchange.Client())}),
+		config.WithAPIOptions([]func(*middleware.Stack) error{token.addTo, sendWith(exchange.Client())}),
 	)
 	if err != nil {
 		return aws.Credentials{}, notifyq.Misconfigured(errors.New("invalid AWS configuration: check the AWS_* variables and the profile"))
 	}
 
+	token.mayFallBack.Store(allowsIMDSv1(cfg))
 	key, err := cfg.Credentials.Retrieve(ctx)
 	if err != nil {
-		return aws.Credentials{}, chainError(exchange, err)
+		return aws.Credentials{}, token.explain(chainError(exchange, err))
 	}
 	return key, nil
 }

@@ -23,6 +23,9 @@ const (
 	renewEvery = 30 * time.Second
 	// expiryMargin allows for the time that a request takes to reach the vendor.
 	expiryMargin = 10 * time.Second
+	// recheckAfter is how long after a refresh expired credentials are used without waiting for another. It exceeds renewEvery
+	// and fetchTimeout together, so that only a process that was idle waits.
+	recheckAfter = time.Minute
 )
 
 // Cache holds credentials of type T. It is safe for concurrent use.
@@ -30,14 +33,18 @@ type Cache[T any] struct {
 	// Fetch returns new credentials and their expiry, which is zero if they do not expire.
 	Fetch func(context.Context) (T, time.Time, error)
 
+	// KeepExpired uses expired credentials until Invalidate is called, if Fetch has no others.
+	KeepExpired bool
+
 	flight    singleflight.Group
 	mu        sync.Mutex
 	current   *T
 	expiry    time.Time
-	renewedAt time.Time
+	renewedAt time.Time // when the last refresh began
+	checkedAt time.Time // when the last refresh ended
 }
 
-// Get returns valid credentials. It waits only if there are none, and concurrent callers share one request.
+// Get returns usable credentials. It waits only if there are none, and concurrent callers share one request.
 func (c *Cache[T]) Get(ctx context.Context) (T, error) {
 	current, refreshed := c.lookup(ctx)
 	if current != nil {
@@ -48,7 +55,7 @@ func (c *Cache[T]) Get(ctx context.Context) (T, error) {
 	select {
 	case result := <-refreshed:
 		if result.Err != nil {
-			return zero, result.Err
+			return c.keptAfter(result.Err)
 		}
 		value, _ := result.Val.(T)
 		return value, nil
@@ -58,23 +65,38 @@ func (c *Cache[T]) Get(ctx context.Context) (T, error) {
 	}
 }
 
-// lookup returns the credentials if they are valid, and starts a refresh if one is due.
+// keptAfter returns the expired credentials after a failed refresh, or else its error.
+func (c *Cache[T]) keptAfter(err error) (T, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if !c.KeepExpired || c.current == nil {
+		var zero T
+		return zero, err
+	}
+	return *c.current, nil
+}
+
+// lookup returns the credentials if they can be used without waiting, and starts a refresh if one is due.
 func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan singleflight.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	expiresWithin := func(d time.Duration) bool { return !c.expiry.IsZero() && time.Until(c.expiry) < d }
-	if expiresWithin(expiryMargin) {
-		c.current = nil
+
+	// Expired credentials are a last resort, so a recent refresh must have found no others after they expired.
+	lastResort := c.KeepExpired && c.checkedAt.After(c.expiry) && time.Since(c.checkedAt) < recheckAfter
+	if !expiresWithin(expiryMargin) || lastResort {
+		current = c.current
 	}
 
 	// Callers share the refresh, so it must not be cancelled with the caller that started it.
 	renewalDue := expiresWithin(renewBefore) && time.Since(c.renewedAt) >= renewEvery
-	if c.current == nil || renewalDue {
+	if current == nil || renewalDue {
 		c.renewedAt = time.Now()
 		refreshed = c.flight.DoChan("", func() (any, error) { return c.refresh(context.WithoutCancel(ctx)) })
 	}
-	return c.current, refreshed
+	return current, refreshed
 }
 
 // refresh returns after fetchTimeout even if Fetch ignores its context.
@@ -90,6 +112,11 @@ func (c *Cache[T]) refresh(ctx context.Context) (T, error) {
 
 	var zero T
 	value, err := call.Wait(ctx)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.checkedAt = time.Now()
 	switch {
 	case guard.Crash(err) != nil:
 		return zero, notifyq.NotSent(guard.Crash(err))
@@ -98,9 +125,6 @@ func (c *Cache[T]) refresh(ctx context.Context) (T, error) {
 	case err != nil:
 		return zero, err
 	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
 
 	c.current = &value
 	c.expiry = expiry

@@ -67,3 +67,71 @@ func TestFetchThatIgnoresItsContextTimesOut(t *testing.T) {
 		require.Equal(t, "token", token)
 	})
 }
+
+// source issues the credentials 1, 2 and so on, which last an hour. Each request takes five seconds.
+type source struct {
+	down     atomic.Bool
+	requests atomic.Int64
+}
+
+func (s *source) fetch(context.Context) (int64, time.Time, error) {
+	n := s.requests.Add(1)
+	time.Sleep(5 * time.Second)
+	if s.down.Load() {
+		return 0, time.Time{}, io.EOF
+	}
+	return n, time.Now().Add(time.Hour), nil
+}
+
+func TestExpiredCredentialsAreKeptWhileTheirSourceIsDown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var s source
+		c := Cache[int64]{Fetch: s.fetch, KeepExpired: true}
+		get := func() int64 {
+			got, err := c.Get(t.Context())
+			require.NoError(t, err)
+			return got
+		}
+		require.EqualValues(t, 1, get())
+
+		s.down.Store(true)
+		time.Sleep(2 * time.Hour)
+		require.EqualValues(t, 1, get())
+
+		start := time.Now()
+		for range 600 {
+			time.Sleep(time.Second)
+			require.EqualValues(t, 1, get())
+		}
+		require.Equal(t, 600*time.Second, time.Since(start), "no call waits")
+		require.EqualValues(t, 22, s.requests.Load(), "one refresh in 30 s")
+
+		// A process that was idle asks the source before it risks a refusal.
+		time.Sleep(time.Hour)
+		s.down.Store(false)
+		require.EqualValues(t, 23, get())
+
+		s.down.Store(true)
+		c.Invalidate()
+		_, err := c.Get(t.Context())
+		require.ErrorIs(t, err, io.EOF)
+	})
+}
+
+func TestExpiredCredentialsAreDroppedByDefault(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var s source
+		c := Cache[int64]{Fetch: s.fetch}
+		_, err := c.Get(t.Context())
+		require.NoError(t, err)
+
+		s.down.Store(true)
+		time.Sleep(2 * time.Hour)
+		for range 2 {
+			_, err = c.Get(t.Context())
+			require.ErrorIs(t, err, io.EOF)
+		}
+	})
+}
