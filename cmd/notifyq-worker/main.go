@@ -18,6 +18,6 @@ func main() {
 		Environ:    os.Environ(),
 		Stdout:     os.Stdout,
 		Stderr:     os.Stderr,
-		OpenBroker: func(url string, log *slog.Logger) (app.Broker, error) { return broker.Open(url, log) },
+		OpenBroker: func(url string, log *slog.Logger) (app.Broker, error) { return broker.Open(url, nil, log) },
 	}))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
 	"sync"
 	"time"
@@ -15,13 +16,13 @@ import (
 	awspublisher "github.com/notifyq/notifyq/publishers/aws"
 )
 
-func openAWS(url string, log *slog.Logger) (publisher, error) {
+func openAWS(url string, transport http.RoundTripper, log *slog.Logger) (publisher, error) {
 	key, err := awsKeyFromSettings()
 	if err != nil {
 		return nil, err
 	}
 
-	cfg := awspublisher.Config{URL: url, Logger: log}
+	cfg := awspublisher.Config{URL: url, Transport: transport, Logger: log}
 	if key.HasKeys() {
 		cfg.Credentials = (&awsKey{log: log, last: key, readAt: time.Now()}).get
 	}

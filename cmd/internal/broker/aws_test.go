@@ -3,6 +3,8 @@ package broker
 import (
 	"bytes"
 	"log/slog"
+	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -19,11 +21,31 @@ func TestAWSUsesAProfileIfTheSettingsHaveNoKey(t *testing.T) {
 
 	server := awstest.Start(t, "events")
 	for _, service := range []string{"sqs", "sns"} {
-		b, err := Open(server.URL(service, "events"), slog.New(slog.DiscardHandler))
+		b, err := Open(server.URL(service, "events"), nil, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		require.NoError(t, b.Ping(t.Context()))
 		b.Close()
 	}
+}
+
+func TestAWSUsesTheGivenTransport(t *testing.T) {
+	isolateAWS(t)
+	t.Setenv("AWS_ACCESS_KEY_ID", awstest.KeyID)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", awstest.Secret)
+
+	var requests int
+	transport := &http.Transport{Proxy: func(*http.Request) (*url.URL, error) {
+		requests++
+		return nil, nil
+	}}
+	defer transport.CloseIdleConnections()
+
+	b, err := Open(awstest.Start(t, "events").URL("sqs", "events"), transport, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer b.Close()
+
+	require.NoError(t, b.Ping(t.Context()))
+	require.Equal(t, 1, requests)
 }
 
 func TestAWSKeyFollowsItsFile(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"sync"
 	"time"
 
@@ -40,9 +41,10 @@ type Broker struct {
 	loggedSince time.Time
 }
 
-// Open fails for an invalid URL, but not for a broker that is down. Its error states a rule, and omits the URL.
-func Open(url string, log *slog.Logger) (*Broker, error) {
-	p, err := open(url, log)
+// Open fails for an invalid URL, but not for a broker that is down. Its error states a rule, and omits the URL. SQS and SNS
+// use transport, unless it is nil.
+func Open(url string, transport http.RoundTripper, log *slog.Logger) (*Broker, error) {
+	p, err := open(url, transport, log)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		return nil, errors.New(invalid.Rule)
 	}
@@ -50,7 +52,7 @@ func Open(url string, log *slog.Logger) (*Broker, error) {
 		return nil, err
 	}
 
-	return &Broker{rotating: newRotating(p, url, log), Slot: destinationOf(p), log: log}, nil
+	return &Broker{rotating: newRotating(p, url, transport, log), Slot: destinationOf(p), log: log}, nil
 }
 
 func destinationOf(p notifyq.Publisher) registration.Slot {
@@ -61,7 +63,7 @@ func destinationOf(p notifyq.Publisher) registration.Slot {
 	return registration.NewSlot(func() registration.Setting { return registered[0] })
 }
 
-func open(url string, log *slog.Logger) (publisher, error) {
+func open(url string, transport http.RoundTripper, log *slog.Logger) (publisher, error) {
 	switch settings.BrokerOf(url) {
 	case settings.BrokerNATS:
 		return openNATS(url, log)
@@ -70,7 +72,7 @@ func open(url string, log *slog.Logger) (publisher, error) {
 	case settings.BrokerRabbitMQ:
 		return rabbitmq.New(rabbitmq.Config{URL: url, Logger: log})
 	case settings.BrokerAWS:
-		return openAWS(url, log)
+		return openAWS(url, transport, log)
 	default:
 		return nil, errors.New("has an unknown scheme")
 	}

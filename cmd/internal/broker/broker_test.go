@@ -61,7 +61,7 @@ func TestInvalidURLGetsARuleWithoutItsText(t *testing.T) {
 		"sns://eu-central-1/canary/events":                     "account ID of 12 digits",
 		"amqp://u:canary@127.0.0.1:1":                          "?exchange=events",
 	} {
-		_, err := Open(address, slog.New(slog.DiscardHandler))
+		_, err := Open(address, nil, slog.New(slog.DiscardHandler))
 		require.ErrorContains(t, err, want, address)
 		assert.NotContains(t, err.Error(), "canary", address)
 	}
@@ -118,7 +118,7 @@ func TestBrokerRegistersItsDestinationWithoutItsLogin(t *testing.T) {
 
 	for _, format := range []string{"nats://%s@%s?subject_prefix=%s.", "kafka://%s@%s?sasl_mechanism=plain&topic=%s", "amqp://%s@%s?exchange=%s"} {
 		registered := func(login, place string) []registration.Setting {
-			b, err := Open(fmt.Sprintf(format, login, server.Addr(), place), slog.New(slog.DiscardHandler))
+			b, err := Open(fmt.Sprintf(format, login, server.Addr(), place), nil, slog.New(slog.DiscardHandler))
 			require.NoError(t, err, format)
 			defer b.Close()
 			return registration.Of(b)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
@@ -41,9 +42,10 @@ var (
 // A login may connect before it has permission to write, which only an event reveals. The previous login therefore stays open, and
 // takes the topics that the new one fails. The relay retries the failed event, because a denial by NATS uses up the attempt's time.
 type rotating struct {
-	log     *slog.Logger
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	transport http.RoundTripper
+	log       *slog.Logger
+	stop      context.CancelFunc
+	running   sync.WaitGroup
 
 	problem string // the last one that refresh logged
 
@@ -113,11 +115,12 @@ func (f *fallback) recordSuccessor(topic string, err error) {
 
 func (f *fallback) isNeeded() bool { return len(f.proven) == 0 || len(f.probeAt) > 0 }
 
-func newRotating(p publisher, address string, log *slog.Logger) *rotating {
+func newRotating(p publisher, address string, transport http.RoundTripper, log *slog.Logger) *rotating {
 	return &rotating{
-		log:     log,
-		stop:    func() {},
-		current: &session{publisher: p, url: address},
+		transport: transport,
+		log:       log,
+		stop:      func() {},
+		current:   &session{publisher: p, url: address},
 	}
 }
 
@@ -264,7 +267,7 @@ func (r *rotating) load(ctx context.Context, file string) error {
 		return err
 	}
 
-	next, err := open(address, r.log) //nolint:contextcheck // a publisher runs until it is closed
+	next, err := open(address, r.transport, r.log) //nolint:contextcheck // a publisher runs until it is closed
 	if err != nil {
 		return errInvalidURL
 	}
@@ -276,7 +279,7 @@ func (r *rotating) load(ctx context.Context, file string) error {
 
 // tryLogin uses a publisher without a log, because its failure is no outage.
 func (r *rotating) tryLogin(ctx context.Context, address string) error {
-	trial, err := open(address, slog.New(slog.DiscardHandler)) //nolint:contextcheck // as above
+	trial, err := open(address, r.transport, slog.New(slog.DiscardHandler)) //nolint:contextcheck // as above
 	if err != nil {
 		return errInvalidURL
 	}

@@ -40,7 +40,7 @@ func follow(t *testing.T, address string) *followed {
 	f := &followed{t: t, file: filepath.Join(t.TempDir(), "url")}
 
 	var err error
-	f.Broker, err = Open(address, slog.New(slog.NewTextHandler(f, nil)))
+	f.Broker, err = Open(address, nil, slog.New(slog.NewTextHandler(f, nil)))
 	require.NoError(t, err)
 	t.Cleanup(f.Close)
 	return f
@@ -183,7 +183,7 @@ func fallBack(t *testing.T) (r *rotating, previous, next *fakeLogin) {
 	previous = &fakeLogin{publisher: p}
 	next = &fakeLogin{publisher: p, err: notifyq.Rejected(errors.New("forbidden"))}
 
-	r = newRotating(previous, "", nil)
+	r = newRotating(previous, "", nil, nil)
 	r.replace(next, "")
 	require.Error(t, publishAttempt(t.Context(), r, "orders", 1))
 	return r, previous, next
@@ -249,7 +249,7 @@ func TestPreviousLoginClosesAfterItsEvents(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		previous, isOpen := newClosable(t)
-		r := newRotating(previous, "", nil)
+		r := newRotating(previous, "", nil, nil)
 		sent, err := r.Start(t.Context(), notifyq.Event{})
 		require.NoError(t, err)
 

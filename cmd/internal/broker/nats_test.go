@@ -170,7 +170,7 @@ func TestNATSUsesTheCertificatesInItsURL(t *testing.T) {
 		trusting: "client certificate if it requires one",
 		trusting + "&certfile=" + file("client.pem") + "&keyfile=" + file("client.key"): "JetStream is off", // so it has connected
 	} {
-		b, err := Open("tls://"+running.Addr().String()+","+query, slog.New(slog.DiscardHandler))
+		b, err := Open("tls://"+running.Addr().String()+","+query, nil, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		err = b.Ping(t.Context())
 		b.Close()
