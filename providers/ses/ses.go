@@ -57,7 +57,9 @@ type Config struct {
 	// ConfigurationSet is the configuration set that publishes events. If it is empty, the sender's default applies.
 	ConfigurationSet string
 
-	// URL overrides the regional endpoint, for example with a VPC endpoint.
+	// URL overrides the endpoint, for example with a VPC endpoint. By default, AWS_ENDPOINT_URL_SESV2, AWS_USE_FIPS_ENDPOINT and
+	// AWS_USE_DUALSTACK_ENDPOINT select it. URL is required if only AWS_ENDPOINT_URL is set. See
+	// https://github.com/notifyq/notifyq/blob/main/docs/providers/ses.md#endpoints.
 	URL string `json:"-"`
 
 	// Senders optionally lists the addresses that a payload may use instead of From.
@@ -86,7 +88,11 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	defaultURL := awsauth.Endpoint("email", cfg.Region)
+	defaultURL, err := awsapi.DefaultURL(api, awsauth.SES, cfg.Region, cfg.URL)
+	if err != nil {
+		return nil, err
+	}
+
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: defaultURL}
 	requests := requestBuilder{configurationSet: cfg.ConfigurationSet, signer: signer}
 

@@ -74,7 +74,9 @@ type Config struct {
 	// credentials. The default is the AWS SDK's credential chain: environment variables, profiles and IAM roles.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
 
-	// URL overrides the regional endpoint, for example with a VPC endpoint.
+	// URL overrides the endpoint, for example with a VPC endpoint. By default, AWS_ENDPOINT_URL_SNS, AWS_USE_FIPS_ENDPOINT and
+	// AWS_USE_DUALSTACK_ENDPOINT select it. URL is required if only AWS_ENDPOINT_URL is set. See
+	// https://github.com/notifyq/notifyq/blob/main/docs/providers/ses.md#endpoints.
 	URL string `json:"-"`
 
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
@@ -121,7 +123,12 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
 	}
 
-	cfg.URL, err = api.Endpoint(cfg.URL, awsauth.Endpoint("sns", cfg.Region))
+	defaultURL, err := awsapi.DefaultURL(api, awsauth.SNS, cfg.Region, cfg.URL)
+	if err != nil {
+		return nil, err
+	}
+
+	cfg.URL, err = api.Endpoint(cfg.URL, defaultURL)
 	if err != nil {
 		return nil, err
 	}

@@ -154,7 +154,7 @@ func TestSettings(t *testing.T) {
 }
 
 func TestHighPriorityIsTransactionalByDefault(t *testing.T) {
-	t.Parallel()
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
 	var got string
 	transport := vendortest.Transport(func(_ http.ResponseWriter, r *http.Request) {
 		got = r.Host + " " + r.FormValue("MessageAttributes.entry.1.Value.StringValue")

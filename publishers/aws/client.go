@@ -68,7 +68,7 @@ func (c *client) send(ctx context.Context, r signedRequest) error {
 		if sent {
 			return fmt.Errorf("no answer: %w", reason)
 		}
-		return notifyq.Unavailable(fmt.Errorf("no connection: %w; check the URL's region and endpoint, and the network", reason))
+		return notifyq.Unavailable(fmt.Errorf("no connection: %w; check the URL's region and endpoint, the network and any proxy", reason))
 	}
 	defer func() { _ = response.Body.Close() }()
 

@@ -29,9 +29,13 @@ type Config struct {
 	//	topic              another queue or SNS topic of the account for some events, as in topic=audit.*:audit
 	//	body               base64 encodes every body, which makes it a third larger; the default is text
 	//	max_message_bytes  the limit of a body and its attributes, 1,024 to 1,048,576; by default 1,048,576 on SQS and 262,144 on SNS
-	//	endpoint           the URL of another server, such as a VPC endpoint or an emulator; AWS_ENDPOINT_URL is not read
+	//	endpoint           the URL of another server, such as a VPC endpoint or an emulator
 	//
 	// The parameter topic can be repeated, and the most specific match wins.
+	//
+	// Without endpoint, AWS_ENDPOINT_URL_SQS or AWS_ENDPOINT_URL_SNS, AWS_USE_FIPS_ENDPOINT and AWS_USE_DUALSTACK_ENDPOINT select
+	// the server. endpoint is required if only AWS_ENDPOINT_URL is set. See
+	// https://github.com/notifyq/notifyq/blob/main/docs/providers/ses.md#endpoints.
 	URL string `json:"-"`
 
 	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
@@ -103,7 +107,23 @@ func parseURL(text string) (*settings, error) {
 	if err := s.setParams(params); err != nil {
 		return nil, err
 	}
+	if s.endpoint != "" {
+		return s, nil
+	}
+
+	s.endpoint, err = awsauth.Service(s.service.name).Endpoint(s.region, parseEndpoint)
+	if err != nil {
+		return nil, invalid("parameter endpoint " + err.Error())
+	}
 	return s, nil
+}
+
+func parseEndpoint(text string) (string, error) {
+	endpoint, err := baseurl.Parse(text)
+	if err != nil {
+		return "", fmt.Errorf("must be an https:// or http:// URL of at most %d bytes, without a login or a query", baseurl.MaxBytes)
+	}
+	return endpoint, nil
 }
 
 func parseAddress(address string) (*settings, error) {
@@ -139,7 +159,6 @@ func parseAddress(address string) (*settings, error) {
 		region:   parts[0],
 		account:  parts[1],
 		routes:   map[string]string{"*": parts[2]},
-		endpoint: awsauth.Endpoint(api.name, parts[0]),
 		maxBytes: api.defaultMaxBytes,
 	}, nil
 }
@@ -185,9 +204,9 @@ func (s *settings) setParam(name, value string) string {
 		s.maxBytes = limit
 
 	case "endpoint":
-		endpoint, err := baseurl.Parse(value)
+		endpoint, err := parseEndpoint(value)
 		if err != nil {
-			return fmt.Sprintf("must be an https:// or http:// URL of at most %d bytes, without a login or a query", baseurl.MaxBytes)
+			return err.Error()
 		}
 		s.endpoint = endpoint
 	}

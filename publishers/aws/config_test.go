@@ -101,8 +101,41 @@ func (r *recorder) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, io.EOF
 }
 
+func TestEndpointFollowsTheAWSVariables(t *testing.T) {
+	forEachService(t, func(t *testing.T, service string) {
+		address := service + "://us-east-1/123456789012/events"
+		variable := "AWS_ENDPOINT_URL_" + strings.ToUpper(service)
+		destination := func(url string) string {
+			var sent recorder
+			p, _ := open(t, Config{URL: url, Credentials: awstest.Credentials, Transport: &sent})
+			require.Error(t, publish(t, p, newEvent()))
+			return sent.url
+		}
+
+		t.Setenv("AWS_ENDPOINT_URL", "http://minio.example:9000")
+		t.Setenv(variable, "http://emulator.example:4566/")
+		require.Equal(t, "http://emulator.example:4566/", destination(address))
+
+		t.Setenv(variable, "canary")
+		_, err := New(Config{URL: address})
+		require.ErrorContains(t, err, variable+" must be an https:// or http:// URL")
+		require.NotContains(t, err.Error(), "canary")
+
+		t.Setenv(variable, "")
+		_, err = New(Config{URL: address})
+		require.ErrorIs(t, err, notifyq.ErrInvalid)
+		require.ErrorContains(t, err, "parameter endpoint is required because AWS_ENDPOINT_URL ")
+		require.Equal(t, "https://vpce.example/", destination(address+"?endpoint=https://vpce.example"))
+
+		t.Setenv("AWS_ENDPOINT_URL", "")
+		t.Setenv("AWS_USE_FIPS_ENDPOINT", "true")
+		t.Setenv("AWS_USE_DUALSTACK_ENDPOINT", "true")
+		require.Equal(t, "https://"+service+"-fips.us-east-1.api.aws/", destination(address))
+	})
+}
+
 func TestAddressesFollowThePartition(t *testing.T) {
-	t.Parallel()
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
 	for region, want := range map[string]struct{ partition, domain string }{
 		"us-east-1":      {"aws", "amazonaws.com"},
 		"cn-north-1":     {"aws-cn", "amazonaws.com.cn"},

@@ -31,7 +31,7 @@ func newSQS() *service {
 
 // queueURL only names the queue. Requests go to the endpoint.
 func queueURL(region, account, name string) string {
-	return awsauth.Endpoint("sqs", region) + "/" + account + "/" + name
+	return awsauth.SQS.URL(region) + "/" + account + "/" + name
 }
 
 // sqsInput has the members of both actions.

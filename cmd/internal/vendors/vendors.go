@@ -130,10 +130,12 @@ func (v *Vendor) read(s Setting, given string) (string, error) {
 		}
 	}
 
-	// Build the provider with valid examples for its other settings, so that an error must concern this one.
+	// Build the provider with valid examples for its other settings, so that an error must concern this one. That includes
+	// its URL, whose default may come from the environment.
 	trial := Values{s.Name: value}
 	for _, other := range v.Settings {
-		if !other.Optional && other.Name != s.Name {
+		isNeeded := !other.Optional || other.Name == urlSetting(v.Name)
+		if isNeeded && other.Name != s.Name {
 			trial[other.Name] = other.Valid()
 		}
 	}

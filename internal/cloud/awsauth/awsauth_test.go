@@ -74,6 +74,6 @@ func TestEndpointFollowsThePartition(t *testing.T) {
 		"us-east-1": "amazonaws.com", "us-gov-west-1": "amazonaws.com", "eusc-de-east-1": "amazonaws.eu", "cn-north-1": "amazonaws.com.cn",
 		"us-iso-east-1": "c2s.ic.gov", "xx-future-1": "amazonaws.com",
 	} {
-		require.Equal(t, "https://email."+region+"."+domain, Endpoint("email", region))
+		require.Equal(t, "https://email."+region+"."+domain, SES.URL(region))
 	}
 }

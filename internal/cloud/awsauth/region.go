@@ -1,30 +1,14 @@
 package awsauth
 
 import (
-	"context"
 	"regexp"
 	"strings"
-
-	"github.com/aws/aws-sdk-go-v2/service/sts"
 )
 
 var regionForm = regexp.MustCompile(`^[a-z]{2,}(-[a-z0-9]+)+$`)
 
 // IsRegion reports whether text has the form of a region's name.
 func IsRegion(text string) bool { return regionForm.MatchString(text) }
-
-// Endpoint returns the regional URL of the service whose host names begin with prefix. The domain depends on the
-// region's partition. It comes from the resolver of STS, which the credential chain links anyway.
-func Endpoint(prefix, region string) string {
-	resolver := sts.NewDefaultEndpointResolverV2()
-	found, err := resolver.ResolveEndpoint(context.Background(), sts.EndpointParameters{Region: &region})
-	if err != nil {
-		return "https://" + prefix + "." + region + ".amazonaws.com"
-	}
-
-	domain := strings.TrimPrefix(found.URI.Host, "sts.")
-	return "https://" + prefix + "." + domain
-}
 
 // The SDK does not export its table of partitions. No prefix here begins with another.
 var partitionsByPrefix = map[string]string{

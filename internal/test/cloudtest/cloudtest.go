@@ -23,7 +23,8 @@ func Environ() []string {
 	address := sink().Addr().String()
 	return []string{
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://" + address, "AWS_ENDPOINT_URL=http://" + address,
-		"AWS_ENDPOINT_URL_STS=http://" + address,
+		"AWS_ENDPOINT_URL_STS=http://" + address, "AWS_ENDPOINT_URL_SESV2=http://" + address,
+		"AWS_ENDPOINT_URL_SNS=http://" + address, "AWS_ENDPOINT_URL_SQS=http://" + address,
 		"AWS_CONFIG_FILE=" + os.DevNull, "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull,
 		"GCE_METADATA_HOST=" + address, "GOOGLE_APPLICATION_CREDENTIALS=" + os.DevNull,
 	}

@@ -1,7 +1,9 @@
-// Package awsapi holds the signer and the common responses of the AWS providers.
+// Package awsapi holds the signer, the endpoint and the common responses of the AWS providers.
 package awsapi
 
 import (
+	"errors"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/cloud/awsauth"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -21,6 +23,26 @@ func NewSigner(api *vendorapi.API, service, region string, given awsauth.Credent
 		return &r
 	}
 	return signer, nil
+}
+
+// DefaultURL returns the fallback for the provider's own URL. AWS's settings select it, and are read only if own is empty.
+func DefaultURL(api *vendorapi.API, service awsauth.Service, region, own string) (string, error) {
+	ordinary := service.URL(region)
+	if own != "" {
+		return ordinary, nil
+	}
+
+	url, err := service.Endpoint(region, func(configured string) (string, error) {
+		url, err := api.Endpoint(configured, ordinary)
+		if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+			return "", errors.New(invalid.Rule)
+		}
+		return url, err
+	})
+	if err != nil {
+		return "", api.Invalid("URL", err.Error())
+	}
+	return url, nil
 }
 
 const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/APIReference/CommonErrors.html)"

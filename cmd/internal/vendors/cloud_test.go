@@ -1,0 +1,5 @@
+package vendors
+
+import "github.com/notifyq/notifyq/internal/test/cloudtest"
+
+func init() { cloudtest.Isolate() }
