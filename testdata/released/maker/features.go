@@ -42,6 +42,8 @@ type application struct {
 	MovedToken       string                 // from the moved tenant's unsubscribe link
 	MovedUserLink    string
 	MovedProviderID  string
+	AppliedRequest   json.RawMessage                 // an argument of notify_json
+	Webhooks         map[string]notifyq.WebhookEvent // the application's own, by their state
 	Requests         []notifyq.Notification
 }
 
@@ -69,7 +71,11 @@ func (m *maker) useFeatures() {
 	check(err)
 	client, err := notifyq.NewClient(m.pool, notifyq.ClientConfig{
 		ReportEvents: true, RestoreEvents: true,
-		TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{m.kept.EncryptionKey}, Sender: sender},
+		TenantWebhooks: &notifyq.TenantWebhooks{
+			Topics:         []string{paid, overdue, voided, "@notifyq"},
+			EncryptionKeys: []string{m.kept.EncryptionKey},
+			Sender:         sender,
+		},
 	})
 	check(err)
 	f := &features{maker: m, ctx: context.Background(), client: client}
@@ -89,7 +95,7 @@ func (m *maker) useFeatures() {
 	for _, feature := range []func(){
 		f.categories, f.groups, f.digests, f.fallbacks, f.payloads, f.reports, f.suppressions, f.routes, f.holds, f.tenants, f.webhooks,
 		f.safeguards, f.users, f.declaredNotices, f.builtDigests, f.quietHours, f.chatHooks, f.sentDigest, f.accounts, f.waitlist, f.purge,
-		f.forwardRequests, f.sendBeforeMove,
+		f.forwardRequests, f.sendBeforeMove, f.noticeRequests, f.ownWebhooks,
 	} {
 		feature()
 	}
@@ -109,6 +115,8 @@ func (m *maker) useFeatures() {
 	f.killDevice()
 	f.leaveWaitlist()
 	f.leaveRequests()
+	f.leaveNoticeRequests()
+	f.leaveWebhooks()
 	f.parkMisspelled()
 	f.startPurge("leaving")
 	m.until("exists (select from processes)")
@@ -150,6 +158,7 @@ func (f *features) configure() {
 	_, err = f.client.TenantSenders().Set(f.ctx, "metered", []string{"billing@metered.test"}, operator)
 	check(err)
 
+	f.kept.Webhooks = map[string]notifyq.WebhookEvent{}
 	f.kept.WebhookSecrets = map[string][]string{}
 	endpoints := f.client.ForTenant("hooked").WebhookEndpoints()
 	for name, topics := range map[string][]string{"good": nil, "gone": {"notification.failed"}, "failing": {"notification.*"}} {

@@ -22,11 +22,11 @@ func newMocks() *mocks {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/provider", m.deliver)
 	mux.HandleFunc("/backup", m.deliver)
-	mux.HandleFunc("/good", func(http.ResponseWriter, *http.Request) {})
-	for _, path := range []string{"/failing", "/failing/"} {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
+	for path, status := range map[string]int{"/good": http.StatusOK, "/failing": http.StatusInternalServerError, "/gone": http.StatusGone} {
+		respond := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
+		mux.HandleFunc(path, respond)
+		mux.HandleFunc(path+"/", respond)
 	}
-	mux.HandleFunc("/gone", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusGone) })
 	mux.HandleFunc("/hanging", hang)
 	m.url = httptest.NewServer(mux).URL
 	return m

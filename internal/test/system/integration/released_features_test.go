@@ -150,6 +150,8 @@ type releasedFeatures struct {
 		MovedToken       string                 // from the moved tenant's unsubscribe link
 		MovedUserLink    string
 		MovedProviderID  string
+		AppliedRequest   json.RawMessage                 // an argument of notify_json
+		Webhooks         map[string]notifyq.WebhookEvent // the application's own, by their state
 		Requests         []notifyq.Notification
 	}
 	version int // of the release's schema
@@ -191,6 +193,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 		if version >= 66 {
 			maps.Copy(f.jobs, schema66Jobs)
 		}
+		if version >= 71 {
+			maps.Copy(f.jobs, schema71Jobs)
+		}
 		f.takeUsers()
 	}
 	for _, n := range f.kept.Requests {
@@ -222,6 +227,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 	}
 	if version >= 66 {
 		f.readSchema66()
+	}
+	if version >= 71 {
+		f.readSchema71()
 	}
 	return f
 }
@@ -319,6 +327,11 @@ func (f *releasedFeatures) resume() {
 	if f.people != nil {
 		f.resumeWaitlist()
 	}
+	if f.version >= 71 {
+		_, _, err := f.client.ForTenant(billedTenant).WebhookEndpoints().Enable(ctx, "gone", op)
+		require.NoError(f.t, err)
+		f.awaitRowCount(`@notice_requests where outcome is null`, 0)
+	}
 }
 
 // await waits until every job has its result, and no webhook delivery, request event or purge is left.
@@ -393,6 +406,10 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 	}
 	if f.app != nil {
 		f.retractGroup()
+	}
+	if f.version >= 71 {
+		f.requireRequestsApplied(deliveries, times)
+		f.requireOwnWebhooksDelivered()
 	}
 	if f.version >= 58 {
 		f.requireSchema58Delivered(deliveries, times)

@@ -47,6 +47,9 @@ func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration
 	if version >= 66 {
 		r.requireRows(schema66Rows)
 	}
+	if version >= 71 {
+		r.requireRows(schema71Rows)
+	}
 	r.migrateFrom(version)
 	r.shadowClockInFunctions()
 	jobs := r.read()
@@ -305,7 +308,10 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job, features *releasedFe
 	ctx, op := r.t.Context(), notifyq.Operation{Actor: "test"}
 	require.NoError(r.t, r.client.ResumeChannel(ctx, notifyq.ChannelPush, op))
 	const requested = `@notifications where digest_size is null`
-	stored := r.count(requested)
+	wantJobs := r.count(requested)
+	if features != nil && features.version >= 71 {
+		wantJobs += len(mailsOfRequests)
+	}
 	provider, publisher := accepting(), acknowledging()
 	cfg := r.config(provider)
 	for _, channel := range column[string](r, `select distinct channel from @notifications where channel <> 'unserved'`) {
@@ -358,7 +364,7 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job, features *releasedFe
 		features.requireDelivered(provider)
 		features.requirePublished(publisher)
 	}
-	require.Equal(r.t, stored, r.count(requested))
+	require.Equal(r.t, wantJobs, r.count(requested))
 	require.Zero(r.t, r.count(`@outbox_events where published_at is null`))
 	r.CheckInvariants(r.t)
 }
