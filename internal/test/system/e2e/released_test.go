@@ -159,7 +159,7 @@ func TestSystemRollingUpgrade(t *testing.T) {
 }
 
 // One version's API stores a user, a templated notice and a filtered redrive. The other version's API and worker do the rest.
-// Each version also retracts the other's scheduled notice.
+// Each version also applies a notice from SQL, and retracts the other's scheduled notice.
 func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 	begin(t)
 	const key = "people-0123456789abcdef"
@@ -210,6 +210,10 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 		require.Contains(t, string(r.gateway.seen(address)[1].Payload), "Hello "+c.user)
 		require.Contains(t, today.get("/users/"+c.user+"/explain").want(http.StatusOK).body, `"status":"SENT"`)
 		require.NotContains(t, c.from.get("/status").want(http.StatusOK).body, "settings_differ")
+
+		_, err := r.db.Pool.Exec(t.Context(), "select "+r.db.Schema+".notify_json($1)", strings.Replace(notice, `"k"`, `"sql"`, 1))
+		require.NoError(t, err)
+		r.gateway.awaits(address, 3)
 		worker.terminate()
 		require.Zero(t, worker.code())
 
