@@ -2,6 +2,7 @@ package released_test
 
 import (
 	"go/ast"
+	"go/types"
 	"regexp"
 	"testing"
 )
@@ -19,7 +20,7 @@ func events(t *testing.T) surface {
 				return true
 			}
 			method, _ := call.Fun.(*ast.SelectorExpr)
-			if method == nil {
+			if method == nil || types.ExprString(method) == "core.Warn" { // its arguments are not a logger's
 				return true
 			}
 			at := messageAt(method.Sel.Name)
