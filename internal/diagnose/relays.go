@@ -16,6 +16,9 @@ import (
 
 const maxCompetitionProblems = 5
 
+// topicSettings names the places in which a relay's topics are set.
+const topicSettings = "(OUTBOX_BROKER_TOPICS or WEBHOOK_TOPICS, and RelayConfig.Topics in Go)"
+
 // relayGroup is the running relays that have the same topics and publisher.
 type relayGroup struct {
 	processes   []processValue
@@ -195,7 +198,8 @@ func (s *snapshot) relayProblems() []Problem {
 		s.earlierRelayProblems(relays),
 		s.misroutingProblems(),
 		blockedKeyProblems(s.blockedKeys, "is parked or keeps failing", "Fix the cause and redrive the blocking events, or discard them."),
-		blockedKeyProblems(s.untakenKeys, "no relay takes", "Start a relay for the topics of the blocking events, or discard them."),
+		blockedKeyProblems(s.untakenKeys, "no relay takes",
+			"Give a relay the topics of the blocking events "+topicSettings+", or discard them."),
 	)
 }
 
@@ -213,7 +217,7 @@ func competitionProblems(relays []relayGroup) []Problem {
 				Count: len(a.processes) + len(b.processes),
 				Text:  "Different publishers compete for the same events: " + a.describe() + ", and " + b.describe() + ".",
 				Advice: Advice{Do: "Each event reaches only one of them. " +
-					"Give their relays topics that do not overlap (RelayConfig.Topics in Go), or the same publisher."},
+					"Give their relays topics that do not overlap " + topicSettings + ", or the same publisher."},
 			}
 			if a.publisher == b.publisher && len(a.addresses) > 0 {
 				problem.Text += " Their addresses differ."
@@ -248,22 +252,28 @@ func (s *snapshot) noRelayProblems(relays []relayGroup) []Problem {
 	problem := Problem{
 		Code:   ProblemNoRelay,
 		Level:  LevelWarning,
-		Advice: Advice{Do: "Start a relay for these topics, or add them to a relay's topics (RelayConfig.Topics in Go)."},
+		Advice: Advice{Do: "Start a relay for these topics, or add them to a relay's topics " + topicSettings + "."},
 	}
 
 	var names []string
 	hasRequests := false
+	hasApplications := false
 	for topic, since := range s.dueTopics {
 		if !slices.ContainsFunc(relays, func(g relayGroup) bool { return g.topics.Takes(topic) }) {
 			names = append(names, fmt.Sprintf("%q", topic.Name))
 			problem.Since = earliest(problem.Since, since)
 			hasRequests = hasRequests || topic.IsForwarded()
+			hasApplications = hasApplications || !topic.Own
 		}
 	}
 	if len(names) == 0 {
 		return nil
 	}
 
+	if hasApplications && slices.ContainsFunc(relays, func(g relayGroup) bool { return g.hasEndpoint }) {
+		problem.Advice.Do += ` By default, a worker's webhook does not take your application's events. If they belong there and not in` +
+			` a broker, set WEBHOOK_TOPICS to "*".`
+	}
 	if hasRequests {
 		problem.Advice.Do += ` Forwarded notifications match "@forward" but not "*", and must reach a forward.Receiver.` +
 			" If a database's name is misspelled, relay that name to the intended database, or discard the topic's events."

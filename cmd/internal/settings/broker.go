@@ -21,8 +21,8 @@ const (
 
 const (
 	maxBrokerURLBytes = 8192
-	// maxBrokerTopicsBytes keeps the webhook's filter, which adds a sign to each item, within topics.MaxBytes.
-	maxBrokerTopicsBytes = 2048
+	// maxTopicsBytes keeps the rest of a filter, which adds a sign to each item, within topics.MaxBytes.
+	maxTopicsBytes = 2048
 )
 
 var (
@@ -36,7 +36,7 @@ func brokerRows(s *Settings) []setting {
 		row("OUTBOX_BROKER_URL", "", brokerURL(&s.BrokerURL),
 			"NATS, Kafka, RabbitMQ, SQS or SNS destination of the application's events; "+
 				"without a provider, the worker only publishes events and purges tenants").asSecret(),
-		row("OUTBOX_BROKER_TOPICS", "", brokerTopics(&s.BrokerTopics),
+		row("OUTBOX_BROKER_TOPICS", "", topicFilter(&s.BrokerTopics, "OUTBOX_BROKER_URL"),
 			"topics that go to the broker and not to WEBHOOK_URL; defaults to @application with OUTBOX_BROKER_URL; "+
 				"set it on workers without that URL too; add @forward for forwarded notifications"),
 	)
@@ -80,15 +80,16 @@ func brokerURL(into *string) value {
 	})
 }
 
-func brokerTopics(into *string) value {
+// topicFilter reads the topics of the destination that urlSetting names.
+func topicFilter(into *string, urlSetting string) value {
 	return checkedString(into, "such as order.*,-order.viewed,@notifyq", func(given string) error {
-		if len(given) > maxBrokerTopicsBytes {
-			return fmt.Errorf("must be at most %d bytes", maxBrokerTopicsBytes)
+		if len(given) > maxTopicsBytes {
+			return fmt.Errorf("must be at most %d bytes", maxTopicsBytes)
 		}
 
 		// The parser's errors would quote a URL that was put here by mistake.
 		if strings.Contains(given, "://") {
-			return errors.New("must list topics; the broker's address belongs in OUTBOX_BROKER_URL")
+			return errors.New("must list topics; an address belongs in " + urlSetting)
 		}
 
 		filter, err := topics.Parse(given)
@@ -128,14 +129,6 @@ func (s Settings) BrokerTakesJobEvents() bool {
 	return slices.ContainsFunc(topics.Outcomes(), s.brokerTakes)
 }
 
-// WebhookTopics returns the webhook's RelayConfig.Topics: all that the broker does not take.
-func (s Settings) WebhookTopics() string {
-	if s.BrokerTopics == "" {
-		return ""
-	}
-	return s.brokerFilter().Rest().String()
-}
-
 // hasBroker is also true for an invalid URL, so that its error is not followed by others.
 func (c *checker) hasBroker() bool {
 	return c.settings.BrokerURL != "" || !c.valid("OUTBOX_BROKER_URL")
@@ -148,9 +141,8 @@ func (c *checker) checkBroker() {
 	}
 
 	if c.opts.Dev {
-		c.warn("-dev ignores OUTBOX_BROKER_URL and OUTBOX_BROKER_TOPICS, and sends all events to the webhook; only notifyq-worker reaches a broker")
+		c.warn("-dev ignores OUTBOX_BROKER_URL, so the broker's events wait for a notifyq-worker")
 		s.BrokerURL = ""
-		s.BrokerTopics = ""
 		return
 	}
 

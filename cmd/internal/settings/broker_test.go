@@ -21,7 +21,7 @@ func TestBrokerAndWebhookDivideTheTopics(t *testing.T) {
 		environ, broker, webhook string
 		jobEvents                bool
 	}{
-		{"NATS_URL=nats://127.0.0.1:1", "", "", false},
+		{"NATS_URL=nats://127.0.0.1:1", "", "@notifyq", false},
 		{toBroker, "@application", "*,-@application", false},
 		{"OUTBOX_BROKER_TOPICS=@application", "@application", "*,-@application", false},
 		{"OUTBOX_BROKER_TOPICS=order.*,-order.viewed" + toBroker, "order.*,-order.viewed", "*,-order.*,order.viewed", false},
@@ -46,7 +46,7 @@ func TestBrokerTopicsCanSpanLines(t *testing.T) {
 
 func TestLongestBrokerTopicsLeaveTheWebhookAValidFilter(t *testing.T) {
 	t.Parallel()
-	s, _ := loadFields(t, RoleWorker, "OUTBOX_BROKER_TOPICS=aa"+strings.Repeat(",a", maxBrokerTopicsBytes/2-1))
+	s, _ := loadFields(t, RoleWorker, "OUTBOX_BROKER_TOPICS=aa"+strings.Repeat(",a", maxTopicsBytes/2-1))
 	_, err := topics.Parse(s.WebhookTopics())
 	require.NoError(t, err)
 }
@@ -86,7 +86,8 @@ func TestBrokerNeedsNoProvider(t *testing.T) {
 
 	s, err = load(Options{Role: RoleAPI, Dev: true}, toBroker)
 	require.NoError(t, err)
-	assert.Empty(t, s.BrokerURL+s.WebhookTopics())
+	assert.Empty(t, s.BrokerURL)
+	assert.Equal(t, "*,-@application", s.WebhookTopics())
 	assert.Contains(t, strings.Join(s.Warnings, ""), "-dev ignores OUTBOX_BROKER_URL")
 }
 

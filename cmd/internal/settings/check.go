@@ -76,6 +76,7 @@ func (c *checker) check() {
 func (c *checker) checkWorker() {
 	s := c.settings
 	c.checkBroker()
+	c.checkChosenWebhookTopics()
 	if s.OutboxOnly {
 		c.checkWebhook()
 		c.warnOfUnusedDelivery()

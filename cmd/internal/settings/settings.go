@@ -132,6 +132,7 @@ type Settings struct {
 	WebhookJobBackoff   bool
 	WebhookEventDetails bool
 	WebhookAllowCIDRs   []netip.Prefix
+	chosenWebhookTopics string // see WebhookTopics
 
 	BrokerURL    string
 	BrokerTopics string // empty if no process has a broker

@@ -163,6 +163,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"WEBHOOK_MAX_ATTEMPTS":           {"0", "1001"},
 		"TENANT_WEBHOOK_TOPICS":          {"canary,", "canary.*", "can ary", "canary;x", "@canary", "canary,notification.sent", "notifyq.canary"},
 		"WEBHOOK_JOB_BACKOFF":            {"perhaps"},
+		"WEBHOOK_TOPICS":                 {"https://canary", "<canary", ",,"},
 		"WEBHOOK_ALLOW_CIDRS":            {"canary", "10.0.0.1/8", "10.0.0.0", "10.0.0.0/8, 11.0.0.0/8", "::ffff:10.0.0.0/104"},
 		"RETENTION_DAYS":                 {"-1", "3651"},
 		"EVENT_RETENTION_DAYS":           {"3651"},
@@ -247,7 +248,8 @@ func TestEverySettingIsCheckedInEveryRole(t *testing.T) {
 	for _, row := range table(&Settings{}) {
 		for _, o := range []Options{{Role: RoleAPI}, {Role: RoleWorker}, {Role: RoleAPI, Dev: true}} {
 			for _, garbage := range []string{"canary!,", "<canary", "canary\u202e"} {
-				if row.name == "OUTBOX_BROKER_TOPICS" && garbage == "canary!," { // a valid list
+				isFilter := row.name == "OUTBOX_BROKER_TOPICS" || row.name == "WEBHOOK_TOPICS"
+				if isFilter && garbage == "canary!," { // a valid list
 					continue
 				}
 

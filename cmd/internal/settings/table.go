@@ -222,6 +222,9 @@ func webhookRows(s *Settings) []setting {
 			"URL that receives job outcome events; set it on every worker, because a worker without it records no events").asSecret(),
 		row("WEBHOOK_SECRET", "", webhookSecrets(&s.WebhookSecrets),
 			"webhook signing secrets, newest first; notifyq-api reads them only with DEMO").asSecret().readBy(bothRoles),
+		row("WEBHOOK_TOPICS", "", topicFilter(&s.chosenWebhookTopics, "WEBHOOK_URL"),
+			"topics that go to WEBHOOK_URL; defaults to @notifyq, or with OUTBOX_BROKER_TOPICS to all that the broker does not take; "+
+				"* adds the application's events"),
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
 			"how often an idle relay polls for due events, also for a broker"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),

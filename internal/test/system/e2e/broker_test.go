@@ -158,6 +158,30 @@ func TestSystemBrokerAndWebhookEachGetTheirOwnEvents(t *testing.T) {
 	require.NotContains(t, report, natsPassword)
 }
 
+func TestSystemAnotherWorkersWebhookLeavesEventsToTheBroker(t *testing.T) {
+	begin(t)
+	broker := startNATS(t)
+	receiver := newReceiver(t)
+	s := assemble(t, 1, receiver.settings()...)
+	startBrokersWorker := func() *process { return s.worker("PROVIDER=", "WEBHOOK_URL=", "WEBHOOK_SECRET=", broker.setting()) }
+
+	first := startBrokersWorker()
+	s.publish("order.paid", 40)
+	s.awaitPublished(40)
+	first.stopping()
+	require.Zero(t, first.code())
+
+	// The job's event is written later, so its arrival shows that the webhook's relay has passed over the others.
+	s.publish("order.shipped", 10)
+	receiver.awaits(s.as(shop).schedule("ann").ID, 1)
+	require.Equal(t, 10, s.events("topic = 'order.shipped' and published_at is null"))
+
+	startBrokersWorker()
+	s.awaitPublished(51)
+	require.Equal(t, map[string]uint64{"shop.order.paid": 40, "shop.order.shipped": 10}, broker.subjects())
+	require.NotContains(t, s.as(owner).get("/status").want(http.StatusOK).body, "publishers_compete")
+}
+
 func TestSystemBrokerThatIsDownDoesNotStopNotifications(t *testing.T) {
 	begin(t)
 	cluster := kafkatest.Start(t, kfake.SeedTopics(3, "orders"))
