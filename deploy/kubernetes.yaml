@@ -94,7 +94,7 @@ spec:
               valueFrom: {secretKeyRef: {name: notifyq-api, key: keys}}
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
-            - {name: METRICS_PORT, value: "9090"} # /metrics needs no key, so the Service does not expose it
+            - {name: METRICS_PORT, value: "9090"} # this port needs no API key, so the Service does not expose it
             - {name: DOCS, value: "false"}
             - {name: PROVIDER, value: http} # as on the workers, so that the API can validate jobs; it needs no credentials
             # A restore replays these events.
@@ -178,7 +178,7 @@ spec:
             - {name: PROVIDER, value: http}
             - name: PROVIDER_URL
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: provider-url}}
-            # If this URL has a private address, as a Service does, also list its range in WEBHOOK_ALLOW_CIDRS.
+            # If this URL is a Service or has another private address, also list its range in WEBHOOK_ALLOW_CIDRS.
             - name: WEBHOOK_URL
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: webhook-url}}
             - name: WEBHOOK_SECRET

@@ -31,4 +31,4 @@ spec:
             - {name: ALLOWED_RECIPIENTS, value: "@staging.shop.example"}
             - {name: PROVIDER_SMS_ALLOWED_RECIPIENTS, value: "+44"} # the countries that you serve
             # If your webhook is a Service in this cluster, allow the cluster's range of Service addresses:
-            # - {name: WEBHOOK_ALLOW_CIDRS, value: 10.96.0.0/12}
+            # - {name: WEBHOOK_ALLOW_CIDRS, value: 10.96.0.0/12} # on GKE, 34.118.224.0/20 by default

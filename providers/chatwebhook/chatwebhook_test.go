@@ -253,3 +253,17 @@ func FuzzPayloadsAndResponses(f *testing.F) {
 		require.GreaterOrEqual(t, retryAfter(response), time.Duration(0))
 	})
 }
+
+func TestWebhookInABlockedRangeIsRefused(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it was connected to") }))
+	defer server.Close()
+
+	p, err := New(Config{AllowCIDRs: loopback, BlockCIDRs: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
+	require.NoError(t, err)
+
+	d := notification("Hi")
+	d.Payload = withHook(d.Payload, server.URL)
+	_, err = p.Deliver(t.Context(), d)
+	require.ErrorContains(t, err, "must point to the public internet")
+}

@@ -26,6 +26,10 @@ type Guard struct {
 	// AllowCIDRs lists non-public ranges to which connections are allowed, such as 10.1.0.0/16. The default is none. Never set
 	// it from untrusted input.
 	AllowCIDRs []netip.Prefix
+
+	// BlockCIDRs lists up to 1,000 further ranges to block, such as the public addresses of your cluster. The default is none. If
+	// an address is in both lists, the narrower range decides, and AllowCIDRs wins a tie.
+	BlockCIDRs []netip.Prefix
 }
 
 func (g *Guard) validate() error {
@@ -33,12 +37,14 @@ func (g *Guard) validate() error {
 		return nil
 	}
 
-	for _, prefix := range g.AllowCIDRs {
-		if !prefix.IsValid() || prefix.Addr().Is4In6() {
-			return invalid("Guard.AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
-		}
+	if field, rule := g.ranges().BrokenRule(); rule != "" {
+		return invalid("Guard."+field, rule)
 	}
 	return nil
+}
+
+func (g *Guard) ranges() httpclient.Guard {
+	return httpclient.Guard{Allow: slices.Clone(g.AllowCIDRs), Block: slices.Clone(g.BlockCIDRs)}
 }
 
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -49,7 +55,7 @@ func dialerOf(cfg Config) dialFunc {
 		return (&net.Dialer{}).DialContext
 	}
 
-	guard := httpclient.Guard{Allow: slices.Clone(cfg.Guard.AllowCIDRs)}
+	guard := cfg.Guard.ranges()
 
 	// A private name is refused without a lookup, whose result would show whether it exists.
 	if !guard.AllowsHost(cfg.Host) {

@@ -41,6 +41,16 @@ func TestGuardRefusesAPrivateHost(t *testing.T) {
 	require.Zero(t, s.sessionCount())
 }
 
+func TestGuardRefusesABlockedRange(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, nil)
+	guard := allowing("127.0.0.0/8")
+	guard.BlockCIDRs = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
+
+	requireRefused(t, newProvider(t, Config{Host: "127.0.0.1", Port: s.port, From: testFrom, Guard: guard}))
+	require.Zero(t, s.sessionCount())
+}
+
 // The name passes the first check, because one of its possible addresses is allowed.
 func TestGuardChecksTheResolvedAddress(t *testing.T) {
 	t.Parallel()

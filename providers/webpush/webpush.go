@@ -95,8 +95,12 @@ type Config struct {
 	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
 
+	// BlockCIDRs lists up to 1,000 further ranges to block, such as the public addresses of your cluster. The default is none. If
+	// an address is in both lists, the narrower range decides, and AllowCIDRs wins a tie.
+	BlockCIDRs []netip.Prefix
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests. Endpoints
-	// are still checked against AllowCIDRs. An *http.Transport connects to the checked address; any other implementation
+	// are still checked against both lists. An *http.Transport connects to the checked address; any other implementation
 	// resolves the name again, and must itself protect against DNS rebinding.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -129,8 +133,8 @@ func New(cfg Config) (*Provider, error) {
 	}
 
 	isBrowserVendor := func(host string) bool { return inDomains(host, browserDomains) }
-	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, isBrowserVendor)
-	if err != nil {
+	guard := httpclient.Guard{Allow: cfg.AllowCIDRs, Block: cfg.BlockCIDRs}
+	if err := api.Guard(guard, cfg.Transport, isBrowserVendor); err != nil {
 		return nil, err
 	}
 

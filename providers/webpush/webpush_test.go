@@ -247,6 +247,22 @@ func TestEndpointsOutsideThePublicInternet(t *testing.T) {
 	require.ErrorIs(t, err, httpclient.ErrAddress)
 }
 
+func TestEndpointInABlockedRangeIsRefused(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it was connected to") }))
+	defer server.Close()
+
+	cfg := config()
+	cfg.BlockCIDRs = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
+	p, err := New(cfg)
+	require.NoError(t, err)
+
+	d := notification("Hi")
+	d.Recipient = server.URL
+	_, err = p.Deliver(t.Context(), d)
+	require.ErrorContains(t, err, "must point to the public internet")
+}
+
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for field, change := range map[string]func(*Config){

@@ -80,6 +80,10 @@ type Config struct {
 	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
 
+	// BlockCIDRs lists up to 1,000 further ranges to block, such as the public addresses of your cluster. The default is none. If
+	// an address is in both lists, the narrower range decides, and AllowCIDRs wins a tie.
+	BlockCIDRs []netip.Prefix
+
 	// TLS overrides the default TLS configuration (system roots, TLS 1.2 or later) and requires an https URL. A zero
 	// MinVersion means TLS 1.2; lower versions are an error.
 	TLS *tls.Config
@@ -145,10 +149,8 @@ func (c Config) validate() error {
 		return invalid("DisableAfter", "must not be negative")
 	}
 
-	for _, prefix := range c.AllowCIDRs {
-		if !prefix.IsValid() || prefix.Addr().Is4In6() {
-			return invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
-		}
+	if field, rule := c.guard().BrokenRule(); rule != "" {
+		return invalid(field, rule)
 	}
 
 	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
@@ -178,4 +180,8 @@ func isMediaType(text string) bool {
 
 func invalid(field, rule string) error {
 	return &notifyq.InvalidError{Field: "webhook " + field, Rule: rule}
+}
+
+func (c Config) guard() httpclient.Guard {
+	return httpclient.Guard{Allow: c.AllowCIDRs, Block: c.BlockCIDRs}
 }

@@ -89,6 +89,9 @@ func TestBadConfigs(t *testing.T) {
 			func(c *Config) { c.AllowCIDRs = []netip.Prefix{{}} },
 			func(c *Config) { c.AllowCIDRs = []netip.Prefix{netip.MustParsePrefix("::ffff:10.0.0.0/104")} },
 		},
+		"BlockCIDRs": {
+			func(c *Config) { c.BlockCIDRs = []netip.Prefix{{}} },
+		},
 		"TLS": {
 			func(c *Config) { c.TLS = &tls.Config{MinVersion: tls.VersionTLS11} },
 			func(c *Config) { c.TLS = &tls.Config{MaxVersion: tls.VersionTLS11} },

@@ -53,9 +53,10 @@
 // # SSRF protection
 //
 // The publisher connects only to public IP addresses. It blocks loopback, private, link-local, carrier-grade NAT,
-// multicast and documentation ranges, including their NAT64 forms. New checks addresses written in the URL, and every
-// connection is checked again after DNS resolution. Use Config.AllowCIDRs to allow specific ranges. Redirects are not
-// followed, proxy environment variables are ignored, and ports that browsers block, such as 25, are rejected.
+// multicast and documentation ranges, and the default range of GKE's Services, including their NAT64 forms. New checks
+// addresses written in the URL, and every connection is checked again after DNS resolution. Use Config.AllowCIDRs to
+// allow specific ranges, and Config.BlockCIDRs to block more. Redirects are not followed, proxy environment variables
+// are ignored, and ports that browsers block, such as 25, are rejected.
 //
 // # Caveats
 //

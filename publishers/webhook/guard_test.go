@@ -148,6 +148,25 @@ func TestNoConnectionToRefusedAddresses(t *testing.T) {
 	require.EqualValues(t, 1, conns.Load())
 }
 
+func TestNameThatResolvesToABlockedRangeIsRefused(t *testing.T) {
+	t.Parallel()
+	target, conns := rawServer(t, responding(func(c net.Conn) { _, _ = c.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) }))
+	at, err := url.Parse(target)
+	require.NoError(t, err)
+
+	blocked := []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
+	p := newPublisher(t, "http://billing.test:"+at.Port(), func(cfg *Config) { cfg.BlockCIDRs = blocked })
+	p.dialer.Resolver = fakeDNS(t, func(string) netip.Addr { return netip.MustParseAddr("127.0.0.1") })
+	require.ErrorIs(t, send(t, p, newEvent("x")), httpclient.ErrAddress)
+
+	sender, err := NewSender(SenderConfig{AllowCIDRs: loopback, BlockCIDRs: blocked})
+	require.NoError(t, err)
+	_, err = sender.transport.DialContext(t.Context(), "tcp", at.Host)
+	require.ErrorIs(t, err, httpclient.ErrAddress)
+
+	require.Zero(t, conns.Load())
+}
+
 func TestGuardDoesNotRevealOpenPorts(t *testing.T) {
 	t.Parallel()
 	open, _ := rawServer(t, func(net.Conn) {})

@@ -84,7 +84,7 @@ func secretSettings(keys []signature.Key) settings {
 
 // parseEndpoint validates the URL and secrets, and returns a Publisher without a transport. cfg has its defaults applied.
 func parseEndpoint(cfg Config) (*Publisher, error) {
-	target, rule := httpclient.Guard{Allow: cfg.AllowCIDRs}.Target(cfg.URL)
+	target, rule := cfg.guard().Target(cfg.URL)
 	if rule != "" {
 		return nil, invalid("URL", rule)
 	}

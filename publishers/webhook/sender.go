@@ -22,6 +22,9 @@ type SenderConfig struct {
 	// AllowCIDRs lists the non-public ranges that every tenant may send requests to. The default is none.
 	AllowCIDRs []netip.Prefix
 
+	// BlockCIDRs lists further ranges to block; see Config.BlockCIDRs.
+	BlockCIDRs []netip.Prefix
+
 	// Timeout limits one attempt. The default is 15 s.
 	Timeout time.Duration
 
@@ -41,7 +44,7 @@ var _ notifyq.WebhookSender = (*Sender)(nil)
 
 // NewSender validates cfg and returns a Sender.
 func NewSender(cfg SenderConfig) (*Sender, error) {
-	shared := Config{AllowCIDRs: cfg.AllowCIDRs, Timeout: cfg.Timeout}.withDefaults()
+	shared := Config{AllowCIDRs: cfg.AllowCIDRs, BlockCIDRs: cfg.BlockCIDRs, Timeout: cfg.Timeout}.withDefaults()
 	if err := shared.validate(); err != nil {
 		return nil, err
 	}

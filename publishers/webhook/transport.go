@@ -16,7 +16,7 @@ const (
 
 // newDialer returns a dialer that checks the resolved address of every connection.
 func newDialer(cfg Config) *net.Dialer {
-	return &net.Dialer{Timeout: cfg.ConnectTimeout, ControlContext: httpclient.Guard{Allow: cfg.AllowCIDRs}.Control}
+	return &net.Dialer{Timeout: cfg.ConnectTimeout, ControlContext: cfg.guard().Control}
 }
 
 // newTransport returns a transport without proxies or decompression. Using it directly also avoids redirects.

@@ -15,7 +15,11 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 		return nil, nil
 	}
 
-	sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: s.TenantWebhookAllowCIDRs, Timeout: s.WebhookTimeout})
+	sender, err := webhook.NewSender(webhook.SenderConfig{
+		AllowCIDRs: s.TenantWebhookAllowCIDRs,
+		BlockCIDRs: s.BlockCIDRs,
+		Timeout:    s.WebhookTimeout,
+	})
 	if err != nil {
 		return nil, err
 	}

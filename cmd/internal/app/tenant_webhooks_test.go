@@ -30,6 +30,29 @@ func TestTenantWebhooksIgnoreTheOperatorsAllowList(t *testing.T) {
 	}
 }
 
+// Creating a publisher does not connect.
+func TestBlockedRangesReachBothKindsOfWebhook(t *testing.T) {
+	t.Parallel()
+	keys := []string{base64.StdEncoding.EncodeToString(make([]byte, 32))}
+	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	s := settings.Settings{
+		WebhookURL:              "http://127.0.0.1/hooks",
+		WebhookSecrets:          keys,
+		WebhookAllowCIDRs:       loopback,
+		TenantWebhookAllowCIDRs: loopback,
+		EncryptionKeys:          keys,
+		BlockCIDRs:              []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")},
+	}
+
+	_, err := newPublisher(s)
+	require.ErrorContains(t, err, "must point to the public internet")
+
+	tenants, err := tenantWebhooks(s)
+	require.NoError(t, err)
+	_, err = tenants.Sender.Publisher(s.WebhookURL, keys)
+	require.ErrorContains(t, err, "must point to the public internet")
+}
+
 func TestWorkerWithoutProviderSendsTheApplicationsWebhooks(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

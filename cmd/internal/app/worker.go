@@ -169,6 +169,7 @@ func newPublisher(s settings.Settings) (*webhook.Publisher, error) {
 		Timeout:     s.WebhookTimeout,
 		MaxAttempts: s.WebhookMaxAttempts,
 		AllowCIDRs:  s.WebhookAllowCIDRs,
+		BlockCIDRs:  s.BlockCIDRs,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("WEBHOOK_URL: %w", err)

@@ -84,6 +84,7 @@ func (c *checker) readAccount(acct *account) []setting {
 		RecipientCountry:  shared.RecipientCountry,
 		ProxyURL:          shared.ProxyURL,
 		NoProxy:           shared.NoProxy,
+		BlockCIDRs:        shared.BlockCIDRs,
 		WorkerConcurrency: shared.WorkerConcurrency,
 		Vendors:           vendors.Values{},
 		PublicURL:         shared.PublicURL,

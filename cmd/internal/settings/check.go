@@ -195,11 +195,16 @@ func (c *checker) checkWebhook() {
 			"set WEBHOOK_JOB_BACKOFF=false to retry them for three days, or true to accept this")
 	}
 
-	if !urlGiven || !c.valid("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS") {
+	if !urlGiven || !c.valid("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS", "BLOCK_CIDRS") {
 		return
 	}
 
-	cfg := webhook.Config{URL: c.settings.WebhookURL, Secrets: []string{placeholderSecret}, AllowCIDRs: c.settings.WebhookAllowCIDRs}
+	cfg := webhook.Config{
+		URL:        c.settings.WebhookURL,
+		Secrets:    []string{placeholderSecret},
+		AllowCIDRs: c.settings.WebhookAllowCIDRs,
+		BlockCIDRs: c.settings.BlockCIDRs,
+	}
 	if _, err := webhook.New(cfg); err != nil {
 		rule := ruleOf(err).Error()
 		if rule == httpclient.RuleNotPublic {

@@ -68,6 +68,7 @@ func TestSettingCombinations(t *testing.T) {
 		{"WEBHOOK_SECRET=" + secret, dev, ""},
 		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary", worker, "WEBHOOK_URL: must point to the public internet, or to a range in WEBHOOK_ALLOW_CIDRS"},
 		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary WEBHOOK_ALLOW_CIDRS=127.0.0.0/8", worker, ""},
+		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=http://127.0.0.1/canary WEBHOOK_ALLOW_CIDRS=127.0.0.0/8 BLOCK_CIDRS=127.0.0.1/32", worker, "WEBHOOK_URL: must point to"},
 		{databaseEnv + " WEBHOOK_SECRET=" + secret + " WEBHOOK_URL=canary", worker, "WEBHOOK_URL: must begin with"},
 		{databaseEnv + " HOST=0.0.0.0", worker, ""},
 		{databaseEnv + " HOST=0.0.0.0", api, ""}, // the database may have keys

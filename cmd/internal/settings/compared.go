@@ -2,6 +2,7 @@ package settings
 
 import (
 	"maps"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +17,9 @@ import (
 // registers. They include no credential.
 func (s Settings) Compared(role Role) []notifyq.Setting {
 	all := append(s.apiDefaults(role), s.comparedTemplates()...)
+
+	blocked := slices.SortedFunc(slices.Values(s.BlockCIDRs), netip.Prefix.Compare)
+	all = append(all, notifyq.Setting{Name: "BLOCK_CIDRS", Value: joinCommas(blocked)})
 
 	if s.Users && role == RoleWorker {
 		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})

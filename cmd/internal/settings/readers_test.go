@@ -76,6 +76,8 @@ func TestComparedSettingsDifferOnlyIfMessagesWould(t *testing.T) {
 		{RoleWorker, "AMBIGUOUS_POLICY=park", "", ""},
 		{RoleAPI, "AMBIGUOUS_POLICY=park", "", "AMBIGUOUS_POLICY"},
 		{RoleAPI, "", "AMBIGUOUS_POLICY=park", ""},
+		{RoleAPI, "", "BLOCK_CIDRS=10.0.0.0/8", "BLOCK_CIDRS"},
+		{RoleAPI, "BLOCK_CIDRS=fd00::/8,10.0.0.0/8", "BLOCK_CIDRS=10.0.0.0/8,fd00::/8", ""},
 		{RoleAPI, "", "TEMPLATES_DIR=/a", "TEMPLATES_DIR"},
 		{RoleAPI, "TEMPLATES_DIR=/b", "TEMPLATES_DIR=/a", ""},
 		{RoleAPI, "TEMPLATES_DIR=/a TEMPLATES_LOCALE=de", "TEMPLATES_DIR=/a", "TEMPLATES_LOCALE"},

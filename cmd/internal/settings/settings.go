@@ -118,6 +118,8 @@ type Settings struct {
 	ProxyURL string // empty for direct connections
 	NoProxy  string
 
+	BlockCIDRs []netip.Prefix // for every URL that the SSRF protection checks
+
 	SMTPTokenURL     string // empty without OAuth 2
 	SMTPClientID     string
 	SMTPClientSecret string

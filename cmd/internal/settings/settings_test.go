@@ -163,6 +163,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"WEBHOOK_MAX_ATTEMPTS":           {"0", "1001"},
 		"TENANT_WEBHOOK_TOPICS":          {"canary,", "canary.*", "can ary", "canary;x", "@canary", "canary,notification.sent", "notifyq.canary"},
 		"WEBHOOK_JOB_BACKOFF":            {"perhaps"},
+		"BLOCK_CIDRS":                    {"canary", "10.0.0.1/8", strings.Repeat("10.0.0.0/8,", 1000) + "10.0.0.0/8"},
 		"WEBHOOK_TOPICS":                 {"https://canary", "<canary", ",,"},
 		"WEBHOOK_ALLOW_CIDRS":            {"canary", "10.0.0.1/8", "10.0.0.0", "10.0.0.0/8, 11.0.0.0/8", "::ffff:10.0.0.0/104"},
 		"RETENTION_DAYS":                 {"-1", "3651"},
@@ -187,7 +188,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 101)
+	require.Len(t, names, 103)
 }
 
 func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {

@@ -167,6 +167,9 @@ func providerRows(s *Settings) []setting {
 			"default provider; notifyq-worker requires it unless every channel has its own, or OUTBOX_BROKER_URL or ENCRYPTION_KEYS is set, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
+		row("BLOCK_CIDRS", "", blockedCIDRs(&s.BlockCIDRs),
+			"up to 1,000 further networks, such as your cluster's, that the SSRF protection blocks for WEBHOOK_URL, tenants' endpoints, "+
+				"chatwebhook and webpush; set it for the API and workers"),
 	)
 
 	rows = append(rows, proxyRows(s)...)

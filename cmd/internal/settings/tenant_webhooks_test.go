@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 const withEncryptionKey = " ENCRYPTION_KEYS=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
@@ -41,7 +43,7 @@ func TestTenantWebhooksNeedNoProvider(t *testing.T) {
 	assert.True(t, s.WebhooksOnly)
 	assert.Empty(t, s.Provider)
 	assert.Empty(t, s.Warnings)
-	assert.Empty(t, s.Compared(RoleWorker))
+	assert.Equal(t, []notifyq.Setting{{Name: "BLOCK_CIDRS"}}, s.Compared(RoleWorker))
 
 	for _, fields := range []string{"PROVIDER=mock", "CHANNELS=SMS PROVIDER_SMS=mock", toBroker} {
 		s, err = load(worker, fields)

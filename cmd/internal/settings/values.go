@@ -504,6 +504,22 @@ func cidrs(into *[]netip.Prefix) value {
 	}
 }
 
+func blockedCIDRs(into *[]netip.Prefix) value {
+	ranges := cidrs(into)
+	parse := ranges.read
+
+	ranges.read = func(given string) error {
+		if err := parse(given); err != nil {
+			return err
+		}
+		if _, rule := (httpclient.Guard{Block: *into}).BrokenRule(); rule != "" {
+			return errors.New(rule)
+		}
+		return nil
+	}
+	return ranges
+}
+
 // ruleOf returns the rule that a library configuration violates, without the field name.
 func ruleOf(err error) error {
 	var invalid *notifyq.InvalidError

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"syscall"
 )
 
@@ -19,6 +20,7 @@ var global6 = netip.MustParsePrefix("2000::/3")
 var nonPublicRanges = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),        // this network; 0.0.0.0 connects to the machine itself
 	netip.MustParsePrefix("10.0.0.0/8"),       // private
+	netip.MustParsePrefix("34.118.224.0/20"),  // the Services of a GKE cluster, by default
 	netip.MustParsePrefix("100.64.0.0/10"),    // carrier-grade NAT
 	netip.MustParsePrefix("127.0.0.0/8"),      // loopback
 	netip.MustParsePrefix("168.63.129.16/32"), // a cloud's own services, at a public address
@@ -51,28 +53,50 @@ func unwrapNAT64(addr netip.Addr) netip.Addr {
 	return netip.AddrFrom4([4]byte(bytes[12:]))
 }
 
+// maxBlockedRanges bounds the work for each connection.
+const maxBlockedRanges = 1000
+
 // Guard restricts the addresses that untrusted URLs can reach (SSRF protection).
 type Guard struct {
 	// Allow lists the non-public ranges that the operator permits.
 	Allow []netip.Prefix
+
+	// Block lists further ranges that are not public, such as a cluster's.
+	Block []netip.Prefix
 }
 
-// Allows reports whether an address is public or in g.Allow.
+// BrokenRule returns an empty rule if g is valid. Otherwise, field is the name under which users set the invalid list.
+func (g Guard) BrokenRule() (field, rule string) {
+	const prefixRule = "must contain valid IPv4 or IPv6 prefixes"
+	isInvalid := func(prefix netip.Prefix) bool { return !prefix.IsValid() || prefix.Addr().Is4In6() }
+
+	switch {
+	case slices.ContainsFunc(g.Allow, isInvalid):
+		return "AllowCIDRs", prefixRule
+	case slices.ContainsFunc(g.Block, isInvalid):
+		return "BlockCIDRs", prefixRule
+	case len(g.Block) > maxBlockedRanges:
+		return "BlockCIDRs", "must have at most 1,000 ranges"
+	}
+	return "", ""
+}
+
+// Allows reports whether an address is public or in g.Allow. If it is in both lists, the narrower range decides, and g.Allow
+// wins a tie. So an operator can block a part of an allowed range, and allow their own webhook in a blocked one.
 func (g Guard) Allows(addr netip.Addr) bool {
 	addr = addr.Unmap().WithZone("")
 	if !addr.IsValid() {
 		return false
 	}
 
-	// A NAT64 address is judged by the IPv4 address that it reaches.
-	behind := unwrapNAT64(addr)
-	for _, prefix := range g.Allow {
-		if prefix.Contains(addr) || prefix.Contains(behind) {
-			return true
-		}
+	allowed := longestMatch(g.Allow, addr)
+	blocked := longestMatch(g.Block, addr)
+	if allowed != noMatch || blocked != noMatch {
+		return allowed >= blocked
 	}
 
-	addr = behind
+	// A NAT64 address is judged by the IPv4 address that it reaches.
+	addr = unwrapNAT64(addr)
 	if addr.Is6() && !global6.Contains(addr) {
 		return false
 	}
@@ -83,6 +107,24 @@ func (g Guard) Allows(addr netip.Addr) bool {
 		}
 	}
 	return true
+}
+
+const noMatch = -1
+
+// longestMatch returns the length of the narrowest range that contains addr, or the IPv4 address behind it.
+func longestMatch(ranges []netip.Prefix, addr netip.Addr) int {
+	behind := unwrapNAT64(addr)
+
+	longest := noMatch
+	for _, prefix := range ranges {
+		switch {
+		case prefix.Contains(addr):
+			longest = max(longest, prefix.Bits())
+		case prefix.Contains(behind):
+			longest = max(longest, nat64.Bits()+prefix.Bits())
+		}
+	}
+	return longest
 }
 
 // Control is a net.Dialer hook that checks each resolved address before connecting, which defeats DNS rebinding.

@@ -15,7 +15,8 @@ func TestAddressTable(t *testing.T) {
 		"126.255.255.255": true, "128.0.0.0": true, "169.253.255.255": true, "169.255.0.0": true, "172.15.255.255": true, "172.32.0.0": true,
 		"192.0.1.0": true, "192.0.3.0": true, "192.88.98.255": true, "192.167.255.255": true, "192.169.0.0": true, "198.17.255.255": true,
 		"198.20.0.0": true, "223.255.255.255": true, "2606:4700::1111": true, "2001:200::1": true, "2a00::": true, "::ffff:8.8.8.8": true,
-		"2003::": true, "3fff:1000::": true,
+		"2003::": true, "3fff:1000::": true, "34.118.223.255": true, "34.118.240.0": true,
+		"34.118.224.0": false, "34.118.239.255": false, "::ffff:34.118.224.1": false, "64:ff9b::2276:e001": false,
 		"0.0.0.0": false, "0.1.2.3": false, "10.0.0.0": false, "10.255.255.255": false, "100.64.0.1": false, "100.127.255.255": false,
 		"127.0.0.1": false, "127.255.255.255": false, "169.254.169.254": false, "172.16.0.0": false, "172.31.255.255": false,
 		"192.0.0.1": false, "192.0.2.1": false, "192.88.99.1": false, "192.168.0.1": false, "198.18.0.1": false, "198.19.255.255": false,
@@ -28,6 +29,37 @@ func TestAddressTable(t *testing.T) {
 		require.Equal(t, want, Guard{}.Allows(netip.MustParseAddr(addr)), addr)
 	}
 	require.False(t, Guard{}.Allows(netip.Addr{}))
+}
+
+func TestNarrowestRangeDecides(t *testing.T) {
+	t.Parallel()
+	ranges := func(text string) []netip.Prefix {
+		prefixes, _ := ParseNetworks(text)
+		return prefixes
+	}
+
+	for _, c := range []struct {
+		allow, block, addr string
+		want               bool
+	}{
+		{"34.118.224.0/20", "", "34.118.225.7", true}, // an operator's own webhook on GKE
+		{"", "2600:1900::/28", "2600:1900::1", false},
+		{"", "2600:1900::/28", "2606:4700::1111", true},
+		{"", "8.8.8.0/24", "::ffff:8.8.8.8", false},
+		{"", "8.8.8.0/24", "64:ff9b::808:808", false},
+		{"", "8.8.8.0/24", "10.0.0.1", false},
+		{"", "0.0.0.0/0", "8.8.8.8", false},
+		{"8.8.8.0/24", "8.8.8.0/24", "8.8.8.8", true},
+		{"8.8.8.8/32", "8.8.8.0/24", "8.8.8.8", true},
+		{"8.8.8.8/32", "8.8.8.0/24", "8.8.8.9", false},
+		{"10.0.0.0/8", "10.96.0.0/12", "10.96.0.1", false},
+		{"10.0.0.0/8", "10.96.0.0/12", "10.1.0.1", true},
+		{"10.0.0.0/8,10.96.0.1/32", "10.96.0.0/12", "10.96.0.1", true},
+		{"64:ff9b::/96", "8.8.8.0/24", "64:ff9b::808:808", false},
+	} {
+		guard := Guard{Allow: ranges(c.allow), Block: ranges(c.block)}
+		require.Equal(t, c.want, guard.Allows(netip.MustParseAddr(c.addr)), "%+v", c)
+	}
 }
 
 func TestGuardFailsClosed(t *testing.T) {

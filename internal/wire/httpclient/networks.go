@@ -8,7 +8,7 @@ import (
 
 var errNetworks = errors.New("must be a comma-separated list of CIDR ranges without spaces, such as 10.0.0.0/8")
 
-// ParseNetworks parses a comma-separated list of CIDR ranges for Guard.Allow.
+// ParseNetworks parses a comma-separated list of CIDR ranges for a Guard.
 func ParseNetworks(text string) ([]netip.Prefix, error) {
 	var prefixes []netip.Prefix
 	for part := range strings.SplitSeq(text, ",") {

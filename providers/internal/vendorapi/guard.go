@@ -13,15 +13,12 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// Guard restricts a to public addresses and those in allow, for an API whose URLs are untrusted input. custom may be nil. With it,
+// Guard restricts a to the addresses that guard allows, for an API whose URLs are untrusted input. custom may be nil. With it,
 // the hosts that byName selects are requested by name, which works with a proxy's allow-list and without external DNS. Select only
 // hosts that a recipient cannot point at a private address.
-func (a *API) Guard(allow []netip.Prefix, custom http.RoundTripper, byName func(host string) bool) (httpclient.Guard, error) {
-	guard := httpclient.Guard{Allow: allow}
-	for _, prefix := range allow {
-		if !prefix.IsValid() || prefix.Addr().Is4In6() {
-			return guard, a.Invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
-		}
+func (a *API) Guard(guard httpclient.Guard, custom http.RoundTripper, byName func(host string) bool) error {
+	if field, rule := guard.BrokenRule(); rule != "" {
+		return a.Invalid(field, rule)
 	}
 
 	dialer := &net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: guard.Control}
@@ -35,7 +32,7 @@ func (a *API) Guard(allow []netip.Prefix, custom http.RoundTripper, byName func(
 			Lookup: net.DefaultResolver.LookupNetIP,
 		})
 	}
-	return guard, nil
+	return nil
 }
 
 // GuardedTransport applies SSRF protection to a caller's transport, whose dialer may only see the address of a proxy.
