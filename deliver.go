@@ -275,6 +275,7 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 		category.ExpiryCheck{Categories: categories},
 		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
+		w.copies,
 		sensitive.Check{},
 		w.hooks,
 		suppressions,

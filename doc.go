@@ -95,6 +95,7 @@
 // To control delivery:
 //
 //   - Stop and restart a channel: [Client.PauseChannel], [Client.ResumeChannel]
+//   - Decide what a copy of a database sends: [Client.ReleaseCopy], [Client.CancelCopy]
 //   - Limit what a channel sends in a day: [Client.SetBudget], [Client.DeleteBudget]
 //   - Set a category's quiet hours and limits: [Client.Policies]
 //   - Block addresses: [Client.Suppressions]

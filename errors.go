@@ -29,6 +29,8 @@ var (
 	ErrNotParked = errors.New("only a parked event can be redriven")
 	// ErrRedriveOver means that the redrive is already done or cancelled. The redrive is returned with the error.
 	ErrRedriveOver = errors.New("the redrive has ended")
+	// ErrNotCopy means that the database holds nothing back, because it is no copy or was already released.
+	ErrNotCopy = errors.New("the database is not a copy, or was already released")
 	// ErrSchema means that the database schema is missing, too old, or not accessible to the database role.
 	ErrSchema = schema.ErrIncompatible
 	// ErrLeaseLost is the context.Cause of a delivery's context when the worker abandons the attempt, so that another
@@ -163,6 +165,7 @@ func isSentinel(err error) bool {
 		ErrNotPending,
 		ErrNotRedrivable,
 		ErrRedriveOver,
+		ErrNotCopy,
 		ErrEndpointExists,
 		ErrCapReached,
 		ErrTenantPurging,

@@ -105,6 +105,7 @@ const (
 // Causes for pending and processing jobs, in the order that [Client.Explain] returns them.
 const (
 	CauseCancelling        CauseCode = "cancelling"          // the job was cancelled and gets no further attempt
+	CauseDatabaseCopied    CauseCode = "database_copied"     // the job came with a copy of the database; see Client.ReleaseCopy
 	CauseGroupPaused       CauseCode = "group_paused"        // the job's group is paused
 	CauseDelivering        CauseCode = "delivering"          // a worker is processing the job
 	CauseWorkerGone        CauseCode = "worker_gone"         // the job's worker is offline or its lease expired

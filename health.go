@@ -186,6 +186,9 @@ const ProblemRequestsMisrouted ProblemCode = "requests_misrouted"
 // It is only a warning if the list is empty, because then only earlier unsubscribe links are affected.
 const ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
 
+// ProblemDatabaseCopied means that the database is a copy, whose older work waits for [Client.ReleaseCopy] or [Client.CancelCopy].
+const ProblemDatabaseCopied ProblemCode = "database_copied"
+
 // Problems of jobs that wait for their tenant's limits, and therefore do not count as lag; see [TenantLimits].
 const (
 	ProblemTenantPaused  ProblemCode = "tenant_paused"  // due jobs wait because an operator paused their tenant

@@ -161,6 +161,7 @@ const (
 	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace, or by the parts of a split digest
 	ReasonRetracted       = "retracted"        // CANCELLED: by Retract or RetractForUser of package users
 	ReasonGroupCancelled  = "group_cancelled"  // CANCELLED: by Group.Cancel
+	ReasonCopied          = "copied"           // CANCELLED: by Client.CancelCopy
 	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight
 	ReasonFallbackStarted = "fallback_started" // CANCELLED: the job was still pending at its fallback's deadline
 	ReasonFallbackUnused  = "fallback_unused"  // CANCELLED: the job is a fallback that was not needed

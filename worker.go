@@ -27,6 +27,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/copied"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
@@ -68,6 +69,7 @@ type Worker struct {
 	retry       engine.RetryPolicy
 	allowed     allowlist.Check
 	hooks       *resolve.Check                  // nil before Run
+	copies      *copied.Check                   // nil before Run
 	relay       *Relay                          // nil without a Publisher
 	splitter    *digest.Splitter                // nil before Run
 	tenantRelay *tenantRelay                    // nil without TenantWebhooks
@@ -106,6 +108,9 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		log:     cfg.Logger.With("workerId", cfg.ID),
 		retry:   cfg.retryRules().Decide,
 	}
+
+	// A worker with a list of allowed recipients is made for staging, and must not mark its database as an original.
+	w.store.HoldsCopies = cfg.AllowedRecipients == nil
 
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
 		w.retry = wrap(w.retry)
@@ -191,6 +196,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 
 	w.detectEngine(ctx, ownPool)
+	w.detectCopy(ctx, ownPool)
 	return w.workWithRelays(ctx, ownPool)
 }
 
@@ -283,6 +289,19 @@ func (w *Worker) detectEngine(ctx context.Context, ownPool *pgxpool.Pool) {
 			w.log.Info("worker.engine", "engine", engine, "hints", string(HintsOff))
 		}
 	}
+}
+
+// detectCopy runs before any work, so that a copy of the database sends whatever is scheduled from now on.
+func (w *Worker) detectCopy(ctx context.Context, ownPool *pgxpool.Pool) {
+	w.copies = &copied.Check{Store: w.store, Pool: ownPool, Logger: w.log}
+	if !w.store.HoldsCopies {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+
+	_, _ = w.copies.Record(ctx) // after an error, the first claim repeats it
 }
 
 // runEngine runs the engine until it has drained.
@@ -404,6 +423,7 @@ func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context, *heart
 			Pool:        pool,
 			Logger:      w.log,
 			Channels:    channelNames(cfg.Channels),
+			HoldsCopies: w.store.HoldsCopies,
 			Due:         signals[true],
 			Unchecked:   signals[false],
 			Taken:       entry.Extend,

@@ -30,6 +30,8 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"resume":                      {text: "Channel resumed"},
 	"set_budget":                  {text: "Daily budget set", counts: "job"},
 	"delete_budget":               {text: "Daily budget deleted"},
+	"release_copy":                {text: "Copy of the database released"},
+	"cancel_copy":                 {text: "Copy of the database cancelled"},
 	"pause_group":                 {text: "Group paused"},
 	"resume_group":                {text: "Group resumed"},
 	"cancel_group":                {text: "Group cancelled"},

@@ -275,8 +275,8 @@ func (p *groupPage) Figures() []figure {
 	return splitRoutineCancellations(all, int64(p.Digested), p.Cancellations.Value.Unneeded)
 }
 
-// pausedYear is the year to which the jobs of a paused group are deferred.
+// pausedYear is the year to which the jobs of a paused group, or of a copy of the database, are deferred.
 const pausedYear = 9999
 
-// heldByGroup reports whether a worker has postponed the job indefinitely because its group is paused.
-func heldByGroup(j *notifyq.Job) bool { return j.Group != "" && j.NextAttemptAt.Year() == pausedYear }
+// heldIndefinitely reports whether a worker has postponed the job until an operator acts.
+func heldIndefinitely(j *notifyq.Job) bool { return j.NextAttemptAt.Year() == pausedYear }

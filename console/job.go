@@ -105,15 +105,19 @@ func (p *jobPage) Tone() string {
 	}
 }
 
-// GroupPaused reports whether the job is waiting for its group to be resumed.
-func (p *jobPage) GroupPaused() bool {
-	return slices.ContainsFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseGroupPaused })
+// WaitsForOperator reports whether the job is waiting for its group to be resumed, or for the decision about a copy of the database.
+func (p *jobPage) WaitsForOperator() bool {
+	return slices.ContainsFunc(p.Causes, func(c shownCause) bool {
+		return c.Code == notifyq.CauseGroupPaused || c.Code == notifyq.CauseDatabaseCopied
+	})
 }
 
 // Condition describes when a pending job becomes due, or returns "" if only its due time matters.
 func (p *jobPage) Condition() string {
 	switch {
-	case heldByGroup(&p.Job):
+	case slices.ContainsFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseDatabaseCopied }):
+		return "When the copy of the database is released"
+	case heldIndefinitely(&p.Job):
 		return "When the group is resumed"
 	case waitsForPrimary(&p.Job):
 		return "If the primary job fails or misses its deadline"

@@ -122,7 +122,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	case notifyq.ProblemKeysBlocked:
 		return blockedKeysURL
 	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated, notifyq.ProblemSuppressionKeyLost,
-		notifyq.ProblemRequestsMisrouted:
+		notifyq.ProblemRequestsMisrouted, notifyq.ProblemDatabaseCopied:
 		return "" // no page has more than the advice
 	case notifyq.ProblemEventsFailing, notifyq.ProblemEventsLagging:
 		return "receivers"

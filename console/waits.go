@@ -16,6 +16,8 @@ var waitLabels = map[notifyq.CauseCode]string{
 	notifyq.CauseExpired:    "Expired",
 	notifyq.CauseWorkerGone: "Its worker is not responding",
 
+	notifyq.CauseDatabaseCopied: "Came with a copy of the database",
+
 	notifyq.CauseGroupPaused:   "Group paused",
 	notifyq.CauseTenantPaused:  "Tenant paused",
 	notifyq.CauseChannelPaused: "Channel paused",
@@ -82,7 +84,9 @@ func (j jobRow) WaitsFor() string {
 
 	pending := j.Status == notifyq.StatusPending
 	switch {
-	case pending && heldByGroup(&j.Job):
+	case pending && heldIndefinitely(&j.Job) && j.Group == "":
+		return waitLabels[notifyq.CauseDatabaseCopied]
+	case pending && heldIndefinitely(&j.Job):
 		return waitLabels[notifyq.CauseGroupPaused]
 	case pending && waitsForPrimary(&j.Job):
 		return waitLabels[notifyq.CauseFallback]

@@ -636,6 +636,21 @@ tests:
               summary: 75% of delivery attempts are failing and will be retried
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
 
+  - name: one namespace runs on a copy of a database
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_database_copied{namespace="a",instance="a:1"}', values: 1x10}
+      - {series: 'notifyq_database_copied{namespace="b",instance="b:1"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: NotifyqDatabaseCopied, eval_time: 1m, exp_alerts: []}
+      - alertname: NotifyqDatabaseCopied
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: a}
+            exp_annotations:
+              summary: The notifyq database is a copy, and its older jobs are not being sent
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdatabasecopied
+
   - name: notices from SQL are stuck or refused in one namespace, and only unreached in another
     interval: 30s
     input_series:

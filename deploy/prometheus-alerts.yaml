@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: The notifyq database is unavailable
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdatabaseaway
+      - alert: NotifyqDatabaseCopied
+        expr: max by (namespace) (notifyq_database_copied) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: The notifyq database is a copy, and its older jobs are not being sent
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqdatabasecopied
       - alert: NotifyqOutcomesNotWritten
         expr: |
           notifyq_worker_jobs{state="unrecorded"} > 0

@@ -121,7 +121,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /usage", "GET /deliverability", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
-		"GET /tenants", "GET /audit-log", "POST /replay",
+		"GET /tenants", "GET /audit-log", "POST /replay", "POST /copy/release", "POST /copy/cancel",
 		"GET /suppressions", "POST /suppressions", "POST /suppressions/search", "POST /suppressions/remove", "DELETE /suppressions/{id}",
 		"POST /suppressions/import", "GET /suppressions/export",
 		"GET /tenants/{tenant}/limits", "PUT /tenants/{tenant}/limits", "PATCH /tenants/{tenant}/limits", "DELETE /tenants/{tenant}/limits",
@@ -159,6 +159,10 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 					continue
 				}
 				tried++
+				if strings.HasPrefix(path, "/copy/") {
+					_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".database_origins values (1, 1)")
+					require.NoError(t, err)
+				}
 				target := strings.NewReplacer("{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}/keys", "acme/keys", "{tenant}/purge", "gone/purge").Replace(path)
 				a := s.do(t, strings.ToUpper(method), target, string(content.Example), key...)
 				require.Less(t, a.status, 300, path+a.body)
@@ -168,7 +172,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 39, tried)
+	require.Equal(t, 41, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

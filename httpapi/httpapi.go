@@ -145,6 +145,7 @@ func (a *apiHandler) routes() []route.Route {
 		a.statusRoutes(),
 		a.deliverabilityRoutes(),
 		a.replayRoutes(),
+		copyRoutes(),
 		a.tenantRoutes(),
 		webhookRoutes(),
 		tenantWebhookRoutes(),

@@ -36,6 +36,7 @@ const (
 	codeEventInFlight        = "event_in_flight"
 	codeNotPending           = "not_pending"
 	codeRedriveOver          = "redrive_over"
+	codeNotCopy              = "not_a_copy"
 	codeRequestTimeout       = "request_timeout"
 	codeIncompleteBody       = "incomplete_body"
 	codeBodyTooLarge         = "body_too_large"
@@ -183,6 +184,8 @@ func problemFor(err error) *problem {
 		return conflict(codeNotPending, "Only a pending notification can be sent now, and only until it expires.")
 	case errors.Is(err, notifyq.ErrRedriveOver):
 		return conflict(codeRedriveOver, "The redrive has already ended.")
+	case errors.Is(err, notifyq.ErrNotCopy):
+		return conflict(codeNotCopy, "The database is not a copy, or was already released. It holds nothing back.")
 	case errors.Is(err, notifyq.ErrSchema):
 		return unavailable(codeUnavailable, "The database schema is missing or incompatible, or the server lacks a privilege on it.")
 	case store.IsGuarded(err):
@@ -291,6 +294,7 @@ var problemCodes = []struct {
 	{http.StatusConflict, codeNotDiscardable, "The event is published, or has neither failed nor been parked."},
 	{http.StatusConflict, codeEventInFlight, "A relay is sending the event. Retry later."},
 	{http.StatusConflict, codeRedriveOver, "The redrive is done or cancelled."},
+	{http.StatusConflict, codeNotCopy, "The database is not a copy, or was already released."},
 	{http.StatusRequestEntityTooLarge, codeBodyTooLarge, "The body exceeds the route's limit."},
 	{http.StatusUnsupportedMediaType, codeUnsupportedMediaType, "The body has the wrong content type or is compressed."},
 	{http.StatusTooManyRequests, codeTooManyRequests, "The key or user has too many or too large concurrent requests. Retry later."},

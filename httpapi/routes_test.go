@@ -129,6 +129,8 @@ POST   /tenants/{tenant}/purge                 -       401    401     403      4
 GET    /tenants/{tenant}/purge                 -       401    401     403      403  403     403  403   403   403
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
+POST   /copy/release                           -       401    401     403      403  403*    403* 403*  403*  409
+POST   /copy/cancel                            -       401    401     403      403  403*    403* 403*  403*  409
 PUT    /channels/{channel}/budget              -       401    401     403      403  403*    403* 403*  403*  200
 DELETE /channels/{channel}/budget              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  200     200  200   200   200

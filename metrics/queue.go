@@ -62,6 +62,7 @@ type queueCollector struct {
 	disabledEndpoints *prometheus.Desc
 	oldestNotice      *prometheus.Desc
 	notices           *prometheus.Desc
+	copyHolds         *prometheus.Desc
 	age               *prometheus.Desc
 	duration          *prometheus.Desc
 	failedCount       *prometheus.Desc
@@ -92,6 +93,7 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 		notices: newDesc("notice_requests",
 			"Notices from SQL by state, in a sample of 2,000: waiting, refused in the last day, or unreached in the last hour.",
 			"state"),
+		copyHolds: newDesc("database_copied", "1 if the database is a copy whose older work waits for an operator's decision."),
 		age: newDesc("sample_age_seconds",
 			"Age of the database sample behind the job, queue, channel and outbox metrics."),
 		duration:    newDesc("sample_duration_seconds", "Duration of the last successful database sample."),
@@ -112,6 +114,7 @@ func (c *queueCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.disabledEndpoints
 	ch <- c.oldestNotice
 	ch <- c.notices
+	ch <- c.copyHolds
 	ch <- c.age
 	ch <- c.duration
 	ch <- c.failedCount
@@ -152,6 +155,7 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	ch <- gauge(c.disabledEndpoints, float64(outbox.DisabledEndpoints))
+	ch <- gauge(c.copyHolds, boolToFloat(last.CopyHolds))
 	c.collectNotices(ch, last.Notices)
 }
 

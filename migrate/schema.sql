@@ -126,6 +126,18 @@ CREATE TABLE contents (
 CREATE INDEX contents_hash ON contents (hash);
 CREATE INDEX contents_tenant ON contents (tenant) WHERE tenant <> ''::text;
 
+-- The OIDs of the database in which workers last ran, and the decision about a copy.
+CREATE TABLE database_origins (
+    database_oid bigint NOT NULL,
+    table_oid    bigint NOT NULL,
+    copied_at    timestamptz,
+    sweep_after  uuid,
+    decision     text,
+
+    CONSTRAINT database_origins_pkey PRIMARY KEY (database_oid, table_oid),
+    CONSTRAINT database_origins_decision CHECK (decision = ANY (ARRAY['release'::text, 'cancel'::text]))
+);
+
 -- Delivery reports; deleted with their job, or after three days if they have none.
 CREATE TABLE delivery_reports (
     job_id          uuid NOT NULL,
@@ -332,7 +344,7 @@ CREATE INDEX notification_outcomes_tenant_status ON notification_outcomes (tenan
 -- Pending and processing jobs, with numeric statuses.
 CREATE TABLE notification_queue (
     id                     uuid NOT NULL,
-    next_attempt_at        timestamptz NOT NULL, -- encoded: infinity while the job's group is paused
+    next_attempt_at        timestamptz NOT NULL, -- encoded: infinity while a paused group or a copy holds the job
     expires_at             timestamptz,
     locked_at              timestamptz,
     leased_until           timestamptz,

@@ -31,7 +31,7 @@ var encodedColumns = map[string]string{
 	"notification_queue.feature_claim":   "a copy of the claim's token, which older workers do not write",
 	"notification_queue.guarded_claim":   "the same, for a job with a user or a template",
 	"notification_queue.max_attempts":    "1,000 or more means retrying by time",
-	"notification_queue.next_attempt_at": "infinity while the job's group is paused",
+	"notification_queue.next_attempt_at": "infinity while a paused group or a copy holds the job",
 	"notification_queue.on_ambiguous":    "a bit set, as in notifications",
 	"notification_queue.resume_on":       "the scope in which a success ends the job's wait",
 	"notification_queue.status":          "0 is pending, and 1 is processing",

@@ -49,7 +49,7 @@ func TestDigestBeingBuiltDoesNotOutliveItsGroup(t *testing.T) {
 			defer tx.Rollback(ctx)
 			_, err = s.LockDigests(ctx, tx, []store.DigestBucket{b}, store.Claims{})
 			require.NoError(t, err)
-			found, err := s.FindDigestItems(ctx, tx, []store.DigestBucket{b}, 1)
+			found, err := s.FindDigestItems(ctx, tx, []store.DigestBucket{b}, uuid.Nil, 1)
 			require.NoError(t, err)
 			items, err := s.LockDigestItems(ctx, tx, []uuid.UUID{found[0].ID})
 			require.NoError(t, err)

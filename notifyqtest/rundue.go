@@ -40,6 +40,9 @@ const (
 // jobs unless cfg.Prepare renders them. Events stay pending if cfg.Relay.Topics excludes them, or if they are ordered
 // behind an event that is not published.
 //
+// RunDue is a worker. If it has run in a template database, call [notifyq.Client.ReleaseCopy] in each database that you create from
+// that template. Otherwise, the jobs that are older than the first worker there stay pending.
+//
 // With only a Publisher, RunDue publishes events and finishes tenants' purges, and neither delivers nor expires jobs. If jobs are
 // due and the schema has no event or purge, it returns an error for the missing provider.
 //

@@ -205,9 +205,17 @@ func (s *site) token(id string) string {
 
 func (s *site) signer() signer {
 	s.t.Helper()
-	u, err := s.findSigner(s.ctx, s.pool, signerByIDSQL, "acme", "ann")
+	u, err := s.findTokenSigner(s.ctx, s.pool, signerByIDSQL, "acme", "ann")
 	require.NoError(s.t, err)
 	return u
+}
+
+// tokenUntil returns a token of ann that expires at any time.
+func (s *site) tokenUntil(expiry time.Time) string {
+	s.t.Helper()
+	u := s.signer()
+	u.secret = s.keysOfTokens(u)[0]
+	return u.token(expiry)
 }
 
 // link returns the unsubscribe link of ann's emails.

@@ -65,7 +65,7 @@ type Config struct {
 	// A listed origin may send any request header, such as traceparent.
 	Origins []string
 
-	// TokenKeys keeps a copy of the database from creating valid tokens. Each of up to 16 keys is 32 random bytes in base64. The first
+	// TokenKeys keeps anyone with a backup from forging tokens. Each of up to 16 keys is 32 random bytes in base64. The first
 	// signs the result of [Client.Token], and all are accepted. Links do not depend on them.
 	TokenKeys []string
 

@@ -102,7 +102,7 @@ func TestInvalidCredentialsAreRefusedAndNeverLogged(t *testing.T) {
 	}
 	refused(link, token)
 	refused("", "x")
-	refused(s.signer().token(time.Now().Add(-time.Millisecond)), link[:len(link)-2])
+	refused(s.tokenUntil(time.Now().Add(-time.Millisecond)), link[:len(link)-2])
 	for i := range 46 { // every byte
 		refused(altered(token, i), altered(link, i))
 	}

@@ -108,7 +108,7 @@ var otherMethods = map[string][]string{
 		`ForTenant Group Limits Policies Suppressions TenantKeys TenantSenders WebhookEndpoints`,
 		// These cannot name a tenant.
 		`DeleteBudget DiscardEvent DiscardEvents EnableEndpoint ExpectReports PauseChannel RecordReportAuth RedriveEvent RedriveEvents
-		 Register Replay ResumeChannel SetBudget`,
+		 CancelCopy Register ReleaseCopy Replay ResumeChannel SetBudget`,
 		// The outbox belongs to the application, which may forward the tenant's requests. Late reports must not be lost.
 		`Publish PublishMany RecordReports`,
 	},

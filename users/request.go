@@ -53,6 +53,10 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 		a.usersStored = true
 	}
 
+	if a.request.Cancelled {
+		return nil
+	}
+
 	// Erasing a request's last recipient also removes its options, which leaves nothing to check.
 	if len(a.request.To) == 0 && string(a.request.Options) == "{}" && !a.request.Replaces {
 		return nil

@@ -179,6 +179,9 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 	if request == nil || ctx.Err() != nil {
 		return false, err
 	}
+	if request.Held {
+		return true, err
+	}
 
 	// The transaction is lost. The failure must count nevertheless, or a request that always times out would be taken forever.
 	if err != nil {
@@ -225,6 +228,7 @@ func (l *requestLoop) nextClaim() store.NoticeClaim {
 		SkipTemplates: slices.Collect(maps.Keys(l.lacking)),
 		SkipFor:       othersFirstFor,
 		Resume:        l.turns%8 == 1,
+		HoldsCopies:   l.worker.HoldsCopies,
 	}
 	for _, priority := range priorities {
 		if last, ok := l.lastTenant[priority]; ok { // a name has no control characters, so this is the next one

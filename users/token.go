@@ -8,11 +8,13 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
@@ -39,6 +41,8 @@ type signer struct {
 	tenant string
 	id     string
 	locale string // for the preference page
+
+	oids store.OIDs // set only by findTokenSigner
 }
 
 func (u signer) signature(signed []byte) []byte {
@@ -128,15 +132,35 @@ const (
 	movedUserSQL   = `select m.tenant from @moved_users m where m.ref = $1::uuid`
 )
 
+func (u *signer) targets() []any { return []any{&u.ref, &u.secret, &u.tenant, &u.id, &u.locale} }
+
 func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (signer, error) {
 	var user signer
-	if err := c.queryRow(ctx, q, sql, args...).Scan(&user.ref, &user.secret, &user.tenant, &user.id, &user.locale); err != nil {
+	if err := c.queryRow(ctx, q, sql, args...).Scan(user.targets()...); err != nil {
 		return signer{}, err
 	}
 	if user.ref == uuid.Nil {
 		return signer{}, notifyq.ErrNotFound
 	}
 
+	return user, nil
+}
+
+// findTokenSigner is like findSigner, and also reads the OIDs that tokens need.
+func (c *Client) findTokenSigner(ctx context.Context, q store.Querier, sql string, args ...any) (signer, error) {
+	var user signer
+	oids, err := c.store.QueryWithOIDs(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, user.targets(), func() error { return nil })
+		return err
+	})
+	if err != nil {
+		return signer{}, err
+	}
+	if user.ref == uuid.Nil {
+		return signer{}, notifyq.ErrNotFound
+	}
+
+	user.oids = oids
 	return user, nil
 }
 
@@ -155,12 +179,24 @@ func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.
 	})
 }
 
-// hasValidSignature checks a signature. Only tokens depend on Config.TokenKeys, because links must outlive every key.
+// keysOfTokens returns the keys that verify a user's tokens. The first one signs. Without Config.TokenKeys, the key depends on the
+// database's OIDs, so that a copy's tokens do not open the original.
+func (c *Client) keysOfTokens(user signer) [][]byte {
+	if c.tokenKeys != nil {
+		return c.tokenKeys.Derive(user.secret)
+	}
+
+	mac := hmac.New(sha256.New, user.secret)
+	fmt.Fprintf(mac, "database %d, table %d", user.oids.Database, user.oids.Table)
+	return [][]byte{mac.Sum(nil)}
+}
+
+// hasValidSignature checks a signature. Links use the user's secret itself, because they must outlive every key and every move.
 func (c *Client) hasValidSignature(cred credential, user signer) bool {
 	if cred.signed[0] != kindToken {
 		return cred.signedBy(user)
 	}
-	return slices.ContainsFunc(c.tokenKeys.Derive(user.secret), func(key []byte) bool {
+	return slices.ContainsFunc(c.keysOfTokens(user), func(key []byte) bool {
 		return cred.signedBy(signer{secret: key})
 	})
 }
@@ -182,7 +218,7 @@ func (c *Client) checkUserNotMoved(ctx context.Context, q store.Querier, ref uui
 func (c *Client) verifyCredential(ctx context.Context, cred credential) (signer, error) {
 	var user signer
 	err := c.read(ctx, "verify credential", func(q store.Querier) (err error) {
-		user, err = c.findSigner(ctx, q, signerByRefSQL, cred.ref())
+		user, err = c.findTokenSigner(ctx, q, signerByRefSQL, cred.ref())
 		if errors.Is(err, notifyq.ErrNotFound) {
 			return cmp.Or(c.checkUserNotMoved(ctx, q, cred.ref()), err)
 		}
@@ -200,17 +236,25 @@ func (c *Client) verifyCredential(ctx context.Context, cred credential) (signer,
 }
 
 // Token returns a bearer token with which a user's browser or app can use the inbox and preferences at [Client.Handler].
-// lifetime is from one second to 24 hours, and 0 means one hour. Erasing the user revokes it. An unknown user causes
-// [notifyq.ErrNotFound].
+// lifetime is from one second to 24 hours, and 0 means one hour. Erasing the user revokes it. Without Config.TokenKeys, it
+// works only in this database, and not in a copy or after a move. An unknown user causes [notifyq.ErrNotFound].
 func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (token string, err error) {
 	lifetime = cmp.Or(lifetime, time.Hour)
 	if lifetime < time.Second || lifetime > day {
 		return "", invalid("Lifetime", "must be from one second to 24 hours")
 	}
 
-	err = c.readUser(ctx, "create token", id, func(_ store.Querier, user signer) error {
-		// The first of Config.TokenKeys signs.
-		user.secret = c.tokenKeys.Derive(user.secret)[0]
+	if err := c.checkID("ID", id); err != nil {
+		return "", err
+	}
+
+	err = c.read(ctx, "create token", func(q store.Querier) error {
+		user, err := c.findTokenSigner(ctx, q, signerByIDSQL, c.tenant, id)
+		if err != nil {
+			return err
+		}
+
+		user.secret = c.keysOfTokens(user)[0]
 		token = user.token(time.Now().Add(lifetime))
 		return nil
 	})

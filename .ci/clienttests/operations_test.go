@@ -216,6 +216,8 @@ func (c *caller) redrives() {
 		start-redrive {"status": "FAILED", "perSecond": 0.1}`)
 	c.path["ID"] = c.member("id")
 	c.run("pause-redrive get-redrive get-status resume-redrive cancel-redrive resume-channel")
+	c.call("release-copy", "", "409")
+	c.call("cancel-copy", "", "409")
 }
 
 func (c *caller) webhooks() {

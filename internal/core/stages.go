@@ -81,6 +81,7 @@ type NoticeWorker struct {
 	Pool        *pgxpool.Pool // has a connection for each request, which it opens on first use
 	Logger      *slog.Logger
 	Channels    []string // those of its providers
+	HoldsCopies bool     // see store.NoticeClaim
 
 	Due       <-chan struct{} // a claim has seen a due request
 	Unchecked <-chan struct{} // a poll has not looked for one

@@ -37,14 +37,17 @@ func (s *snapshot) refusalProblems() []Problem {
 	return problems
 }
 
+func hasAllowlist(p store.Process) bool {
+	return slices.ContainsFunc(p.Settings, func(v registration.Setting) bool { return v.Key == allowlist.Key && len(v.Fingerprints) > 0 })
+}
+
 // webhooksHeld reports whether a worker has the general list, and no worker without it can send tenants' webhooks.
 func (s *snapshot) webhooksHeld() bool {
-	hasList := func(v registration.Setting) bool { return v.Key == allowlist.Key && len(v.Fingerprints) > 0 }
 	hasKeys := func(v registration.Setting) bool { return v.Rule == registration.Keyring && len(v.Fingerprints) > 0 }
 
 	held := false
 	for _, p := range s.processes {
-		if slices.ContainsFunc(p.Settings, hasList) {
+		if hasAllowlist(p) {
 			held = true
 		} else if p.Role == store.RoleWorker && slices.ContainsFunc(p.Settings, hasKeys) {
 			return false

@@ -37,6 +37,7 @@ type CauseCode string
 const (
 	CauseStateLost        CauseCode = "state_lost"
 	CauseCancelling       CauseCode = "cancelling"
+	CauseDatabaseCopied   CauseCode = "database_copied"
 	CauseGroupPaused      CauseCode = "group_paused"
 	CauseDelivering       CauseCode = "delivering"
 	CauseWorkerGone       CauseCode = "worker_gone"
@@ -96,6 +97,7 @@ var causeTable = map[CauseCode]causeRow{
 
 	CauseCancelling:      {withAdvice, describeCancelling},
 	CauseExpired:         {withAdvice, describeExpired},
+	CauseDatabaseCopied:  {withoutAdvice, describeDatabaseCopied},
 	CauseGroupPaused:     {withAdvice, describeGroupPaused},
 	CauseTenantPaused:    {withoutAdvice, describeTenantPaused},
 	CauseChannelPaused:   {withoutAdvice, describeChannelPaused},
@@ -642,6 +644,7 @@ var cancelledBecause = map[string]string{
 	reasonRetracted:      "its notice was retracted",
 	reasonReplaced:       "a newer notification replaced it",
 	reasonGroupCancelled: "its group was cancelled",
+	store.ReasonCopied:   "it came with a copy of the database",
 }
 
 func describeCancelled(state *jobState) Cause {

@@ -180,6 +180,10 @@ var operatorCauses = map[CauseCode]causeCase{
 		"A worker claimed the job at {now} and is now offline. Another worker will recover the job after its lease expires at {later}.",
 		"No running worker is registered for the SMS channel. Start one.", "",
 	},
+	CauseDatabaseCopied: {
+		func(s *jobState) { s.Job.WaitsFor = store.WaitsForCopy },
+		"The job came with a copy of the database, and waits for an operator's decision.", decideCopy.Do, "notifyq copy release",
+	},
 	CauseTenantPaused: {
 		func(s *jobState) { s.limits.PausedAt = now }, "The tenant was paused at {now}.",
 		"Resume the tenant when the pause is no longer needed.", "notifyq limits resume acme",

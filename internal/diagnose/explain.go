@@ -28,6 +28,7 @@ type jobState struct {
 	cancelRequested  bool
 	groupPausedAt    time.Time
 	groupPausedInAll bool // in all tenants
+	origin           store.Origin
 
 	waitlistOpening time.Time // set only for a job on a waitlist
 
@@ -87,6 +88,11 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 	state.setStops(stops)
 	if job.Status != store.StatusPending {
 		return nil
+	}
+
+	state.origin, err = r.Store.Origin(ctx, r.Pool)
+	if err != nil {
+		return err
 	}
 
 	if waitCode(job.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
@@ -416,14 +422,21 @@ func waitCode(waitsFor string) CauseCode {
 	return CausePolicyUnusable
 }
 
-// withGroup puts a cancellation or a group's pause before the other causes of an unfinished job.
+// waitsWithoutEnd reports whether the job waits for an operator, and so has no meaningful due time.
+func waitsWithoutEnd(job *store.Job) bool {
+	return job.WaitsFor == store.WaitsForGroup || job.WaitsFor == store.WaitsForCopy
+}
+
+// withGroup puts a cancellation, a copy's hold or a group's pause before the other causes of an unfinished job.
 func (s *jobState) withGroup(causes []Cause) []Cause {
-	deferred := s.Job.WaitsFor == store.WaitsForGroup
+	deferred := waitsWithoutEnd(&s.Job)
 
 	var code CauseCode
 	switch {
 	case s.cancelRequested:
 		code = CauseCancelling
+	case s.heldByCopy():
+		code = CauseDatabaseCopied
 	case s.groupPaused() || deferred:
 		code = CauseGroupPaused
 	default:
@@ -432,7 +445,6 @@ func (s *jobState) withGroup(causes []Cause) []Cause {
 
 	causes = withoutQueuePosition(causes)
 	if deferred {
-		// A job that was deferred for its group has no meaningful due time.
 		causes = slices.DeleteFunc(causes, func(cause Cause) bool { return !cause.Until.IsZero() })
 	}
 	return slices.Insert(causes, 0, s.cause(code))

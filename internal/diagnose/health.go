@@ -32,6 +32,7 @@ const (
 func (s *snapshot) report() Health {
 	problems := slices.Concat(
 		s.databaseProblems(),
+		s.copyProblems(),
 		s.workerProblems(),
 		s.channelProblems(),
 		s.stalledProblems(),

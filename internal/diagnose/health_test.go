@@ -191,6 +191,11 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.outbox.OldestPending, s.outbox.Pending = time.Minute, 7 },
 		LevelWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
 	},
+	ProblemDatabaseCopied: {
+		func(s *snapshot) { s.origin = store.Origin{Recorded: true, CopiedAt: now} },
+		LevelCritical, withoutAdvice,
+		"This database is a copy of another one. The jobs, notices and tenants' webhooks that came with it are not sent.", "notifyq copy release",
+	},
 	ProblemSuppressionKeyLost: {
 		func(s *snapshot) { s.secret = store.SecretState{Lost: true, Suppressions: true} },
 		LevelCritical, operatorOnly, "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.", "",

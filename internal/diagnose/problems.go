@@ -104,6 +104,7 @@ const (
 	ProblemNoticesUnreached ProblemCode = "notices_unreached"
 
 	ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
+	ProblemDatabaseCopied     ProblemCode = "database_copied"
 )
 
 // problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, notices, redrives and
@@ -111,6 +112,7 @@ const (
 var problemTable = map[ProblemCode]visibility{
 	ProblemUnchecked:      withoutAdvice,
 	ProblemWritesBlocked:  withoutAdvice,
+	ProblemDatabaseCopied: withoutAdvice,
 	ProblemNoWorker:       withoutAdvice,
 	ProblemChannelPaused:  withoutAdvice,
 	ProblemChannelLagging: withoutAdvice,

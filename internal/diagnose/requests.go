@@ -56,7 +56,7 @@ func (s *jobState) relatedMayBeSent() bool {
 		return related.Status == store.StatusProcessing
 	}
 
-	dueInTime := related.WaitsFor == store.WaitsForGroup || !expiresBy(related, related.NextAttemptAt)
+	dueInTime := waitsWithoutEnd(related) || !expiresBy(related, related.NextAttemptAt)
 	return dueInTime && !expiresBy(related, s.Now)
 }
 

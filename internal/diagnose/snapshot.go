@@ -98,6 +98,7 @@ type snapshot struct {
 
 	upkeep    store.Upkeep
 	database  store.Writability
+	origin    store.Origin
 	workers   []store.KnownWorker
 	holds     []store.HoldRow
 	failures  []store.FailureRow
@@ -218,6 +219,11 @@ func (r Reader) healthChecks(params HealthParams) (others, queue []healthCheck) 
 func (r Reader) checkHolds(ctx context.Context, snap *snapshot) error {
 	var err error
 	snap.holds, err = r.visibleHolds(ctx)
+	if err != nil {
+		return err
+	}
+
+	snap.origin, err = r.Store.Origin(ctx, r.Pool)
 	return err
 }
 

@@ -10,24 +10,23 @@ import (
 // sweepRetry is the wait after a failed batch, or after finding nothing that can advance.
 const sweepRetry = time.Second
 
-// advanceSweeps advances each purge, and each cancellation or resumption of a large group, by one batch.
+// advanceSweeps advances each purge, each cancellation or resumption of a large group, and the decision about a copy by one batch.
 func (q Queue) advanceSweeps(ctx context.Context) time.Duration {
-	var groups []store.GroupKey
-	var purges []string
+	var sweeps store.Sweeps
 	q.runBatches(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 		var err error
-		groups, purges, err = q.Store.Sweeps(ctx, q.Pool)
+		sweeps, err = q.Store.Sweeps(ctx, q.Pool)
 		return 0, err
 	})
 
-	if len(groups)+len(purges) == 0 {
+	if len(sweeps.Groups)+len(sweeps.Purges) == 0 && !sweeps.Copy {
 		return Idle
 	}
 
 	began := time.Now()
 	more := false
 	failed := false
-	for _, g := range groups {
+	for _, g := range sweeps.Groups {
 		q.runBatches(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
@@ -39,16 +38,35 @@ func (q Queue) advanceSweeps(ctx context.Context) time.Duration {
 		})
 	}
 
-	if q.continuePurges(ctx, purges) {
+	if q.continuePurges(ctx, sweeps.Purges) {
+		more = true
+	}
+	if sweeps.Copy && q.sweepCopy(ctx) {
 		more = true
 	}
 
-	moreGroups := !failed && len(groups) >= store.MaxSweepingGroups
+	moreGroups := !failed && len(sweeps.Groups) >= store.MaxSweepingGroups
 	if !more && !moreGroups {
 		return sweepRetry
 	}
 
 	return time.Since(began) // leave the connection free half of the time
+}
+
+// sweepCopy runs one batch of the decision about a copy of the database, and reports whether another follows.
+func (q Queue) sweepCopy(ctx context.Context) (more bool) {
+	q.runBatches(ctx, "worker.copy_failed", func(ctx context.Context, _ int) (int, error) {
+		done, err := q.Store.SweepCopy(ctx, q.Pool)
+		if err != nil {
+			return 0, err
+		}
+
+		q.Changed(Changes{Resumed: done.Woken})
+		more = done.More
+		return 0, nil
+	})
+
+	return more
 }
 
 // continuePurges runs one batch of each tenant's purge, and reports whether any advanced.

@@ -59,14 +59,18 @@ func (c *claimer) claimByEndpoint(ctx context.Context, room claimRoom) (claimRes
 	}
 
 	cfg := &c.relay.cfg
-	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) ([]store.ClaimedEvent, error) {
-		return cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, plan, bytes)
+	var metCopied bool
+	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) (claimed []store.ClaimedEvent, err error) {
+		claimed, metCopied, err = cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, plan, bytes)
+		return claimed, err
 	})
 	if err != nil {
 		return claimResult{}, err
 	}
 
-	c.lanes.advance(plan, events, bytes)
+	if !metCopied { // otherwise, a lane that came back short may have further deliveries
+		c.lanes.advance(plan, events, bytes)
+	}
 	return claimResult{events: events, moreDue: len(c.lanes.queue) > 0}, nil
 }
 

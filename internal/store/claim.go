@@ -123,8 +123,14 @@ type Claimed struct {
 	Warning         string   // set by a check, and stored if the job is sent
 	Senders         []string // the tenant's stored list of senders, set by a check; nil if it has none
 
+	// FirstOwnJob is zero in an original database. Jobs with lower IDs came with a copy; see Origin.FirstOwnJob.
+	FirstOwnJob uuid.UUID
+
 	storedZone *string // nil unless SetTimeZone has changed TimeZone
 }
+
+// MayBeCopied reports whether the job may have come with a copy of the database.
+func (j *Claimed) MayBeCopied() bool { return isOlder(j.ID, j.FirstOwnJob) }
 
 // SetTimeZone changes the time zone for this claim only.
 func (j *Claimed) SetTimeZone(zone string) {
@@ -376,14 +382,29 @@ func (s *Store) claim(
 		return nil, false, err
 	}
 
+	origin := Origin{Recorded: true}
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
+		if s.HoldsCopies { // before the channels' locks, which other workers wait for
+			s.queueOrigin(b, &origin)
+		}
+
 		queueFirst(b)
 		b.Queue(sql, claimArgs(claimant, lanes)...).Query(func(rows pgx.Rows) (err error) {
 			jobs, metDangling, err = collectClaimed(rows, lanes)
 			return err
 		})
 	})
-	return jobs, metDangling, err
+	if err != nil {
+		return jobs, metDangling, err
+	}
+
+	// After an error, every job may be a copied one. The pre-send check then tries again, and reports the error.
+	origin, _ = s.ensureRecorded(ctx, pool, origin)
+	firstOwn := origin.FirstOwnJob()
+	for i := range jobs {
+		jobs[i].FirstOwnJob = firstOwn
+	}
+	return jobs, metDangling, nil
 }
 
 func namesPartitions(lanes []Lane) bool {

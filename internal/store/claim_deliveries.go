@@ -164,6 +164,7 @@ returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.sta
 // ClaimedDelivery is the part of a ClaimedEvent that only a delivery to a tenant's endpoint has.
 type ClaimedDelivery struct {
 	EventID    uuid.UUID
+	JobID      uuid.UUID // zero unless the event is about a job
 	EndpointID string
 	Endpoint   *TenantEndpoint // nil if it was deleted
 	OutOfOrder bool            // it was taken from the newest
@@ -176,24 +177,31 @@ type DeliveryBytes struct {
 }
 
 // ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
-// URL or secret.
+// URL or secret. metCopied reports that it has left out deliveries that came with a copy of the database.
 func (s *Store) ClaimDeliveries(
 	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes []DeliveryLane, bytes DeliveryBytes,
-) ([]ClaimedEvent, error) {
+) (events []ClaimedEvent, metCopied bool, err error) {
 	ids := make([]string, len(lanes))
 	for i := range lanes {
 		ids[i] = lanes[i].Endpoint
 	}
 
-	var events []ClaimedEvent
+	var origin Origin
 	var endpoints []TenantEndpoint
-	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
+		s.queueOrigin(b, &origin)
 		args := deliveryLaneColumns.args(lanes, bytes.First, bytes.Others, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease))
 		b.Queue(s.sql(claimDeliveriesSQL), args...).Query(collectInto(&events, scanDelivery))
 		b.Queue(s.sql(tenantEndpointsByIDSQL), ids).Query(collectInto(&endpoints, scanTenantEndpoint))
 	})
 	if err != nil {
-		return nil, err
+		return nil, false, err
+	}
+
+	claimed := len(events)
+	events, err = s.stopCopiedDeliveries(ctx, pool, origin, claimant.Token, events)
+	if err != nil {
+		return nil, false, &partError{err} // so that the relay releases the claim
 	}
 
 	byID := make(map[string]*TenantEndpoint, len(endpoints))
@@ -209,7 +217,7 @@ func (s *Store) ClaimDeliveries(
 		}
 		event.Body = event.appendTo(event.Body)
 	}
-	return events, nil
+	return events, len(events) < claimed, nil
 }
 
 func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
@@ -245,6 +253,7 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 	event.ID = id.Bytes
 	event.Due.ID = event.ID
 	event.Delivery.EventID = eventID.Bytes
+	event.Delivery.JobID = job.Bytes
 
 	// The delivery of a job's outcome stores no body.
 	if status != 0 {

@@ -165,7 +165,7 @@ select b.position - 1, x.id, x.bytes
        from @notifications n
       cross join lateral (
           select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from @notification_queue q where q.id = n.id offset 0) q
-      where n.digest_window_us is not null and n.digest_id is null
+      where n.digest_window_us is not null and n.digest_id is null and coalesce(n.id) >= $2::uuid
         and n.recipient_key = b.recipient_key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
         and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or {address} = {wanted_address})
         and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
@@ -177,7 +177,7 @@ select b.position - 1, x.id, x.bytes
                            and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
       order by n.scheduled_at, n.id
       limit $1) x
- limit $1`, append(digestBucketColumns.placeholders(2),
+ limit $1`, append(digestBucketColumns.placeholders(3),
 	"{address}", digestAddress("n.recipient"), "{wanted_address}", digestAddress("b.recipient"), "{endpoint}", endpointSQL)...)
 
 // FoundItem is an item that may be sent now.
@@ -187,9 +187,9 @@ type FoundItem struct {
 	Bytes  int
 }
 
-// FindDigestItems returns up to limit items in total, by bucket and then oldest first.
-func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []DigestBucket, limit int) ([]FoundItem, error) {
-	args := digestBucketColumns.args(buckets, limit)
+// FindDigestItems returns up to limit items in total, by bucket and then oldest first. firstOwn is Claimed.FirstOwnJob.
+func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []DigestBucket, firstOwn uuid.UUID, limit int) ([]FoundItem, error) {
+	args := digestBucketColumns.args(buckets, limit, pgUUID(firstOwn))
 	return collect(ctx, tx, s.sql(findDigestItemsSQL), args, func(row pgx.CollectableRow) (FoundItem, error) {
 		var item FoundItem
 		err := row.Scan(&item.Bucket, (*[16]byte)(&item.ID), &item.Bytes)

@@ -213,13 +213,22 @@ const MaxSweepingGroups = 100
 var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_after is not null order by changed_at limit {limit}`,
 	"{limit}", strconv.Itoa(MaxSweepingGroups))
 
-// Sweeps returns the groups that have waited longest for SweepGroup, and the tenants that have waited longest for ContinuePurge.
-func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupKey, purges []string, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(sweepingGroupsSQL)).Query(collectInto(&groups, pgx.RowToStructByPos[GroupKey]))
-		b.Queue(s.sql(runningPurgesSQL)).Query(collectInto(&purges, pgx.RowTo[string]))
+// Sweeps lists the operations that workers continue in batches.
+type Sweeps struct {
+	Groups []GroupKey // those that have waited longest for SweepGroup
+	Purges []string   // the tenants that have waited longest for ContinuePurge
+	Copy   bool       // SweepCopy has work
+}
+
+// Sweeps returns the unfinished operations.
+func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (Sweeps, error) {
+	var sweeps Sweeps
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sweepingGroupsSQL)).Query(collectInto(&sweeps.Groups, pgx.RowToStructByPos[GroupKey]))
+		b.Queue(s.sql(runningPurgesSQL)).Query(collectInto(&sweeps.Purges, pgx.RowTo[string]))
+		b.Queue(s.sql(copyNeedsSweepSQL)).QueryRow(scanInto(&sweeps.Copy))
 	})
-	return groups, purges, err
+	return sweeps, err
 }
 
 // An idle row stays for a day, so that a replacement with an older snapshot still conflicts with it. It also stays

@@ -58,6 +58,10 @@ type NoticeRequest struct {
 	Now         time.Time     // by the database's clock
 	ExpireAfter time.Duration // of the category's policy
 	Purged      bool          // a purge of its tenant has started since it was stored
+
+	// A request that came with a copy of the database is Held until an operator's decision, which may leave it Cancelled.
+	Held      bool
+	Cancelled bool
 }
 
 // NoticeRange has the due requests of one priority, from a tenant on.
@@ -76,6 +80,9 @@ type NoticeClaim struct {
 
 	// Resume lets later claims take the postponed requests that are due. A claim that finds nothing always does that.
 	Resume bool
+
+	// HoldsCopies makes the claim look for requests that came with a copy of the database.
+	HoldsCopies bool
 }
 
 // noticeRequestSQL has the columns of the request n for scanNoticeRequest.
@@ -152,7 +159,8 @@ func (s *Store) KeepNotice(ctx context.Context, pool *pgxpool.Pool, request *Not
 }
 
 // ApplyNotice locks one due request, calls apply, and commits its writes together with its result. It returns nil if no request is
-// free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain.
+// free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain. It does not call apply
+// for a request that is Held.
 func (s *Store) ApplyNotice(
 	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(*Unit, *NoticeRequest) NoticeResult,
 ) (*NoticeRequest, error) {
@@ -186,7 +194,11 @@ func (s *Store) applyNotice(
 
 		tx := newSharedUnit(conn)
 		last := &pgx.Batch{}
-		if request != nil {
+		switch {
+		case request == nil:
+		case request.Held:
+			last.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID))
+		default:
 			s.queueNoticeResult(last, request, apply(tx, request))
 		}
 
@@ -214,6 +226,11 @@ func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeCla
 	queueSettings(b, conn, writePrelude)
 	b.Queue(noticeSettingsSQL, millisText(noticeLockTimeout+s.Margin), millisText(noticeIdleTimeout+s.Margin))
 
+	origin := Origin{Recorded: true}
+	if claim.HoldsCopies {
+		s.queueOrigin(b, &origin)
+	}
+
 	var found []*NoticeRequest
 	b.Queue(s.sql(claimNoticeSQL),
 		column(claim.Ranges, func(r *NoticeRange) pgtype.Int2 { return pgtype.Int2{Int16: r.Priority, Valid: true} }),
@@ -228,7 +245,20 @@ func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeCla
 	if len(found) == 0 {
 		return nil, nil
 	}
-	return found[0], nil
+
+	if !origin.Recorded {
+		var err error
+		if origin, err = s.recordOrigin(ctx, conn); err != nil {
+			return nil, err
+		}
+	}
+
+	request := found[0]
+	if request.CreatedAt.Before(origin.stopsBefore()) {
+		request.Held = origin.Holds()
+		request.Cancelled = origin.Decision == CancelCopy
+	}
+	return request, nil
 }
 
 func millisText(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }

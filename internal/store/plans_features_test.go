@@ -52,7 +52,7 @@ func (p *planTables) digestPlans() map[string]planned {
 	return map[string]planned{
 		"held": {sql: p.store.sql(heldClaimsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey"}},
 		"items": {
-			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "ann", Channel: "EMAIL"}}, planBatch),
+			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "ann", Channel: "EMAIL"}}, planBatch, pgUUID(uuid.Nil)),
 			reads: []string{policyByKey, policyExpiry, "notifications_digest_items", "notifications_pkey", "notification_queue_pkey", "groups_pkey"},
 		},
 		"addresses": {

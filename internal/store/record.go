@@ -237,7 +237,8 @@ with back as (
            first_attempt_at = case when q.attempt_count > 1 or q.redrive_count > 0 or q.last_error is not null then q.first_attempt_at end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
-      from (select w.*, coalesce(w.ends_at, statement_timestamp() + w.delay * interval '1 microsecond') as due, `+stillPausedSQL+` as paused
+      from (select w.*, coalesce(w.ends_at, statement_timestamp() + w.delay * interval '1 microsecond') as due,
+                   `+stillPausedSQL+` or w.waits_for = '`+WaitsForCopy+`' and `+copyHoldsSQL+` as paused
               from unnest({arrays}) as w({columns}) offset 0) w
      where q.id = any(array[w.id]) and q.claim_token = w.token
     returning q.id, q.first_attempt_at

@@ -7,6 +7,12 @@
 -- name: health.stateSQL
 select pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('default_transaction_read_only')::bool;
 
+-- name: migrate.backendSQL
+select pg_catalog.pg_backend_pid();
+
+-- name: migrate.beginSQL
+begin isolation level read committed;
+
 -- name: migrate.built.sql
 select i.indisvalid from pg_catalog.pg_index i
 		  join pg_catalog.pg_class c on c.oid = i.indexrelid
@@ -32,11 +38,20 @@ select %s,
 		  from pg_catalog.to_regnamespace($1) n (oid)
 		  left join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = $2;
 
+-- name: migrate.exitOnErrorSQL
+select pg_catalog.set_config('exit_on_error', 'on', true);
+
 -- name: migrate.holder.sql
 select l.pid from pg_catalog.pg_locks l
 		  join pg_catalog.pg_database d on d.oid = l.database and d.datname = pg_catalog.current_database()
 		 where l.locktype = 'advisory' and l.objsubid = 1 and l.granted
 		   and (l.classid::bigint << 32) | l.objid::bigint = $1;
+
+-- name: migrate.locksToSessionSQL
+select pg_catalog.pg_advisory_lock(k) from pg_catalog.unnest($1::bigint[]) k;
+
+-- name: migrate.locksToTransactionSQL
+select pg_catalog.pg_advisory_xact_lock(k), pg_catalog.pg_advisory_unlock(k) from pg_catalog.unnest($1::bigint[]) k;
 
 -- name: migrate.oldestUser.sql
 select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int
@@ -51,13 +66,20 @@ select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_
 -- name: migrate.onCitusSQL
 select pg_catalog.current_setting('citus.version', true) is not null;
 
--- name: migrate.overridesSQL.sql
-select pg_catalog.set_config(s.name, s.value, %t) from (values %s) s (name, value)
-		 where pg_catalog.current_setting(s.name, true) is not null;
-
 -- name: migrate.progressSQL
 select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), coalesce(p.current_locker_pid, 0)
 	  from pg_catalog.pg_stat_progress_create_index p where p.pid = $1;
+
+-- name: migrate.queueRestore.sql
+select pg_catalog.set_config('exit_on_error', 'on', true) from (
+		select count(pg_catalog.set_config(s.name, nullif(s.value, pg_catalog.set_config(s.name, null, false)), false))
+	  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+	 where pg_catalog.current_setting(s.name, true) is not null) restored (settings) where restored.settings > 0;
+
+-- name: migrate.queueSet.sql
+select s.name, pg_catalog.current_setting(s.name), pg_catalog.set_config(s.name, s.value, $3)
+	  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+	 where pg_catalog.current_setting(s.name, true) is not null;
 
 -- name: migrate.revokePublic.sql
 select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage')), false)
@@ -72,11 +94,20 @@ select exists (select from pg_catalog.pg_roles where rolname = $1);
 -- name: migrate.runStep.sql
 select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout';
 
+-- name: migrate.savepointSQL
+savepoint step;
+
 -- name: migrate.schemaExistsSQL
 select exists (select from pg_catalog.pg_namespace where nspname = $1);
 
--- name: migrate.setRole.sql
-select pg_catalog.set_config('role', $1, $2);
+-- name: migrate.tryLock.sql
+select pg_catalog.pg_try_advisory_xact_lock($1);
+
+-- name: migrate.tryStep.sql
+select pg_catalog.set_config('lock_timeout', $1, true);
+
+-- name: migrate.undoStepSQL
+rollback to savepoint step;
 
 -- name: notifyqtest.NewSchema
 -- builder: a schema cannot be a parameter
@@ -900,6 +931,12 @@ select o.actor, o.reason from "notifyq".operations o
 -- name: store.busyKeysSQL
 select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock(k);
 
+-- name: store.cancelDeliveriesSQL
+update "notifyq".webhook_deliveries e
+   set claim_token = null, locked_by = null, parked_at = statement_timestamp(), parked_reason = 'refused',
+       last_error = 'not_sent: an operator cancelled what came with a copy of the database'
+ where e.id = any($1::uuid[]) and e.claim_token = $2;
+
 -- name: store.cancelErasedRedrivesSQL
 update "notifyq".redrives r
    set state = 'cancelled', changed_at = statement_timestamp(), changed_by = '', changed_for = 'erased', failure = null, ended_at = statement_timestamp(),
@@ -1085,7 +1122,8 @@ select max(p.category_off_at) from (select * from "notifyq".user_preferences p w
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
             when r.reason in ('cancel_requested', 'replaced', 'retracted', 'group_cancelled', 'erased', 'payload_erased', 'category_limit',
-                              'fallback_started', 'fallback_unused', 'suppressed', 'unreachable') then r.reason else 'skipped' end as reason, statement_timestamp() as now
+                              'fallback_started', 'fallback_unused', 'suppressed', 'unreachable', 'copied')
+            then r.reason else 'skipped' end as reason, statement_timestamp() as now
       from unnest($1::uuid[]) x (id)
  cross join lateral (
      select c.id, bool_and(j.status >= 2) over () as ended, j.id as decided_by, j.finished_at,
@@ -2259,6 +2297,15 @@ select h.hash, c.data
   from unnest($1::text[]) h (hash)
  cross join lateral (select c.data from "notifyq".contents c where c.hash = h.hash and c.tenant = $2::text limit 1) c;
 
+-- name: store.continueCopySweepSQL
+update "notifyq".database_origins o set sweep_after = $1::uuid where o.sweep_after is not null;
+
+-- name: store.copiedJobsSQL
+select q.id from "notifyq".notification_queue q where q.id > $1::uuid and q.id < $2::uuid order by q.id limit $3;
+
+-- name: store.copyNeedsSweepSQL
+select (select true from "notifyq".database_origins o where o.sweep_after is not null order by o.database_oid, o.table_oid limit 1) is not null;
+
 -- name: store.countAnyItemsSQL
 select count(*) from (
     select from "notifyq".user_notices n
@@ -2371,6 +2418,9 @@ select pg_catalog.pg_stat_get_dead_tuples('"notifyq".notification_queue'::regcla
           from (select backend_xmin from pg_catalog.pg_stat_activity where datname = current_database() or datname is null
                 union all select xmin from pg_catalog.pg_replication_slots
                 union all select transaction from pg_catalog.pg_prepared_xacts where database = current_database()) as held(xmin));
+
+-- name: store.decideCopySQL
+update "notifyq".database_origins o set decision = $1, sweep_after = '00000000-0000-0000-0000-000000000000'::uuid where o.copied_at is not null;
 
 -- name: store.decideFallbacksSQL
 with fallbacks as materialized (
@@ -3119,6 +3169,10 @@ with shared_clock as materialized (select statement_timestamp() as now), enabled
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), min(missed_since) from enabled;
+
+-- name: store.endCopySweepSQL
+update "notifyq".database_origins o set sweep_after = null, decision = nullif(o.decision, 'release'), copied_at = case when o.decision = 'cancel' then o.copied_at end
+ where o.sweep_after is not null;
 
 -- name: store.endDigestItemsSQL
 with gone as (
@@ -4182,13 +4236,13 @@ select (select count(*) from page), (select min(id::text)::uuid from page), arra
 
 -- name: store.findDigestItemsSQL
 select b.position - 1, x.id, x.bytes
-  from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::uuid[]) with ordinality as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item, position)
+  from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::uuid[]) with ordinality as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item, position)
  cross join lateral (
      select n.id, octet_length(n.payload::text) as bytes
        from "notifyq".notifications n
       cross join lateral (
           select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from "notifyq".notification_queue q where q.id = n.id offset 0) q
-      where n.digest_window_us is not null and n.digest_id is null
+      where n.digest_window_us is not null and n.digest_id is null and coalesce(n.id) >= $2::uuid
         and n.recipient_key = b.recipient_key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
         and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
                     then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end = case when b.channel = 'EMAIL' and strpos(b.recipient, chr(64)) > 0
@@ -4856,9 +4910,21 @@ with dead as materialized (
 update "notifyq".user_contacts c set suppression_id = d.id, dead_at = statement_timestamp() from dead d
  where c.canonical = any(array[d.canonical]) and c.ref::text = d.ref::text and c.channel || '' = d.channel;
 
+-- name: store.holdDeliveriesSQL
+update "notifyq".webhook_deliveries e set claim_token = null, locked_by = null, next_attempt_at = t.due
+  from (select case when exists (
+               select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
+                order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '1 second' end as due offset 0) t
+ where e.id = any($1::uuid[]) and e.claim_token = $2;
+
 -- name: store.holdLockSQL
 select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::bigint::text, false)
  where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null;
+
+-- name: store.holdNoticeSQL
+update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due from (select case when exists (
+               select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
+                order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '1 second' end as due offset 0) t where r.id = $1;
 
 -- name: store.holdsOnSQL
 select h.*
@@ -6088,12 +6154,19 @@ listen notifyq;
 -- name: store.listenWithEventsSQL
 listen notifyq; listen notifyq_events;
 
+-- name: store.liveOIDsSQL
+select d.oid::bigint, '"notifyq".notifications'::regclass::oid::bigint from pg_catalog.pg_database d where d.datname = pg_catalog.current_database();
+
 -- name: store.lockArrivalsSQL
 insert into "notifyq".groups as g (tenant, name)
 select k.tenant, k.name from (select unnest($1::text[]) as tenant, unnest($2::text[]) as name, unnest($3::timestamptz[]) as written_at) k
  where k.written_at < statement_timestamp() - interval '2 seconds'
 on conflict (tenant, name) do update set changed_at = excluded.changed_at
 returning g.tenant, g.name, g.cancelled_at;
+
+-- name: store.lockCopySweepSQL
+select o.copied_at, o.decision, o.sweep_after from "notifyq".database_origins o where o.sweep_after is not null
+ order by o.database_oid, o.table_oid limit 1 for update skip locked;
 
 -- name: store.lockDigestGroupsSQL
 insert into "notifyq".groups as g (tenant, name) select unnest($1::text[]), unnest($2::text[])
@@ -6786,6 +6859,9 @@ case when p.whole then p.at is not null and not exists (
 select coalesce((select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
                   order by e.order_key limit 1),
                 (select s.order_key from "notifyq".outbox_signals s order by s.created_at limit 1)) is not null;
+
+-- name: store.originsSQL
+select o.database_oid, o.table_oid, o.copied_at, coalesce(o.decision, '') from "notifyq".database_origins o order by o.database_oid, o.table_oid;
 
 -- name: store.otherAddressesSQL
 select b.position - 1, x.*
@@ -7855,6 +7931,9 @@ select coalesce((select nullif(0
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), 0);
 
+-- name: store.readsOriginSQL
+select coalesce(has_table_privilege(to_regclass('"notifyq".database_origins'), 'select'), false);
+
 -- name: store.recentCategoriesOfTenantSQL
 select distinct n.category from (select x.tenant, x.category from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
  where n.category is not null and ($1::text is null or n.tenant = $1);
@@ -7925,6 +8004,15 @@ select r.job_id, r.key, r.occurred_at, r.received_at, coalesce(r.suppress_for_us
 
 -- name: store.recordErasureSQL
 select "notifyq".record_erasure($1::text[], $2::text, $3::text, $4::text, $5::integer);
+
+-- name: store.recordOriginSQL
+with others as (
+    delete from "notifyq".database_origins o where o.database_oid <> $1::bigint or o.table_oid <> $2::bigint returning 1
+)
+insert into "notifyq".database_origins as o (database_oid, table_oid, copied_at)
+select $1::bigint, $2::bigint, max(t.now) from others, (select statement_timestamp() as now offset 0) t
+on conflict (database_oid, table_oid) do update set copied_at = excluded.copied_at, decision = null, sweep_after = null
+ where excluded.copied_at is not null;
 
 -- name: store.recordRepetitionsSQL
 with mine as materialized (
@@ -11113,12 +11201,15 @@ with back as (
            first_attempt_at = case when q.attempt_count > 1 or q.redrive_count > 0 or q.last_error is not null then q.first_attempt_at end,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
            updated_at = statement_timestamp()
-      from (select w.*, coalesce(w.ends_at, statement_timestamp() + w.delay * interval '1 microsecond') as due, w.waits_for = 'group' and exists (
+      from (select w.*, coalesce(w.ends_at, statement_timestamp() + w.delay * interval '1 microsecond') as due,
+                   w.waits_for = 'group' and exists (
                select from "notifyq".notifications n
                 cross join lateral (select from "notifyq".groups g
                                      where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.paused_at is not null
                                        for update skip locked) g
-                where n.id = w.id offset 0) as paused
+                where n.id = w.id offset 0) or w.waits_for = 'copy' and exists (
+               select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
+                order by o.database_oid, o.table_oid for share skip locked) as paused
               from unnest($1::uuid[], $2::uuid[], $3::text[], $4::timestamptz[], $5::bigint[]) as w(id, token, waits_for, ends_at, delay) offset 0) w
      where q.id = any(array[w.id]) and q.claim_token = w.token
     returning q.id, q.first_attempt_at
@@ -11192,6 +11283,26 @@ select nullif(coalesce(
          where u.job_id = (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) and u.keep_until = q.next_attempt_at) end,
     q.next_attempt_at), q.next_attempt_at) from "notifyq".notification_queue q where q.id = $1;
+
+-- name: store.wakeCopiedDeliveriesSQL
+update "notifyq".webhook_deliveries e set next_attempt_at = statement_timestamp()
+  from (select e.id from "notifyq".webhook_deliveries e where e.published_at is null and e.parked_at is null and e.next_attempt_at >= 'infinity'
+         order by e.next_attempt_at, e.id limit $1) held
+ where e.id = any(array[held.id]);
+
+-- name: store.wakeCopiedJobsSQL
+with held as materialized (
+    select q.id from "notifyq".notification_queue q
+     where q.id = any($1::uuid[]) and q.status + 0 = 0 and q.waits_for = 'copy' order by q.id for update
+)
+update "notifyq".notification_queue q set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp(), waits_for = null
+  from held where q.id = any(array[held.id]);
+
+-- name: store.wakeCopiedNoticesSQL
+update "notifyq".notice_requests r set next_attempt_at = statement_timestamp(), postponed = false
+  from (select r.id from "notifyq".notice_requests r where r.ended_at is null and r.postponed and r.next_attempt_at >= 'infinity'
+         order by r.next_attempt_at limit $1) held
+ where r.id = any(array[held.id]);
 
 -- name: store.webhooksInUseSQL
 select exists (select from "notifyq".tenant_endpoints) or exists (select from "notifyq".webhook_deliveries);

@@ -25,6 +25,9 @@ type Store struct {
 	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
 	RestoreEvents bool
 
+	// HoldsCopies makes claims of jobs set Claimed.FirstOwnJob. Set it before use.
+	HoldsCopies bool
+
 	// Margin is zero except in tests; see timing.Margins. Set it before use.
 	Margin time.Duration
 

@@ -96,6 +96,7 @@ func commandGroups() []commandGroup {
 			checkCommand(),
 			bounceCommand(),
 			replayCommand(),
+			copyCommand(),
 		}},
 	}
 }

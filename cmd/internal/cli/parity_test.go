@@ -156,6 +156,8 @@ var exceptions = [][4]string{
 	{"Limits.Defaults, Limits.UpdateDefaults", "GET /limits/defaults, PUT /limits/defaults, PATCH /limits/defaults, DELETE /limits/defaults", "limits set -defaults", ""},
 	{"PurgeTenant, GetPurge", "POST /tenants/{tenant}/purge, GET /tenants/{tenant}/purge", "purge", ""},
 	{"Replay", "POST /replay", "replay", ""},
+	{"ReleaseCopy", "POST /copy/release", "copy, copy release", ""},
+	{"CancelCopy", "POST /copy/cancel", "copy cancel", ""},
 	{"Outcomes", "", "", "/"},
 	{"TenantKeys", "POST /tenants/{tenant}/keys", "", ""},
 	{"TenantSenders", "PUT /tenants/{tenant}/senders", "senders", ""},

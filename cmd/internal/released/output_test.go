@@ -125,6 +125,7 @@ suppressions list |
 suppressions remove | eve@example.com -reason r
 suppressions import | - -reason r
 replay | - -vendor-log -yes -reason r
+copy release | -yes -reason r
 webhooks create | crm -tenant acme -to https://example.com/a -reason r
 webhooks update | crm -tenant acme -events * -reason r
 webhooks show | crm -tenant acme
@@ -152,6 +153,8 @@ func cliOutput(t *testing.T) surface {
 	}))
 	require.NoError(t, err)
 	job, event := addFailedJobs(t, db, client)
+	_, err = db.Pool.Exec(t.Context(), "insert into "+db.Schema+".database_origins values (1, 1)") // it is a copy
+	require.NoError(t, err)
 	url := serveAPI(t, client)
 	backendURL := serveBackendAPI(t, client)
 	usersURL := serveUsersAPI(t, db, client)

@@ -17,6 +17,7 @@ func CallerKey(key string) string { return cmp.Or(noticeSuffix.ReplaceAllString(
 var reasons = map[string]string{
 	"cancel_requested": "Cancelled by the application",
 	"category_limit":   "Over the category's limit",
+	"copied":           "It came with a copy of the database",
 	"erased":           "The recipient was erased",
 	"fallback_started": "Its fallback took over",
 	"fallback_unused":  "The fallback was not needed",

@@ -110,12 +110,8 @@ func (r *Ring) Open(sealed []byte, context string) (plaintext []byte, stale bool
 	return nil, false, ErrNoKey
 }
 
-// Derive combines a stored secret with each key, newest first. A nil ring returns the secret itself.
+// Derive combines a stored secret with each key, newest first.
 func (r *Ring) Derive(stored []byte) [][]byte {
-	if r == nil {
-		return [][]byte{stored}
-	}
-
 	var derived [][]byte
 	for _, key := range r.raw {
 		mac := hmac.New(sha256.New, []byte(key))

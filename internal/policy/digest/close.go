@@ -1,6 +1,7 @@
 package digest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -182,9 +183,22 @@ func (c Check) lockBuckets(ctx context.Context, tx pgx.Tx, batch []*window) ([]*
 	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.heldClaims) == 0 }), nil
 }
 
+// firstOwnJob keeps the items that came with a copy of the database out of new digests.
+func firstOwnJob(windows []*window) uuid.UUID {
+	var first uuid.UUID
+	for _, w := range windows {
+		for _, j := range w.jobs {
+			if bytes.Compare(j.FirstOwnJob[:], first[:]) > 0 {
+				first = j.FirstOwnJob
+			}
+		}
+	}
+	return first
+}
+
 // lockItems gives the windows their items, and skips the windows that do not fit into the batch.
 func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
-	found, err := c.Store.FindDigestItems(ctx, tx, bucketsOf(open), maxItems)
+	found, err := c.Store.FindDigestItems(ctx, tx, bucketsOf(open), firstOwnJob(open), maxItems)
 	if err != nil {
 		return err
 	}

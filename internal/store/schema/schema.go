@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 71
+	Version = 72
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -42,7 +42,7 @@ func Tables() []string {
 		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
 		"tenant_limits", "tenant_backlogs", "tenant_purges", "finished_jobs",
 		"users", "user_contacts", "user_preferences", "user_timings", "user_categories", "user_notices", "notice_locks", "moved_users",
-		"notice_requests",
+		"notice_requests", "database_origins",
 		consoleSealsTable, consoleSignoutsTable, apiKeysTable,
 	}
 }

@@ -33,6 +33,25 @@ func (s *Server) Standby(t testing.TB) *Server {
 	return &Server{server: server, primary: s, name: name}
 }
 
+// Upgrade stops this server, and returns another that pg_upgrade has made from it.
+func (s *Server) Upgrade(t testing.TB) *Server {
+	t.Helper()
+	server, err := s.server.Upgrade(t.Context())
+	if errors.Is(err, fs.ErrNotExist) {
+		t.Skipf("needs pg_upgrade in the server's bin directory: %v", err)
+	}
+	if err != nil {
+		t.Fatalf("dbtest: %v", err)
+	}
+
+	t.Cleanup(func() {
+		if err := server.Stop(); err != nil {
+			t.Errorf("stop the upgraded server: %v", err)
+		}
+	})
+	return &Server{server: server}
+}
+
 // Synchronous makes the primary's commits wait for this standby, even while it is down, until release is called.
 func (s *Server) Synchronous(t testing.TB) (release func()) {
 	t.Helper()

@@ -72,6 +72,11 @@ type GroupProgress struct {
 	Warning            string `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
 }
 
+// Copy is the result of a decision about a copy of the database.
+type Copy struct {
+	Released bool `json:"released" doc:"Whether the work that came with the copy is sent. Otherwise, it is cancelled"`
+}
+
 // GroupPaused is the result of pausing or resuming a group.
 type GroupPaused struct {
 	_       struct{} `additionalProperties:"true"`

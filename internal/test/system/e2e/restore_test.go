@@ -99,6 +99,7 @@ func TestSystemRestoreDrill(t *testing.T) {
 	require.NotRegexp(t, `[1-9][0-9,]* applied`, d.replay(dir, events))
 	d.as(restorer).post("/channels/EMAIL/resume", "").want(http.StatusOK)
 	d.as(restorer).post("/channels/PUSH/resume", "").want(http.StatusOK)
+	d.as(restorer).post("/copy/release", "").want(http.StatusOK)
 	d.worker()
 	d.drains("notification_queue where tenant = 'shop'")
 	d.compare()

@@ -47,6 +47,7 @@ func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 	b.exec(`drop subscription notifyq`)
 	b.keys.Store(old.keys.Load()) // otherwise it would reuse the same idempotency keys
 
+	require.NoError(t, b.client.ReleaseCopy(t.Context(), operator))
 	b.exec(`update @notification_queue set next_attempt_at = now()`)
 	b.runEverything()
 	for _, id := range late {

@@ -167,7 +167,7 @@ func generate(seed uint64) script {
 	g.addUserRetraction()
 	g.addOvertaken()
 	g.addSQL()
-	return addWebhooks(g.script, seed)
+	return addCopy(addWebhooks(g.script, seed), seed)
 }
 
 // addBudget sets a budget at any point of some scripts, and may remove it later.

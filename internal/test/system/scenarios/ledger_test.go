@@ -298,6 +298,9 @@ func (s settings) find(format string, values ...any) step {
 func (s step) exists() bool { return s.verb != "" }
 
 func (s settings) paused(j *job) bool {
+	if s.find("copy").exists() {
+		return true
+	}
 	return s.find("pause-channel channel=%s", j.Channel).exists() || s.find("pause-tenant tenant=%s", j.Tenant).exists() ||
 		s.find("pause-group tenant=%s group=%s", j.Tenant, j.Group).exists() || s.find("pause-group-all group=%s", j.Group).exists()
 }

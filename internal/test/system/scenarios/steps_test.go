@@ -28,6 +28,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"crash":   (*runner).crash,
 	"advance": (*runner).advance,
 	"backup":  (*runner).backUp,
+	"copy":    (*runner).copyDatabase,
 	"relay":   (*runner).relay,
 
 	"endpoint": (*runner).addEndpoint,
