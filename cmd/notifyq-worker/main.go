@@ -4,6 +4,7 @@ package main
 
 import (
 	"log/slog"
+	"net/http"
 	"os"
 
 	"github.com/notifyq/notifyq/cmd/internal/app"
@@ -13,11 +14,13 @@ import (
 
 func main() {
 	os.Exit(app.Main(app.Process{
-		Role:       settings.RoleWorker,
-		Args:       os.Args[1:],
-		Environ:    os.Environ(),
-		Stdout:     os.Stdout,
-		Stderr:     os.Stderr,
-		OpenBroker: func(url string, log *slog.Logger) (app.Broker, error) { return broker.Open(url, nil, log) },
+		Role:    settings.RoleWorker,
+		Args:    os.Args[1:],
+		Environ: os.Environ(),
+		Stdout:  os.Stdout,
+		Stderr:  os.Stderr,
+		OpenBroker: func(url string, transport http.RoundTripper, log *slog.Logger) (app.Broker, error) {
+			return broker.Open(url, transport, log)
+		},
 	}))
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -19,7 +21,7 @@ type Broker interface {
 }
 
 // OpenBroker fails for an invalid URL, but not for a broker that is down. Its error omits the URL.
-type OpenBroker func(url string, log *slog.Logger) (Broker, error)
+type OpenBroker func(url string, transport http.RoundTripper, log *slog.Logger) (Broker, error)
 
 // brokerCheckTimeout exceeds the publishers' own timeouts, whose errors are more specific.
 const brokerCheckTimeout = time.Minute
@@ -31,7 +33,7 @@ func (n *Node) initRelays() error {
 		return nil
 	}
 
-	broker, err := n.cfg.OpenBroker(s.BrokerURL, n.log)
+	broker, err := n.cfg.OpenBroker(s.BrokerURL, provider.BrokerTransport(s), n.log)
 	if err != nil {
 		return fmt.Errorf("OUTBOX_BROKER_URL: %w", err)
 	}

@@ -11,10 +11,20 @@ import (
 
 // Transport returns a transport that uses the configured proxy, or nil for the provider's default transport.
 func Transport(s settings.Settings) http.RoundTripper {
+	return proxyTransport(s, max(httpclient.MaxIdle, s.WorkerConcurrency))
+}
+
+// BrokerTransport is Transport for SQS and SNS. It keeps a connection for each event that a relay can have in flight.
+func BrokerTransport(s settings.Settings) http.RoundTripper {
+	const maxRelayConcurrency = 10_000
+	return proxyTransport(s, maxRelayConcurrency)
+}
+
+func proxyTransport(s settings.Settings, maxIdle int) http.RoundTripper {
 	if s.ProxyURL == "" {
 		return nil
 	}
-	t := httpclient.NewTransport(httpclient.ConnectTimeout, max(httpclient.MaxIdle, s.WorkerConcurrency), nil)
+	t := httpclient.NewTransport(httpclient.ConnectTimeout, maxIdle, nil)
 	t.Proxy = proxyFunc(s)
 	return t
 }

@@ -77,6 +77,7 @@ func (c *checker) checkWorker() {
 	s := c.settings
 	c.checkBroker()
 	c.checkChosenWebhookTopics()
+	c.checkProxy()
 	if s.OutboxOnly {
 		c.checkWebhook()
 		c.warnOfUnusedDelivery()
@@ -90,7 +91,6 @@ func (c *checker) checkWorker() {
 		c.checkProvider()
 		c.checkDelivery()
 		c.checkVendors()
-		c.checkProxy()
 		c.checkWebhook()
 		c.checkAllowed()
 	}

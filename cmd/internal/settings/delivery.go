@@ -345,7 +345,11 @@ func (c *checker) checkVendor(vendor *vendors.Vendor, selectedBy string) {
 
 	name, provider, _ := strings.Cut(selectedBy, "=")
 	c.settings.Warnings = append(c.settings.Warnings, vendor.Warnings(provider, c.settings.Vendors)...)
-	if _, err := vendor.New(c.settings.Vendors, vendors.Env{}); err != nil {
+
+	_, err := vendor.New(c.settings.Vendors, vendors.Env{})
+	if setting := vendor.SettingAtFault(err); setting != "" {
+		c.addProblem(setting, vendors.Rule(err).Error())
+	} else if err != nil {
 		c.problems = append(c.problems, fmt.Errorf("%s: cannot use %s: one of its settings %w", name, provider, vendors.Rule(err)))
 	}
 }

@@ -15,9 +15,9 @@ var hostsForm = lazyregexp.New(`^[\w.-]{1,253}(, ?[\w.-]{1,253})*$`)
 func proxyRows(s *Settings) []setting {
 	return group(
 		groupProvider,
-		row("PROVIDER_PROXY_URL", "", proxyURL(&s.ProxyURL), "egress proxy for the providers' HTTP requests").asSecret(),
+		row("PROVIDER_PROXY_URL", "", proxyURL(&s.ProxyURL), "egress proxy for the HTTP requests of providers, SQS and SNS").asSecret(),
 		row("PROVIDER_NO_PROXY", "", matchingText(&s.NoProxy, "comma-separated host names or IPv4 addresses", hostsForm),
-			"hosts that providers reach without the proxy, including their subdomains"),
+			"hosts that are reached without the proxy, including their subdomains"),
 	)
 }
 
@@ -26,6 +26,11 @@ func (c *checker) checkProxy() {
 	proxy := cmp.Or(c.given["HTTPS_PROXY"], c.given["https_proxy"])
 	noProxy := cmp.Or(c.given["NO_PROXY"], c.given["no_proxy"])
 	if proxy == "" || noProxy == "*" || c.settings.ProxyURL != "" {
+		return
+	}
+
+	if BrokerOf(c.settings.BrokerURL) == BrokerAWS {
+		c.warn("HTTPS_PROXY is ignored by providers, SQS and SNS; set PROVIDER_PROXY_URL")
 		return
 	}
 

@@ -144,6 +144,15 @@ func (v *Vendor) read(s Setting, given string) (string, error) {
 	return value, Rule(err)
 }
 
+// SettingAtFault returns the URL setting if an error from New concerns it, and otherwise "". Read finds all other faults, but
+// not that the environment makes this setting necessary.
+func (v *Vendor) SettingAtFault(err error) string {
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && invalid.Field == v.Name+" URL" {
+		return urlSetting(v.Name)
+	}
+	return ""
+}
+
 // Rule returns the violated rule without the Config field name, which differs from the environment variable's.
 func Rule(err error) error {
 	var invalid *notifyq.InvalidError
