@@ -25,10 +25,8 @@ func describeDatabaseError(err error) string {
 	switch {
 	case errors.As(err, &schemaErr):
 		return schemaErr.Error()
-	case errors.Is(err, migrate.ErrPooled) && databaseUnavailable(err):
-		return "DATABASE_URL: points to a proxy, where migrations need a second connection: " + store.Describe(err)
 	case errors.Is(err, migrate.ErrPooled):
-		return "DATABASE_URL: points to a connection pooler such as PgBouncer; migrations require a direct connection or session mode"
+		return "DATABASE_URL: points to a pooler that refuses transactions or a connection parameter; give migrations a direct connection"
 	case errors.Is(err, migrate.ErrLocked):
 		return migrate.ErrLocked.Error() + ", or another session holds a table lock; try again when it has finished"
 	}

@@ -87,7 +87,7 @@ func TestMigrateUpWaitsForAProxyWithoutABackend(t *testing.T) {
 	var logins, statements atomic.Int32
 	gateway := dbtest.Gateway{
 		Login: func(params map[string]string) *pgproto3.ErrorResponse {
-			if n := logins.Add(1); n == 1 || n == 4 { // the fourth looks for a transaction pooler
+			if logins.Add(1) == 1 {
 				return dbtest.Fatal("XX000", "cannot wake the database")
 			}
 			return dbtest.DropParameters(params)
@@ -103,7 +103,6 @@ func TestMigrateUpWaitsForAProxyWithoutABackend(t *testing.T) {
 	out, code := command(t, []string{"DATABASE_URL=" + gateway.Start(t, dbtest.NewDatabase(t))}, "migrate", "up")
 	require.Zero(t, code, out)
 	require.Equal(t, 2, strings.Count(out, `msg="waiting for the database" reason="database error XX000: a proxy`), out)
-	require.Contains(t, out, "migrations need a second connection")
 	require.Contains(t, out, "schema notifyq: version 0 -> ")
 }
 
@@ -117,9 +116,13 @@ func TestMigrateThroughATransactionPooler(t *testing.T) {
 		require.Zero(t, code, out)
 	}
 
-	for _, pooler := range []string{pooler, "DATABASE_URL=" + dbtest.NewPooler(t, db.URL, 1, "pool_mode = statement")} {
-		out, code := command(t, []string{pooler, "DATABASE_SCHEMA=pending"}, "migrate", "up")
-		require.Equal(t, exitFailed, code, out)
-		require.Contains(t, out, "migrations require a direct connection or session mode")
-	}
+	out, code := command(t, []string{pooler, "DATABASE_SCHEMA=pending"}, "migrate", "up")
+	require.Zero(t, code, out)
+	require.Contains(t, out, "schema pending: version 0 -> ")
+	_, err := db.Pool.Exec(t.Context(), "drop schema pending cascade")
+	require.NoError(t, err)
+
+	out, code = command(t, []string{"DATABASE_URL=" + dbtest.NewPooler(t, db.URL, 1, "pool_mode = statement")}, "migrate", "up")
+	require.Equal(t, exitFailed, code, out)
+	require.Contains(t, out, "give migrations a direct connection")
 }

@@ -57,8 +57,8 @@ Exit codes:
 	if p.Dev != nil {
 		_, _ = fmt.Fprint(w, `
 If DATABASE_URL is set, -dev uses that database instead of a temporary one: it migrates DATABASE_SCHEMA, delivers due
-jobs and keeps the data on exit. It refuses to start if the schema has unfinished work that -dev did not create. It also
-uses PROVIDER and WEBHOOK_URL if they are set.
+jobs and keeps the data on exit. It refuses a schema that it did not create. It also uses PROVIDER and WEBHOOK_URL if
+they are set.
 `)
 	}
 }
