@@ -50,6 +50,9 @@ type NodeConfig struct {
 	// Worker delivers notifications and publishes events.
 	Worker bool
 
+	// WorkerID replaces the worker's default ID.
+	WorkerID string
+
 	// OpenBroker is required for a worker with OUTBOX_BROKER_URL.
 	OpenBroker OpenBroker
 
@@ -162,7 +165,12 @@ func (n *Node) assemble(ctx context.Context) error {
 func (n *Node) initWork() error {
 	s := n.cfg.Settings
 	if !s.OutboxOnly {
-		worker, err := newWorker(s, n.pool, n.client, n.attachHooks, n.metrics.Collector, n.log)
+		attach := func(cfg *notifyq.WorkerConfig) {
+			cfg.ID = n.cfg.WorkerID
+			n.attachHooks(cfg)
+		}
+
+		worker, err := newWorker(s, n.pool, n.client, attach, n.metrics.Collector, n.log)
 		if err != nil {
 			return err
 		}

@@ -2,13 +2,15 @@ package dev
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/postgres/dsn"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/migrate"
 )
@@ -21,27 +23,19 @@ const markerTable = "created_by_dev"
 
 const remedy = "unset DATABASE_URL, or set DATABASE_SCHEMA to a new name"
 
-// prepareDatabase migrates the schema, unless it is another system's.
-func prepareDatabase(ctx context.Context, s settings.Settings, temporaryDB bool, show screen) error {
-	cfg, err := dsn.Parse(s.DatabaseURL)
-	if err != nil {
-		return fmt.Errorf("DATABASE_URL: %w", err)
-	}
-
-	pool, err := pgxpool.NewWithConfig(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-
+// prepareSchema migrates the schema, unless it is another system's.
+func prepareSchema(ctx context.Context, pool *pgxpool.Pool, name string, temporaryDB bool, show screen) error {
 	if !temporaryDB {
-		if err := claimSchema(ctx, pool, s.DatabaseSchema); err != nil {
+		if err := claimSchema(ctx, pool, name); err != nil {
 			return fmt.Errorf("DATABASE_URL: %w", err)
 		}
-		show.printDatabase(pool.Config().ConnConfig, s.DatabaseSchema)
+		if err := checkWorkers(ctx, pool, name); err != nil {
+			return fmt.Errorf("DATABASE_URL: %w", err)
+		}
+		show.printDatabase(pool.Config().ConnConfig, name)
 	}
 
-	_, err = migrate.Up(ctx, pool, migrate.Options{Schema: s.DatabaseSchema})
+	_, err := migrate.Up(ctx, pool, migrate.Options{Schema: name})
 	return err
 }
 
@@ -84,4 +78,44 @@ func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
 		}
 		return nil
 	})
+}
+
+// workerPrefix begins the ID of -dev's worker. A default ID begins with a host name, which has no spaces.
+const workerPrefix = "notifyq-api -dev "
+
+const (
+	checkWorkersEvery  = 250 * time.Millisecond
+	codeUndefinedTable = "42P01"
+)
+
+var errOtherWorker = errors.New("a worker other than -dev uses the schema")
+
+// checkWorkers fails if an application has begun to use a schema that -dev created. A worker is listed until it shuts down, or for
+// a day after a crash.
+func checkWorkers(ctx context.Context, pool *pgxpool.Pool, name string) error {
+	sql := "select exists (select from " + schema.Quote(name) + ".workers where not starts_with(name, $1))"
+
+	var found bool
+	err := pool.QueryRow(ctx, sql, pgx.QueryExecModeExec, workerPrefix).Scan(&found)
+	if store.Code(err) == codeUndefinedTable { // not migrated yet
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if found {
+		return fmt.Errorf("%w %s, and -dev could mark its notifications as sent; %s", errOtherWorker, name, remedy)
+	}
+	return nil
+}
+
+// watchWorkers repeats checkWorkers until it finds a worker, or ctx is done. It waits out an outage, as the node does.
+func watchWorkers(ctx context.Context, pool *pgxpool.Pool, name string) error {
+	for ctx.Err() == nil {
+		if err := checkWorkers(ctx, pool, name); errors.Is(err, errOtherWorker) {
+			return fmt.Errorf("DATABASE_URL: %w", err)
+		}
+		timing.Sleep(ctx, checkWorkersEvery)
+	}
+	return nil
 }

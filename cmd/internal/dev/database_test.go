@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/dev/demo"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 // requireRefusal waits for -dev to end before it is ready, and returns its error.
@@ -60,6 +60,33 @@ func TestDevRefusesASchemaThatItDidNotCreate(t *testing.T) {
 	requireRefused("used with DEMO=true")
 }
 
+// An application can be deployed on a schema that -dev has created.
+func TestDevLeavesItsSchemaToAnotherWorker(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	first := run(t, db)
+	first.shows(t, "is running")
+	second := run(t, db)
+	second.shows(t, "is running")
+
+	worker, err := notifyq.NewWorker(db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Client:    newClient(t, db),
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: new(notifyqtest.Provider)}},
+	}))
+	require.NoError(t, err)
+
+	var group errgroup.Group
+	group.Go(func() error { return worker.Run(t.Context()) })
+	t.Cleanup(func() { require.NoError(t, group.Wait()) })
+
+	want := "DATABASE_URL: a worker other than -dev uses the schema " + db.Schema
+	require.Eventually(t, func() bool { return len(first.ended) > 0 && len(second.ended) > 0 }, patience, 5*time.Millisecond)
+	require.ErrorContains(t, <-first.ended, want)
+	require.ErrorContains(t, <-second.ended, want)
+	require.ErrorContains(t, run(t, db).requireRefusal(t), want)
+}
+
 func TestDevCreatesItsSchemaAndUsesItAgain(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
@@ -69,8 +96,7 @@ func TestDevCreatesItsSchemaAndUsesItAgain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := settings.Settings{DatabaseURL: dbtest.NewDatabase(t), DatabaseSchema: "notifyq"}
-			pool, err := pgxpool.New(t.Context(), s.DatabaseURL)
+			pool, err := pgxpool.New(t.Context(), dbtest.NewDatabase(t))
 			require.NoError(t, err)
 			defer pool.Close()
 
@@ -78,7 +104,7 @@ func TestDevCreatesItsSchemaAndUsesItAgain(t *testing.T) {
 				_, err := pool.Exec(t.Context(), sql)
 				require.NoError(t, err)
 			}
-			prepare := func() error { return prepareDatabase(t.Context(), s, false, screen{io.Discard}) }
+			prepare := func() error { return prepareSchema(t.Context(), pool, "notifyq", false, screen{io.Discard}) }
 			prepareAtOnce := func() error {
 				var group errgroup.Group
 				for range 3 {

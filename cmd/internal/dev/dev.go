@@ -8,13 +8,18 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"strconv"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/notifyq/notifyq/cmd/internal/app"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/dev/devdb"
+	"github.com/notifyq/notifyq/internal/postgres/dsn"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
@@ -42,15 +47,40 @@ func Run(ctx context.Context, d app.Development) error {
 	}
 
 	s.DatabaseURL = db.URL()
-	if err = prepareDatabase(ctx, s, temporaryDB, show); err != nil {
-		err = ignoreInterrupt(ctx, err)
-	} else {
-		err = serve(ctx, d, s, listener, temporaryDB)
-	}
-
-	err = errors.Join(err, db.Stop())
+	err = errors.Join(runOnDatabase(ctx, d, s, listener, temporaryDB), db.Stop())
 	show.printStopped(temporaryDB, err)
 	return err
+}
+
+// runOnDatabase prepares the schema, and serves until ctx is done or another worker uses the schema.
+func runOnDatabase(ctx context.Context, d app.Development, s settings.Settings, listener net.Listener, temporaryDB bool) error {
+	cfg, err := dsn.Parse(s.DatabaseURL)
+	if err != nil {
+		return fmt.Errorf("DATABASE_URL: %w", err)
+	}
+
+	pool, err := pgxpool.NewWithConfig(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+
+	if err := prepareSchema(ctx, pool, s.DatabaseSchema, temporaryDB, screen{out: d.Stdout}); err != nil {
+		return ignoreInterrupt(ctx, err)
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+
+	group, ctx := errgroup.WithContext(ctx)
+	if !temporaryDB {
+		group.Go(func() error { return watchWorkers(ctx, pool, s.DatabaseSchema) })
+	}
+	group.Go(func() error {
+		defer stop()
+		return serve(ctx, d, s, listener, temporaryDB)
+	})
+	return group.Wait()
 }
 
 // serve runs everything on a database that is ready.
@@ -69,6 +99,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 		Margins:     d.Margins,
 		API:         true,
 		Worker:      true,
+		WorkerID:    workerPrefix + rand.Text()[:8],
 		Inbox:       true,
 		BaseURL:     baseURL,
 		TemporaryDB: temporaryDB,

@@ -40,7 +40,6 @@ func runAsTemporary(t *testing.T, db *dbtest.DB, environ ...string) visitor {
 	s, err := settings.Load(environ, settings.Options{Role: settings.RoleAPI, Dev: true})
 	require.NoError(t, err)
 	s.DatabaseURL = db.URL
-	require.NoError(t, prepareDatabase(t.Context(), s, true, screen{io.Discard}))
 
 	listener, err := httpserver.Listen(t.Context(), "127.0.0.1:0")
 	require.NoError(t, err)
