@@ -17,7 +17,7 @@ func ExampleUp() {
 	defer cleanup()
 
 	for range 2 {
-		result, err := migrate.QuickUp(ctx, pool, migrate.Options{})
+		result, err := migrate.Up(ctx, pool, migrate.Options{})
 		if err != nil {
 			log.Fatal(err)
 		}
