@@ -100,7 +100,7 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`, "GET /policies/marketing": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`, "POST /reports/smtp": `{}`, "POST /webhook-endpoints": `{}`,
 			"POST /tenants/acme/purge": `{}`, "GET /tenants/acme/purge": `{"state":"done"}`,
-			"POST /replay":              `{"sent":{"applied":1}}`,
+			"POST /replay": `{"sent":{"applied":1}}`, "POST /copy/release": `{"released":true}`,
 			"PUT /tenants/acme/senders": `{}`, "PUT /channels/SMS/budget": `{}`, "GET /users": `{"items":[]}`,
 			"PATCH /tenants/acme/limits": `{}`, "POST /suppressions/search": `{"items":[]}`,
 			"POST /notifications": `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
