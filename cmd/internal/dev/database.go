@@ -16,7 +16,7 @@ import (
 )
 
 // An inherited DATABASE_URL may be a real system's, whose jobs the mock provider would mark as sent. So -dev uses only a schema
-// that it created. It cannot go by the jobs: a real queue may be idle, pruned or about to get its first one.
+// that it created, or one without any row. It cannot go by the jobs, because a real queue may be idle or pruned.
 
 // markerTable is an empty table in each schema that -dev created. It precedes the migrations, so that a run that died can resume.
 const markerTable = "created_by_dev"
@@ -50,7 +50,7 @@ const (
 		 where n.nspname = $1`
 )
 
-// claimSchema marks a schema in which notifyq is not installed yet. It fails if notifyq is installed without the marker.
+// claimSchema marks a schema in which notifyq is not installed yet. It fails if a schema without the marker has been used.
 func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
 	return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, claimLockSQL); err != nil {
@@ -66,7 +66,7 @@ func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
 			return nil
 		}
 		if installed {
-			return fmt.Errorf("-dev did not create the schema %s, and could mark real notifications as sent; %s", name, remedy)
+			return checkUnused(ctx, tx, name)
 		}
 
 		sql := "create table " + schema.Quote(name) + "." + markerTable + " ()"
@@ -78,6 +78,33 @@ func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
 		}
 		return nil
 	})
+}
+
+// An older schema lacks some tables.
+const existingTablesSQL = `
+	select c.relname::text from pg_namespace n join pg_class c on c.relnamespace = n.oid where n.nspname = $1 and c.relname = any($2::text[])`
+
+// checkUnused fails if any of notifyq's tables has a row. A deployed system has some before its first job, such as its keys.
+func checkUnused(ctx context.Context, tx pgx.Tx, name string) error {
+	rows, _ := tx.Query(ctx, existingTablesSQL, pgx.QueryExecModeExec, name, schema.Tables())
+	tables, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return err
+	}
+
+	sql := "select false"
+	for _, table := range tables {
+		sql += " or exists (select from " + schema.Quote(name) + "." + table + ")"
+	}
+
+	var used bool
+	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&used); err != nil {
+		return err
+	}
+	if used {
+		return fmt.Errorf("-dev did not create the schema %s, and could mark real notifications as sent; %s", name, remedy)
+	}
+	return nil
 }
 
 // workerPrefix begins the ID of -dev's worker. A default ID begins with a host name, which has no spaces.

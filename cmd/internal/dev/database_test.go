@@ -29,7 +29,7 @@ func (r *running) requireRefusal(t *testing.T) error {
 }
 
 // The mock provider would mark real jobs as sent without delivering them.
-func TestDevRefusesASchemaThatItDidNotCreate(t *testing.T) {
+func TestDevRefusesAUsedSchemaThatItDidNotCreate(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	client := newClient(t, db)
@@ -41,11 +41,21 @@ func TestDevRefusesASchemaThatItDidNotCreate(t *testing.T) {
 		require.ErrorContains(t, err, "unset DATABASE_URL, or set DATABASE_SCHEMA to a new name")
 	}
 
-	requireRefused("migrated, but not used yet")
+	pool, err := pgxpool.New(t.Context(), db.URL) // db.Pool accepts only the library's statements
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	require.NoError(t, claimSchema(t.Context(), pool, db.Schema), "migrated, but not used yet")
+
+	_, err = db.Pool.Exec(t.Context(), "insert into "+db.Schema+".database_origins values (1, 1)")
+	require.NoError(t, err)
+	requireRefused("a worker has run, but no job exists yet")
+
+	_, err = db.Pool.Exec(t.Context(), "delete from "+db.Schema+".database_origins")
+	require.NoError(t, err)
 
 	job := schedule(t, db)
 	requireRefused("a job waits")
-	job, err := client.Get(t.Context(), job.ID)
+	job, err = client.Get(t.Context(), job.ID)
 	require.NoError(t, err)
 	require.Equal(t, notifyq.StatusPending, job.Status)
 	require.Zero(t, job.AttemptCount)
