@@ -227,6 +227,7 @@ func newVendorProvider(name string, s settings.Settings) (notifyq.Provider, erro
 	}
 
 	p, err := vendor.New(s.Vendors, vendors.Env{
+		BlockCIDRs:      s.BlockCIDRs,
 		Senders:         s.EmailSenders,
 		Transport:       Transport(s),
 		TwilioStatusURL: s.TwilioStatusURL(),

@@ -156,6 +156,41 @@ func testEveryVendor(t *testing.T, noProxy string, wantProxy bool) {
 	}
 }
 
+func TestBlockedRangesReachEveryVendorWithUntrustedURLs(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it was connected to") }))
+	defer server.Close()
+
+	deliveries := map[string]notifyq.Delivery{
+		"webpush":     {Recipient: server.URL, Payload: []byte(fakes["webpush"].payload)},
+		"chatwebhook": {Recipient: "team", Payload: []byte(`{"text":"y","subscription":{"url":"` + server.URL + `"}}`)},
+	}
+	for name, d := range deliveries {
+		for _, label := range []string{"", "eu_"} {
+			v := vendors.Find(name)
+			given := fakes[name].given(server.URL)
+			environ := []string{"CHANNELS=" + string(v.Channel), "PROVIDER_" + string(v.Channel) + "=" + label + name, "BLOCK_CIDRS=127.0.0.1/32"}
+			for _, s := range v.Settings {
+				environ = append(environ, strings.ToUpper(label)+s.Name+"="+cmp.Or(given[s.Name], s.Valid()))
+			}
+
+			set, err := New(load(t, environ...), nil, nil)
+			require.NoError(t, err, label+name)
+
+			cfg := set.Channels[v.Channel]
+			if cfg.Route != nil {
+				cfg = cfg.Route.Failover[0]
+			}
+
+			d.Key = uuid.New()
+			d.Channel = v.Channel
+			_, err = cfg.Provider.Deliver(t.Context(), d)
+			require.ErrorContains(t, err, "must point to the public internet", label+name)
+			set.Close()
+		}
+	}
+}
+
 func TestPerChannelProviderSettings(t *testing.T) {
 	t.Parallel()
 	set, err := New(load(

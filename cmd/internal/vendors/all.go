@@ -425,6 +425,7 @@ func pushVendors() []Vendor {
 					Key:        set["WEBPUSH_KEY"],
 					Subject:    set["WEBPUSH_SUBJECT"],
 					AllowCIDRs: allowed,
+					BlockCIDRs: env.BlockCIDRs,
 					Transport:  env.Transport,
 				})
 			},
@@ -493,7 +494,7 @@ func chatVendors() []Vendor {
 				if err != nil {
 					return nil, err
 				}
-				return chatwebhook.New(chatwebhook.Config{AllowCIDRs: allowed, Transport: env.Transport})
+				return chatwebhook.New(chatwebhook.Config{AllowCIDRs: allowed, BlockCIDRs: env.BlockCIDRs, Transport: env.Transport})
 			},
 		},
 	}

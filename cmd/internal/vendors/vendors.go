@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"unicode"
@@ -42,6 +43,9 @@ type Vendor struct {
 // Env holds the configuration that vendors share. The zero value selects the defaults.
 type Env struct {
 	Transport http.RoundTripper
+
+	// BlockCIDRs is for the vendors whose URLs come from recipients.
+	BlockCIDRs []netip.Prefix
 
 	// Senders holds the allow-lists of the email vendors.
 	Senders *message.Senders
