@@ -362,10 +362,11 @@ func (r *Relay) settings() []registration.Setting {
 
 	publisherType := strings.TrimPrefix(fmt.Sprintf("%T", r.cfg.Publisher), "*")
 	return append(all, registration.Outbox(&registration.Relay{
-		Topics:    r.topics.String(),
-		Publisher: cleanText(publisherType, maxTextBytes),
-		Purges:    r.runsPurges(),
-		Revision:  registration.RelayRevision,
+		Topics:        r.topics.String(),
+		DefaultTopics: r.options.DefaultTopics,
+		Publisher:     cleanText(publisherType, maxTextBytes),
+		Purges:        r.runsPurges(),
+		Revision:      registration.RelayRevision,
 	}))
 }
 

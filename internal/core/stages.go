@@ -52,6 +52,9 @@ type RelayOptions struct {
 
 	// TopicsReviewed is set if the caller has reported the mistakes in the list of topics.
 	TopicsReviewed bool
+
+	// DefaultTopics is set if Topics is the default of WEBHOOK_TOPICS.
+	DefaultTopics bool
 }
 
 // UserStages are the steps that package users adds around the application's Resolve and Prepare hooks.

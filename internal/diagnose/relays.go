@@ -27,6 +27,8 @@ type relayGroup struct {
 	addresses   []string // fingerprints; none if the publisher registers no address
 	hasEndpoint bool
 	revision    int
+
+	defaultTopics bool
 }
 
 // relayOf describes the relay that a process runs, if it has one.
@@ -46,6 +48,7 @@ func relayOf(p *store.Process) (relay relayGroup, found bool) {
 		case setting.Relay != nil:
 			relay.publisher = setting.Relay.Publisher
 			relay.revision = setting.Relay.Revision
+			relay.defaultTopics = setting.Relay.DefaultTopics
 			relay.topics, _ = topics.Parse(setting.Relay.Topics) // a later release's syntax counts as all topics
 		}
 	}
@@ -271,7 +274,7 @@ func (s *snapshot) noRelayProblems(relays []relayGroup) []Problem {
 	}
 
 	if hasApplications && slices.ContainsFunc(relays, func(g relayGroup) bool { return g.hasEndpoint }) {
-		problem.Advice.Do += ` By default, a worker's webhook does not take your application's events. If they belong there and not in` +
+		problem.Advice.Do += ` By default, WEBHOOK_URL does not take your application's events. If they belong there and not in` +
 			` a broker, set WEBHOOK_TOPICS to "*".`
 	}
 	if hasRequests {

@@ -43,6 +43,11 @@ func (r Reader) loadCoverage(ctx context.Context) (coverage, error) {
 			continue
 		}
 
+		// Nobody chose to leave the events that a default leaves, so they must not become discardable.
+		if relay.defaultTopics {
+			relay.topics = topics.Filter{}
+		}
+
 		filters = append(filters, relay.topics)
 		if process.RanThroughout && relay.revision > 0 { // an earlier one does not record the relays that restart
 			ranThroughout = true

@@ -80,6 +80,7 @@ func (n *Node) addWebhookRelay() error {
 	cfg := webhookRelay(s)
 	cfg.Publisher = publisher
 	cfg.Topics = s.WebhookTopics()
+	core.Of(&cfg).DefaultTopics = s.HasDefaultWebhookTopics()
 	return n.addRelay(cfg)
 }
 

@@ -82,6 +82,7 @@ func newWorker(
 		}
 		w.cfg.Relay = webhookRelay(s)
 		w.cfg.Relay.Topics = s.WebhookTopics()
+		core.Of(&w.cfg.Relay).DefaultTopics = s.HasDefaultWebhookTopics()
 		core.Of(&w.cfg.Relay).TopicsReviewed = true // by settings.Load
 	}
 

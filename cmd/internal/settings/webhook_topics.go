@@ -19,6 +19,11 @@ func (s Settings) WebhookTopics() string {
 	}
 }
 
+// HasDefaultWebhookTopics reports whether no setting has chosen the webhook's topics.
+func (s Settings) HasDefaultWebhookTopics() bool {
+	return s.chosenWebhookTopics == "" && s.BrokerTopics == ""
+}
+
 // checkChosenWebhookTopics compares WEBHOOK_TOPICS with the broker's topics, and with the events that the worker writes.
 func (c *checker) checkChosenWebhookTopics() {
 	s := c.settings

@@ -132,6 +132,9 @@ type Relay struct {
 	Publisher string `json:"publisher"`        // its Go type
 	Purges    bool   `json:"purges,omitempty"` // it runs tenants' purges
 
+	// DefaultTopics is set if Topics is the default of WEBHOOK_TOPICS.
+	DefaultTopics bool `json:"defaultTopics,omitempty"`
+
 	// Revision is the RelayRevision of its release, which is 0 up to 0.7.0.
 	Revision int `json:"revision,omitempty"`
 }

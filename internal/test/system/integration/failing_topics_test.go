@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
@@ -232,6 +233,35 @@ func TestHeadThatNoRelayTakesIsListedAndDiscarded(t *testing.T) {
 
 	require.NoError(t, r.stop())
 	require.Empty(t, b.blocked())
+}
+
+// Nobody chose to leave these events, so they must outlast a discard of their topic's failing events.
+func TestEventsThatAWorkersWebhookLeavesByDefaultWaitForABroker(t *testing.T) {
+	t.Parallel()
+	b, ctx := newBundle(t), t.Context()
+	ids := append(b.publish(2, orderedBy("a")), b.publish(1)...)
+
+	webhook := acknowledging()
+	cfg := b.config(accepting())
+	cfg.Publisher = at(webhook, notifyq.Endpoint{Name: "shop"})
+	cfg.Relay.Topics = "@notifyq"
+	core.Of(&cfg.Relay).DefaultTopics = true // as notifyq-worker does
+	b.start(cfg)
+	b.schedule()
+	require.Equal(t, notifyq.TopicSent, b.next(webhook).Topic)
+
+	b.awaitRegistered(1)
+	b.ageRelays(2)
+	b.exec(`update @workers set started_at = now() - interval '1 hour', resumed_at = null`)
+	require.Contains(t, b.health(b.client, "warning no_relay").Problems[0].Do, "RelayConfig.Topics")
+
+	b.countForDiscard("order.paid", 0)
+	require.ErrorIs(t, b.client.DiscardEvent(ctx, ids[0], operator), notifyq.ErrNotDiscardable)
+
+	broker := acknowledging()
+	b.relay(broker, taking("@application"))
+	b.awaitPublished(ids...)
+	require.Equal(t, map[string]int{"order.paid": 3}, broker.topics())
 }
 
 func TestHeadIsNotBlockedWhileItsRelayLagsOrRestarts(t *testing.T) {
