@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	changesFile  = "testdata/released/changes.txt"
-	upgradeGuide = "docs/guides/upgrade.md"
+	changesFile   = "testdata/released/changes.txt"
+	changelogFile = "CHANGELOG.md"
 
-	// minStepWords keeps a quotation from matching the upgrade guide by chance.
+	// minStepWords keeps a quotation from matching the changelog by chance.
 	minStepWords = 4
 )
 
@@ -103,21 +103,21 @@ func isCheck(checkout fs.FS, name string) bool {
 	return err == nil && name != "changes"
 }
 
-// checkStep requires the quotation in the upgrade guide's section for the release.
+// checkStep requires the quotation in the changelog's steps for upgrading from the release.
 func (r *Release) checkStep(checkout fs.FS, quotation string) error {
 	if len(strings.Fields(quotation)) < minStepWords {
 		return fmt.Errorf("quote at least %d words of the upgrade step", minStepWords)
 	}
 
-	guide, err := fs.ReadFile(checkout, upgradeGuide)
+	changelog, err := fs.ReadFile(checkout, changelogFile)
 	if err != nil {
 		return err
 	}
 
-	_, section, _ := strings.Cut(string(guide), "\n## From "+r.Version+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	_, section, _ := strings.Cut(string(changelog), "\n### Upgrading from "+r.Version+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
 	if !strings.Contains(oneLine(section), oneLine(quotation)) {
-		return fmt.Errorf(`%s lacks this step under "From %s"`, upgradeGuide, r.Version)
+		return fmt.Errorf(`%s lacks this step under "Upgrading from %s"`, changelogFile, r.Version)
 	}
 	return nil
 }

@@ -19,22 +19,22 @@ var documented = &Release{Version: "1.2.0", Files: map[string]string{
 	"internal/store/doc.go":      "// Package store has InInternal.\npackage store\n",
 }}
 
-const guide = `# Upgrade
+const changelog = `# Changelog
 
-## From 1.2.0
+### Upgrading from 1.2.0
 
 - Set the port
   before you start.
 
-## From 1.1.0
+### Upgrading from 1.1.0
 
 - Reload the alert rules now.
 `
 
 func checkoutWith(changes string) fstest.MapFS {
 	checkout := fstest.MapFS{
-		changesFile:  {Data: []byte("# A comment\n\n" + changes)},
-		upgradeGuide: {Data: []byte(guide)},
+		changesFile:   {Data: []byte("# A comment\n\n" + changes)},
+		changelogFile: {Data: []byte(changelog)},
 	}
 	for _, list := range []string{"cli", "events", "http", "settings"} {
 		checkout["testdata/released/"+list+".txt"] = &fstest.MapFile{}
