@@ -44,7 +44,19 @@ import (
 // prepare calls the Prepare hook.
 func (w *Worker) prepare(ctx context.Context, job *engine.Job) engine.Prepared {
 	given := deliveryOf(job)
-	warnings := &content.Warnings{PolicyZone: job.PolicyZone()}
+	hasCC := job.Category != "" && optout.HasCC(job.Channel, job.Payload)
+	prepared := w.prepareFrom(ctx, job, given, hasCC)
+
+	// A hook or a template has added a cc. It may have encoded the link in any way, so it must start again without one.
+	if given.UnsubscribeURL != "" && optout.HasCC(job.Channel, prepared.Payload) {
+		given.UnsubscribeURL = ""
+		return w.prepareFrom(ctx, job, given, true)
+	}
+	return prepared
+}
+
+func (w *Worker) prepareFrom(ctx context.Context, job *engine.Job, given Delivery, hasCC bool) engine.Prepared {
+	warnings := &content.Warnings{PolicyZone: job.PolicyZone(), HasCC: hasCC}
 
 	items, err := digestItems(job.Claimed)
 	if err != nil {
@@ -586,13 +598,27 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 }
 
 // finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. A sensitive or essential job
-// without a link loses them. Other jobs that were not held keep them, because a gateway may fill them in.
+// without a link loses them, and so does a mail with a cc. Other jobs that were not held keep them, because a gateway may fill them in.
 func finalDelivery(job *engine.Job) Delivery {
 	d := deliveryOf(job)
-	if d.UnsubscribeURL != "" || job.Sensitive || job.Essential() {
+	if d.UnsubscribeURL != "" || job.Sensitive || job.Essential() || losesLinkToCC(job) {
 		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
 	}
 	return d
+}
+
+// linkOf returns the job's unsubscribe link, unless its current payload has a cc.
+func linkOf(job *engine.Job) string {
+	link := job.UnsubscribeURL()
+	if link == "" || optout.HasCC(job.Channel, job.Payload) {
+		return ""
+	}
+	return link
+}
+
+// losesLinkToCC reports whether the job has a placeholder that its cc keeps from being filled.
+func losesLinkToCC(job *engine.Job) bool {
+	return job.Category != "" && optout.HasPlaceholder(job.Payload) && optout.HasCC(job.Channel, job.Payload)
 }
 
 func deliveryOf(job *engine.Job) Delivery {
@@ -609,7 +635,7 @@ func deliveryOf(job *engine.Job) Delivery {
 		Category:       job.Category,
 		TimeZone:       job.TimeZone,
 		Sensitive:      job.Sensitive,
-		UnsubscribeURL: job.UnsubscribeURL(),
+		UnsubscribeURL: linkOf(job),
 		TraceContext:   job.TraceContext,
 		Senders:        job.Senders,
 		Legacy:         job.Legacy,
@@ -689,7 +715,9 @@ const (
 
 // resultOf is engineResult with the copies that the pre-send checks dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt, err error) engine.Result {
-	if err == nil && job.UnsubscribeURL() == "" && optout.HasPlaceholder(job.Payload) {
+	if err == nil && losesLinkToCC(job) {
+		job.Warning = joinWarnings(optout.CCWarning, job.Warning)
+	} else if err == nil && job.UnsubscribeURL() == "" && optout.HasPlaceholder(job.Payload) {
 		warning := store.WarningNoLink
 		if job.Sensitive || job.Essential() {
 			warning = warningPlaceholderRemoved

@@ -36,12 +36,13 @@ type EraseParams struct {
 	Recipient string
 
 	// User selects the jobs of a Notification.User instead, whatever their recipients. Those recipients keep their
-	// other jobs and their suppressions. A user that package users stores is kept, with a warning; call that package's
-	// Erase instead.
+	// other jobs and their suppressions. They leave the cc and bcc of unsent mail, unless another user has them too. A user that
+	// package users stores is kept, with a warning; call that package's Erase instead.
 	User string
 
 	// Tenant limits the erasure to one tenant. By default, a Recipient is erased in all tenants visible to the client, and a
-	// User in the client's tenant or the default tenant.
+	// User in the client's tenant or the default tenant. Suppressions for all tenants are still reduced to hashes, unless the
+	// client is from ForTenant.
 	Tenant string
 
 	// DryRun counts the matching jobs without changing them.
@@ -56,11 +57,12 @@ type Erased struct {
 	Erased    int // jobs whose personal data was removed, including the cancelled jobs
 
 	// InFlight is the number of jobs that keep their data because a worker was processing them. They get no further
-	// attempt. If it is not zero, repeat the call after the lease duration.
+	// attempt. It also counts other people's mail whose current attempt may still have the address as cc or bcc. If it is not zero,
+	// repeat the call after the lease duration.
 	InFlight int
 
 	// Warning says what to do if the erasure cancelled an essential job, or if an email address or phone number remains in other
-	// people's jobs, for example as cc. It is also set if there were too many jobs to search them all.
+	// people's jobs, for example in a sent mail. It is also set if there were too many jobs to search them all.
 	Warning string
 }
 
@@ -68,6 +70,9 @@ type Erased struct {
 type erasureProgress struct {
 	counts    Erased
 	essential []string // the essential categories whose jobs it has cancelled
+
+	copiesErased  bool
+	claimedCopies int // see eraseCopies
 }
 
 func (e *erasureProgress) addEssential(categories []string) {
@@ -112,7 +117,8 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 }
 
 // Erase permanently removes a recipient's personal data, for example for a GDPR request, and cancels their pending
-// jobs. Repeat the call after an error, and until Erased.InFlight is zero.
+// jobs. It removes the address from the cc and bcc of all mail that is unfinished or can be redriven, so it takes longer with a large
+// backlog. Repeat the call after an error, and until Erased.InFlight is zero.
 //
 // Zero counts mean that no jobs matched. [docs/guides/personal-data.md] says what is removed and what remains.
 //
@@ -177,7 +183,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	return total, nil
 }
 
-// The search for copies reads every payload, so it is bounded. The warning names maxNamedCopies jobs.
+// The search for the mentions that remain reads finished jobs too, so it is bounded. The warning names maxNamedCopies jobs.
 const (
 	maxCopySearch  = 10_000
 	copySearchTime = 2 * time.Second
@@ -225,14 +231,13 @@ func copiesWarning(jobs []uuid.UUID, complete bool) string {
 			names = append(names, fmt.Sprintf("and %d more", more))
 		}
 		sentences = append(sentences,
-			"Copies of the address remain in other people's jobs, for example as cc: "+strings.Join(names, ", ")+".",
-			"Erase the recipients of those jobs, or wait until retention deletes them. "+
-				"Suppress the address to keep pending jobs from sending to it.")
+			"The address is also in other people's jobs: "+strings.Join(names, ", ")+".",
+			"Erasure removes it only from the cc and bcc of unsent mail. Erase the recipients of those jobs, or wait until retention deletes them.")
 	}
 
 	if !complete {
-		sentences = append(sentences, "Only the newest jobs were searched for the address. Any copies in other people's older jobs, "+
-			"for example as cc, remain until retention deletes them. The guide to personal data has a query that finds them.")
+		sentences = append(sentences, "No unsent mail has the address as cc or bcc after the erasure, but only the newest jobs were searched "+
+			"for other mentions. Those remain until retention deletes their jobs. The guide to personal data has a query that finds them.")
 	}
 
 	return strings.Join(sentences, " ")
@@ -409,8 +414,22 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		return nil, err
 	}
 
-	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
-	err = c.eraseAll(ctx, p, erasures, progress, func(ctx context.Context, q store.Querier, total *Erased) error {
+	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true, Before: c.options.ReplayedAt}}
+	erase := func() (err error) {
+		if !c.options.SkipCopies {
+			if err := c.withdrawForErasure(ctx, &erasures[0], progress); err != nil { // the search may take a while
+				return err
+			}
+
+			progress.claimedCopies, err = c.eraseCopiesOfUser(ctx, p.User, tenant)
+			if err != nil {
+				return err
+			}
+		}
+		return c.eraseJobs(ctx, &erasures[0], progress)
+	}
+
+	err = c.eraseAll(ctx, p, progress, erase, func(ctx context.Context, q store.Querier, total *Erased) error {
 		return c.finishUserErasure(ctx, q, p, erasures, total)
 	})
 
@@ -429,6 +448,11 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 		return err
 	}
 
+	shared, err := c.hashSharedSuppressions(ctx, q, unshared, tenant)
+	if err != nil {
+		return err
+	}
+
 	total.InFlight, err = c.store.EraseEnd(ctx, q, erasures, nil, tenant)
 	if err != nil {
 		return err
@@ -439,6 +463,8 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 			Type:     TopicRecipientErased,
 			Tenant:   *tenant,
 			UserHash: secret.Pseudonym(store.NameUser, p.User),
+
+			SharedSuppressions: len(shared) > 0,
 		}}
 	})
 	if err != nil {
@@ -446,32 +472,84 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 	}
 
 	spellings := append([]string{p.User}, writtenForms(erasures[0].Recipients())...)
-	return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
+	if err := c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased); err != nil {
+		return err
+	}
+	return c.recordSharedErasure(ctx, q, shared, p.Operation)
+}
+
+// hashSharedSuppressions extends one tenant's erasure to the suppressions for all tenants, if the caller may access those. It returns
+// the recipients that have such an entry.
+func (c *Client) hashSharedSuppressions(ctx context.Context, q store.Querier, recipients []string, tenant *string) ([]string, error) {
+	isOperator := c.tenant == nil || c.options.AllTenants
+	if tenant == nil || !isOperator {
+		return nil, nil
+	}
+
+	var suppressed []string
+	for _, recipient := range recipients {
+		found, err := c.store.HashSharedSuppressions(ctx, q, c.suppressionAddresses(recipient))
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			suppressed = append(suppressed, recipient)
+		}
+	}
+	return suppressed, nil
+}
+
+// recordSharedErasure audits hashSharedSuppressions. The entries were added by actions on all tenants, whose reasons the tenant's
+// record does not scrub.
+func (c *Client) recordSharedErasure(ctx context.Context, q store.Querier, recipients []string, op Operation) error {
+	if len(recipients) == 0 {
+		return nil
+	}
+
+	op.Reason = "suppression of an erased address" // the caller's reason may name the user
+	return c.store.RecordErasure(ctx, q, writtenForms(recipients), nil, store.By(op), 0)
 }
 
 func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings, progress *erasureProgress) error {
 	typed := append([]string{p.Recipient}, found.numbers...)
 	erasures := make([]store.Erasure, len(found.keys)+len(found.addresses))
 	for i, key := range slices.Concat(found.keys, found.addresses) {
-		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys)}
+		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys), Before: c.options.ReplayedAt}
 	}
 
-	return c.eraseAll(ctx, p, erasures, progress, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
-		recipients := slices.Clone(typed)
+	recipients := slices.Clone(typed)
+	erase := func() (err error) {
 		for i := range erasures {
+			err := c.eraseJobs(ctx, &erasures[i], progress)
 			recipients = append(recipients, erasures[i].Recipients()...)
+			if err != nil {
+				return err
+			}
 		}
 
+		progress.claimedCopies, err = c.eraseCopies(ctx, recipients, tenant)
+		progress.copiesErased = err == nil
+		return err
+	}
+
+	return c.eraseAll(ctx, p, progress, erase, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
 		if err := c.eraseAddresses(ctx, q, p, recipients, tenant); err != nil {
 			return err
 		}
 
 		// Vendors report a national number in international form, whose country no job shows.
+		suppressed := slices.Clone(recipients)
 		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
 			numbers := address.Internationals(address.Number(p.Recipient))
 			if err := c.store.EraseSuppressions(ctx, q, numbers, tenant, false); err != nil {
 				return err
 			}
+			suppressed = append(suppressed, numbers...)
+		}
+
+		shared, err := c.hashSharedSuppressions(ctx, q, suppressed, tenant)
+		if err != nil {
+			return err
 		}
 
 		total.InFlight, err = c.store.EraseEnd(ctx, q, erasures, eventAddresses(typed, found.addresses), tenant)
@@ -479,8 +557,8 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		// Keep users' contacts while jobs are in flight, because package users needs them to repeat its erasure.
-		if total.InFlight == 0 {
+		// Keep users' contacts until all is done, because package users needs them to repeat its erasure.
+		if total.InFlight == 0 && progress.copiesErased && progress.claimedCopies == 0 {
 			for _, recipient := range recipients {
 				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant, c.options.ReplayedAt); err != nil {
 					return err
@@ -488,18 +566,21 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			}
 		}
 
-		if err := c.writeErasureEvent(ctx, q, slices.Concat(found.numbers, recipients), tenant); err != nil {
+		if err := c.writeErasureEvent(ctx, q, slices.Concat(found.numbers, recipients), tenant, len(shared) > 0); err != nil {
 			return err
 		}
 
-		return c.store.RecordErasure(ctx, q, writtenForms(recipients), tenant, store.By(p.Operation), total.Erased)
+		if err := c.store.RecordErasure(ctx, q, writtenForms(recipients), tenant, store.By(p.Operation), total.Erased); err != nil {
+			return err
+		}
+		return c.recordSharedErasure(ctx, q, shared, p.Operation)
 	})
 }
 
 // writeErasureEvent lists every spelling, because a backup may have only one. A replay erases the first that it finds.
-func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string) error {
+func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string, shared bool) error {
 	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
-		event := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil}
+		event := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil, SharedSuppressions: shared}
 		if tenant != nil {
 			event.Tenant = *tenant
 		}
@@ -514,20 +595,13 @@ func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellin
 	})
 }
 
-// eraseAll erases jobs, and then runs finish in a transaction for the other data.
+// eraseAll calls erase for the jobs, and then runs finish in a transaction for the other data.
 func (c *Client) eraseAll(
-	ctx context.Context, p *EraseParams, erasures []store.Erasure, progress *erasureProgress,
+	ctx context.Context, p *EraseParams, progress *erasureProgress, erase func() error,
 	finish func(context.Context, store.Querier, *Erased) error,
 ) error {
 	total := &progress.counts
-	var eraseErr error
-	for i := range erasures {
-		erasures[i].Before = c.options.ReplayedAt
-		eraseErr = c.eraseJobs(ctx, &erasures[i], progress)
-		if eraseErr != nil {
-			break
-		}
-	}
+	eraseErr := erase()
 
 	changed := *total != (Erased{})
 	if eraseErr != nil && !changed {
@@ -542,6 +616,7 @@ func (c *Client) eraseAll(
 	}
 
 	finishErr := c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, total) })
+	total.InFlight += progress.claimedCopies
 	if err := cmp.Or(eraseErr, finishErr); err != nil {
 		return err
 	}
@@ -711,9 +786,11 @@ type Purge struct {
 //
 // A tenant that has nothing but events is known only if one of them is among the latest 100,000. Otherwise, give it a limit first.
 //
+// The call itself deletes the tenant's webhook endpoints, so waiting deliveries are not sent.
+//
 // Workers start after six seconds, or within their RecoveryInterval with PollOnly, and wait for the tenant's running
 // provider calls. They delete the tenant's jobs with their attempts and reports, and its contents, events, webhook
-// endpoints and deliveries, groups, redrives, policy overrides, senders, limits, bounce suppressions and users.
+// deliveries, groups, redrives, policy overrides, senders, limits, bounce suppressions and users.
 //
 // Each small transaction records its progress. Rows remain in the tables tenant_usage, tenant_usage_log, operations,
 // tenant_purges, suppressions, job_owners, api_keys, tenant_limits and tenant_rates.

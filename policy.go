@@ -33,7 +33,7 @@ type Policy struct {
 	// WorkerConfig.RateLimits still apply. An override cannot be essential.
 	Essential bool
 
-	// Unsubscribe lets recipients opt out of the category: every delivery gets a Delivery.UnsubscribeURL. It requires
+	// Unsubscribe lets recipients opt out of the category: every delivery without a cc gets a Delivery.UnsubscribeURL. It requires
 	// WorkerConfig.UnsubscribeURL and excludes Essential. If the default policy sets it, it also applies to overrides.
 	Unsubscribe bool
 

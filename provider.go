@@ -116,8 +116,9 @@ type Delivery struct {
 	Sensitive bool
 	User      string
 
-	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe. It is the same in every
-	// attempt. After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload.
+	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe, unless the payload has a cc. If
+	// WorkerConfig.Prepare adds a cc, it is called again without the link. The link is the same in every attempt. After
+	// WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload.
 	UnsubscribeURL string
 
 	// Essential is true if the category has Policy.Essential. Such a job never has an UnsubscribeURL.

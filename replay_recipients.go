@@ -28,20 +28,27 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		return names, nil
 	}
 
-	err := r.client.inTx(ctx, func(q store.Querier) error {
-		return r.client.store.EachName(ctx, q, all, func(n store.Name) {
-			text := n.Text
-			if n.Kind == store.NameAddress {
-				text = address.Canonical("", text)
-			}
+	add := func(n store.Name) {
+		text := n.Text
+		if n.Kind == store.NameAddress {
+			text = address.Canonical("", text)
+		}
 
-			hash := r.secret.Pseudonym(n.Kind, text)
-			if found, wanted := names[hash]; wanted {
-				names[hash] = append(found, n)
-			}
-		})
-	})
-	return names, err
+		hash := r.secret.Pseudonym(n.Kind, text)
+		if found, wanted := names[hash]; wanted {
+			names[hash] = append(found, n)
+		}
+	}
+
+	err := r.client.inTx(ctx, func(q store.Querier) error { return r.client.store.EachName(ctx, q, all, add) })
+	if err != nil {
+		return nil, err
+	}
+	if !all {
+		return names, nil
+	}
+
+	return names, r.client.eachCopy(ctx, add)
 }
 
 // userID returns the ID of the stored user with a hash, or "".
@@ -83,7 +90,7 @@ func (r *replay) erasedProfiles() map[string]bool {
 func (names hashedNames) erasedName(event *journal.Event, hashes ...string) string {
 	for _, hash := range hashes {
 		for _, n := range names[hash] {
-			inTenant := event.AllTenants || n.Tenant == event.Tenant
+			inTenant := event.AllTenants || n.Tenant == event.Tenant || (event.SharedSuppressions && n.Tenant == store.AllTenants)
 			if inTenant && n.User == "" && n.Since.Before(event.At) {
 				return n.Text
 			}
@@ -430,6 +437,7 @@ func (r *replay) applyErasures(ctx context.Context) error {
 
 		if !event.AllTenants {
 			c = c.ForTenant(event.Tenant)
+			c.options.AllTenants = event.SharedSuppressions
 		}
 
 		_, err := c.Erase(ctx, p)

@@ -26,6 +26,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -92,13 +93,26 @@ func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
 func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
 	if render := c.stages.Render; render != nil && content.IsTemplate(n.Payload) {
-		rendered, err := render(n, check, c.warnOfTemplate)
+		checkRendered := func(payload json.RawMessage) error {
+			if err := c.checkCC(&n, payload); err != nil {
+				return err
+			}
+			if check == nil {
+				return nil
+			}
+			return check(payload)
+		}
+
+		rendered, err := render(n, checkRendered, c.warnOfTemplate)
 		if err != nil {
 			return nil, asInvalid("Notification", err)
 		}
 		return rendered, nil
 	}
 
+	if err := c.checkCC(&n, n.Payload); err != nil {
+		return nil, err
+	}
 	if check == nil {
 		return n.Payload, nil
 	}
@@ -107,6 +121,20 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 		return nil, c.payloadError(n, err)
 	}
 	return n.Payload, nil
+}
+
+// checkCC refuses a mail with a cc whose body needs the unsubscribe link. It accepts a job that is known to get no link anyway, and
+// an item, whose digest may have no cc.
+func (c *Client) checkCC(n *Notification, payload json.RawMessage) error {
+	essential := c.options.Notice != nil && c.options.Notice.Essential
+	if n.Category == "" || n.Sensitive || n.Digest != nil || essential {
+		return nil
+	}
+
+	if optout.HasPlaceholder(payload) && optout.HasCC(string(n.Channel), payload) {
+		return invalid("Payload.cc", optout.CCRule)
+	}
+	return nil
 }
 
 // payloadError converts a validator's error about a payload that was not rendered.

@@ -1,8 +1,10 @@
 package console
 
 import (
+	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
@@ -111,6 +113,14 @@ func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool 
 	return own == all
 }
 
+const erasureTimeout = 15 * time.Minute
+
+// erasureContext outlasts the page's timeout, because an erasure searches all unsent mail.
+func (req *request) erasureContext() (context.Context, context.CancelFunc) {
+	_ = http.NewResponseController(req.w).SetWriteDeadline(time.Now().Add(erasureTimeout)) // a host's writer may not support it
+	return context.WithTimeout(context.WithoutCancel(req.ctx()), erasureTimeout)
+}
+
 func tenantScope(tenant string) string {
 	if tenant == "" {
 		return "jobs without a tenant"
@@ -143,7 +153,16 @@ func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, pa
 	maskUser := func(tenant, id string) string {
 		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
 	}
-	erased, err := core.With(client, core.Options{MaskUser: maskUser}).Erase(req.ctx(), params)
+
+	ctx := req.ctx()
+	if page.Done {
+		var cancel context.CancelFunc
+		ctx, cancel = req.erasureContext()
+		defer cancel()
+	}
+
+	options := core.Options{MaskUser: maskUser, AllTenants: req.viewer.Tenant == nil}
+	erased, err := core.With(client, options).Erase(ctx, params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)

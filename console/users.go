@@ -377,7 +377,15 @@ func (u *userRequest) eraseUser() error {
 	}
 	defer u.shared.invalidate()
 
-	erased, err := u.users.Erase(u.ctx(), u.id, op)
+	ctx, cancel := u.erasureContext()
+	defer cancel()
+
+	directory := u.users
+	if u.viewer.Tenant == nil {
+		directory = directory.AsOperator()
+	}
+
+	erased, err := directory.Erase(ctx, u.id, op)
 	if err != nil {
 		return err
 	}

@@ -106,12 +106,12 @@ func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
 	t.Parallel()
 	b, path, _ := openWithUsers(t)
 	copied, err := b.client.Schedule(t.Context(), notifyq.Notification{
-		Tenant: "acme", IdempotencyKey: "copied", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{"cc":["wlee@example.com"]}`),
+		Tenant: "acme", IdempotencyKey: "copied", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{"replyTo":["wlee@example.com"]}`),
 	})
 	require.NoError(t, err)
 	b.server.Client().Jar, err = cookiejar.New(nil) // a cookie carries the warning past the redirect
 	require.NoError(t, err)
-	want := "for example as cc: " + copied.ID.String()
+	want := "s jobs: " + copied.ID.String()
 	_, page := b.post(path+"/erase", nil)
 	require.Contains(t, page, want)
 	_, page = b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
@@ -247,4 +247,25 @@ func TestAGroupWithOnlyInboxItemsIsCancelled(t *testing.T) {
 	require.Contains(t, page, "1 scheduled item")
 	_, page = b.post(b.target(page, "groups/cancel"), nil)
 	require.Contains(t, page, "Group cancelled.")
+}
+
+func TestOnlyAnOperatorsErasureHashesASuppressionForAllTenants(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for tenant, want := range map[*string]string{nil: "", new("acme"): "wlee@example.com"} {
+		b, path, viewer := openWithUsers(t)
+		entry := notifyq.Suppression{Channel: "EMAIL", Address: "wlee@example.com", Reason: notifyq.SuppressionManual, AllTenants: true}
+		_, err := b.client.Suppressions().Add(t.Context(), entry, notifyq.Operation{})
+		require.NoError(t, err)
+
+		if tenant != nil {
+			viewer.Store(&console.Viewer{Actor: "support", MayOperate: true, MayViewUsers: true, Tenant: tenant})
+		}
+		_, page := b.post(path+"/erase", nil)
+		require.Contains(t, page, "User erased.")
+
+		list, _, err := b.client.Suppressions().List(t.Context(), notifyq.SuppressionFilter{}, 0, "")
+		require.NoError(t, err)
+		require.Equal(t, want, list[0].Address)
+	}
 }

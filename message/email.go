@@ -22,8 +22,8 @@ type Email struct {
 	// From replaces the provider's configured sender, subject to the rules of [Senders].
 	From Address `json:"from,omitzero"`
 
-	// Cc and Bcc hold up to 49 further recipients in total. A repeated address gets the email once. Rate limits and
-	// erasure consider only the notification's recipient.
+	// Cc and Bcc hold up to 49 further recipients in total. A repeated address gets the email once. Rate limits
+	// consider only the notification's recipient. An email with a Cc gets no unsubscribe link.
 	Cc  []Address `json:"cc,omitempty"`
 	Bcc []Address `json:"bcc,omitempty"`
 

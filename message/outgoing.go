@@ -10,13 +10,14 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/mediatype"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// OutgoingEmail is an email that is ready to send. From is the allowed sender, Headers includes the unsubscribe headers,
-// every attachment has a type, and no recipient appears twice.
+// OutgoingEmail is an email that is ready to send. From is the allowed sender, every attachment has a type, and no
+// recipient appears twice. Headers includes the unsubscribe headers, unless the email has a Cc.
 type OutgoingEmail struct {
 	Email
 
@@ -60,10 +61,10 @@ func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...
 		return OutgoingEmail{}, err
 	}
 
-	if d.UnsubscribeURL != "" {
-		m.addUnsubscribe(d.UnsubscribeURL)
-	}
 	m.deduplicate()
+	if err := m.applyLink(d); err != nil {
+		return OutgoingEmail{}, err
+	}
 	m.warnOfMistakes(d)
 
 	for i, a := range m.Attachments {
@@ -115,6 +116,19 @@ func parseRecipient(recipient string) (Address, error) {
 	return Address{Name: name, Email: addr}, nil
 }
 
+// applyLink adds the unsubscribe headers, unless the email has a cc. A worker gives such an email no link, but a provider that wraps
+// another may add the cc later.
+func (m *OutgoingEmail) applyLink(d notifyq.Delivery) error {
+	switch {
+	case d.UnsubscribeURL == "":
+	case len(m.Cc) == 0:
+		m.addUnsubscribe(d.UnsubscribeURL)
+	case bytes.Contains(d.Payload, []byte(d.UnsubscribeURL)):
+		return invalid("cc", optout.CCRule)
+	}
+	return nil
+}
+
 // maxUnsubscribeBytes is the longest header value that Amazon SES accepts.
 const maxUnsubscribeBytes = 870
 
@@ -139,21 +153,8 @@ func (m *OutgoingEmail) addUnsubscribe(link string) {
 	m.Headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
 }
 
-// hasUnsubscribeLink reports whether the headers or the payload contain the recipient's unsubscribe link.
-func (m *OutgoingEmail) hasUnsubscribeLink(d notifyq.Delivery) bool {
-	link := d.UnsubscribeURL
-	if link == "" {
-		return false
-	}
-	return strings.Contains(m.Headers["List-Unsubscribe"], link) || bytes.Contains(d.Payload, []byte(link))
-}
-
 // warnOfMistakes adds warnings about a payload that is valid, but probably not what its author meant.
 func (m *OutgoingEmail) warnOfMistakes(d notifyq.Delivery) {
-	// Bcc addresses cause no warning, because they are usually archives.
-	if len(m.Cc) > 0 && m.hasUnsubscribeLink(d) {
-		m.warn("the cc readers got the recipient's unsubscribe link, so schedule one job for each reader")
-	}
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
 		m.warn("html refers to a cid: image that is not among the attachments")
 	}

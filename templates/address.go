@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/erasure"
 	"github.com/notifyq/notifyq/internal/wire/addresslist"
 )
 
@@ -28,6 +30,16 @@ type addressItem struct {
 const variableByte = "\x00"
 
 var nameQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// withoutCopies returns m without the erased addresses in its cc and bcc.
+func (m members) withoutCopies(erased []string) members {
+	if len(erased) == 0 || m == nil {
+		return m
+	}
+
+	matches := erasure.Marked(erased, address.Canonical)
+	return membersOf(matches.EditPayload(m.encode()))
+}
 
 // inAddresses reports whether the open JSON string is a list of email addresses.
 func (o *output) inAddresses() bool {

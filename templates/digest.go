@@ -133,6 +133,10 @@ func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, er
 		j.keepCommonCopies(rendered, "bcc", items)
 		j.keepCommonHeaders(rendered, items)
 	}
+
+	for _, it := range items {
+		rendered = rendered.withoutCopies(it.erased)
+	}
 	return rendered, nil
 }
 

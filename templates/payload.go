@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/internal/policy/erasure"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -63,8 +64,9 @@ type parsedPayload struct {
 	locale   string
 	data     []byte // a JSON object, or nil
 	user     user
-	lenient  bool    // see content.User
-	kept     members // the payload's other members
+	lenient  bool     // see content.User
+	kept     members  // the payload's other members
+	erased   []string // see erasure.Member
 	userJSON []byte
 	shared   *sharedPayload // may be nil
 }
@@ -146,6 +148,11 @@ func (m *parsedPayload) parseMember(name string, value []byte) error {
 		m.user = user{ID: u.ID, Name: u.Name}
 		m.lenient = u.Lenient
 		m.userJSON = value
+
+	case erasure.Member:
+		if err := json.Unmarshal(value, &m.erased); err != nil {
+			return invalidMember(name, "must be an array of strings")
+		}
 
 	default:
 		return &notifyq.InvalidError{

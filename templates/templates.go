@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -355,6 +356,7 @@ func standIn(kept members) json.RawMessage {
 // a hook that calls Prepare must return or wrap it.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	result, err := s.prepare(ctx, d, content.MemoryOf(ctx), job{
+		hasCC:       content.HasCC(ctx),
 		unread:      content.Unread(ctx),
 		policyZone:  func() string { return content.PolicyZone(ctx) },
 		chosenTitle: chosenTitleOf(ctx, d),
@@ -536,7 +538,9 @@ func (j *job) setPayload(d *notifyq.Delivery, rendered members) error {
 	}
 
 	if j.usedLink && rendered.printsNoLink() {
-		if !d.Essential && !d.Sensitive {
+		if j.hasCC || optout.HasCC(string(j.channel), rendered.encode()) {
+			j.addNote(note{text: optout.CCWarning})
+		} else if !d.Essential && !d.Sensitive {
 			return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 				"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 		}

@@ -84,6 +84,7 @@ type Config struct {
 // until [Client.Put] has stored it in the client's tenant, so call Put first.
 type Client struct {
 	corePort
+	callerAccess
 
 	pool         *pgxpool.Pool
 	root         *notifyq.Client // for all tenants
@@ -112,6 +113,8 @@ type Client struct {
 
 	replayedAt time.Time // from forReplay
 }
+
+type callerAccess = core.Hidden[core.Access]
 
 const (
 	day = 24 * time.Hour
@@ -183,9 +186,10 @@ func newClient(pool *pgxpool.Pool, queue *notifyq.Client) *Client {
 	}
 }
 
-// queueWith returns the tenant's queue with options. It adds the time of a replay.
+// queueWith returns the tenant's queue with options. It adds the time of a replay and the caller's access.
 func (c *Client) queueWith(options core.Options) *notifyq.Client {
 	options.ReplayedAt = c.replayedAt
+	options.AllTenants = !c.scoped || core.Of(c).AllTenants
 	return core.With(c.queue, options)
 }
 

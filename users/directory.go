@@ -227,6 +227,12 @@ type directory struct{ *Client }
 
 func (d directory) In(tenant string) person.Directory { return directory{d.ForTenant(tenant)} }
 
+func (d directory) AsOperator() person.Directory {
+	c := *d.Client
+	core.Of(&c).AllTenants = true
+	return directory{&c}
+}
+
 const locateSQL = `select u.tenant, u.id from @users u where u.ref = $1::uuid`
 
 func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {

@@ -65,9 +65,12 @@ const (
 
 // Erase removes a user with their contacts, preferences, timing and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
-// another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
-// hashes in the suppression list. Erased.Warning names other people's jobs that still have an address, for example as cc, and
-// a waiting notice from SQL that has it for a new user.
+// another user has that address or a job to it. That also removes the address from the cc and bcc of unsent mail. Each of these steps
+// is recorded in the audit log. Erased.Warning names other people's jobs that still have an address, and a waiting notice from SQL
+// that has it for a new user.
+//
+// The user's opt-outs remain as hashes in the suppression list. So do the entries for all tenants, which a client from
+// [Client.ForTenant] does not change.
 //
 // Waiting jobs are cancelled, with a warning if one is essential. [docs/guides/personal-data.md] shows how to send a last message.
 //

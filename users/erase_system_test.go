@@ -254,11 +254,12 @@ func TestSystemEraseNamesCopiesInOtherJobs(t *testing.T) {
 		return s.ID.String()
 	}
 	cc := send(a, "ben@example.com", `"cc":["Ann \u003cAnn@Example.com\u003e"]`)
+	require.Len(t, a.run(0), 1) // a waiting mail would lose the address
 	reply := send(a, "cy@example.com", `"replyTo":"ann@example.com"`)
 	send(a, "dee@example.com", `"cc":["joann@example.com","ann@example.com.au","ann@example-com"]`)
 	send(a, "ann@example.com", `"bcc":["ann@example.com"]`)
 	other := send(root.tenant("other"), "ben@example.com", `"bcc":["ann@example.com"]`)
-	want := "remain in other people's jobs, for example as cc: " + reply + ", " + cc + ". Erase"
+	want := "is also in other people's jobs: " + reply + ", " + cc + ". Erasure"
 
 	erased, err := root.queue.Erase(ctx, notifyq.EraseParams{Recipient: "ann@example.com", DryRun: true})
 	require.NoError(t, err)
@@ -283,21 +284,26 @@ func TestSystemEraseNamesCopiesInOtherJobs(t *testing.T) {
 	require.Zero(t, erased, "the advice removes the copies")
 }
 
-func TestSystemEraseSaysThatItsSearchForCopiesStopped(t *testing.T) {
+func TestSystemEraseRemovesCopiesFromALargeBacklog(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	a, ctx := newApp(t), t.Context()
+	a := newApp(t)
 	for range 11 {
 		batch := make([]notifyq.Notification, 1000)
 		for i := range batch {
-			batch[i] = notifyq.Notification{IdempotencyKey: uuid.NewString(), Channel: email, Recipient: "ben@example.com", Payload: []byte(`{}`)}
+			batch[i] = mailTo(uuid.NewString(), `"cc":"cy@example.com"`)
 		}
-		_, err := a.queue.ScheduleMany(ctx, batch)
+		batch[0] = mailTo(uuid.NewString(), `"bcc":"zoe-mail@example.com"`)
+
+		_, err := a.queue.ScheduleMany(t.Context(), batch)
 		require.NoError(t, err)
 	}
-	erased, err := a.queue.EraseRecipient(ctx, "ann@example.com")
+
+	erased, err := a.queue.EraseRecipient(t.Context(), "zoe-mail@example.com")
 	require.NoError(t, err)
-	require.Regexp(t, "^Only the newest jobs were searched", erased.Warning)
+	require.Zero(t, a.count("notifications where strpos(payload::text, 'zoe-') > 0"))
+	require.Equal(t, 11_000, a.count("notification_queue"))
+	require.Contains(t, erased.Warning, "only the newest jobs were searched for other mentions")
 }
 
 // A search for an address without jobs would otherwise read the tenant's history.

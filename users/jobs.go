@@ -121,6 +121,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	notice := &core.Notice{
 		Renders:   f.payloads.canRender,
 		Warn:      f.payloads.noteMistake,
+		Essential: f.essential,
 		WrittenAt: f.origin.writtenAt,
 		Transit:   f.transit(),
 	}

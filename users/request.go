@@ -17,6 +17,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/erasure"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
@@ -35,6 +37,7 @@ type application struct {
 	channels []string // of the worker's providers
 
 	known       []notifyq.Channel // see channel
+	erased      []string          // from requestOptions
 	usersStored bool
 	hasJobs     bool
 	err         error
@@ -85,7 +88,14 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 		return err
 	}
 
-	a.client.resultOf(ctx, f)
+	result := a.client.resultOf(ctx, f)
+	if len(a.erased) > 0 {
+		erased := erasure.Marked(a.erased, address.Canonical)
+		if err := a.client.store.RewriteNewJobs(ctx, tx, result.Jobs, erased.EditPayload); err != nil {
+			return err
+		}
+	}
+
 	if f.expired {
 		return errExpired()
 	}
@@ -382,6 +392,8 @@ type requestOptions struct {
 	SendAt    string                     `json:"sendAt"`
 	ExpiresAt string                     `json:"expiresAt"`
 	Local     bool                       `json:"local"`
+
+	ErasedCopies []string `json:"erasedCopies"` // see erasure.Member
 }
 
 // requestedUser is an element of the column new_users.
@@ -420,6 +432,7 @@ func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 		return nil, err
 	}
 
+	a.erased = options.ErasedCopies
 	notice := &Notice{
 		Key:       r.Key,
 		Category:  r.Category,

@@ -28,6 +28,11 @@ type Users struct {
 	PlainTemplates func() Templates
 }
 
+// Access is hidden in a users.Client.
+type Access struct {
+	AllTenants bool // see Options.AllTenants
+}
+
 // SharedUsers holds the [Users] of a client and its copies. It is safe for concurrent use.
 type SharedUsers struct {
 	mu    sync.Mutex

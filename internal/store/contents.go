@@ -289,14 +289,17 @@ func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, res
 	return err
 }
 
-var sensitivePayloadSQL = register(`select q.sensitive_payload from @notification_queue q where q.id = $1::uuid`)
+var sensitivePayloadSQL = register(`
+select q.sensitive_payload, (select (n.payload ->> 'bytes')::integer from @notifications n where n.id = q.id)
+  from @notification_queue q where q.id = $1::uuid`)
 
-// LoadSensitive returns the complete payload of a claimed sensitive job, which has the given size.
+// LoadSensitive returns the complete payload of a claimed sensitive job, which has the given size. An erasure may have changed
+// the size since the claim.
 func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Claimed, size int) ([]byte, error) {
 	var payload []byte
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(sensitivePayloadSQL), []any{pgUUID(job.ID)}, func(row pgx.CollectableRow) error {
-			return row.Scan(&payload)
+			return row.Scan(&payload, &size)
 		})
 	})
 	if err != nil {

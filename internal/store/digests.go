@@ -301,9 +301,11 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
        n.written_at is not null and strpos(n.idempotency_key, '` + wire.NoticeInfix + `') > 0, n.scheduled_at,
        coalesce(n.written_at, n.created_at), ` + expirySQL + `,
        greatest(n.scheduled_at, n.created_at)` + digestWindowSQL + `, statement_timestamp()
-  from mine join @notifications n on n.id = any(array[mine.id])`)
+  from mine join @notifications n on n.id = any(array[mine.id])
+   for no key update of n`)
 
-// LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.
+// LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order. It also locks their
+// notifications, so that it gets the new payload after it has waited for an erasure.
 func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID) ([]DigestItem, error) {
 	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (DigestItem, error) {
 		var item DigestItem

@@ -402,6 +402,8 @@ var beforeScrubSQL = register(`select {no_timeout}`, "{no_timeout}", noTimeoutSQ
 var recordErasureSQL = register(`select @record_erasure($1::text[], $2::text, $3::text, $4::text, $5::integer)`)
 
 // RecordErasure writes the audit record of an erasure, and removes the spellings from all reasons of one tenant or all.
+// More than 100 spellings take several records.
+//
 // q must be a transaction from InTx. On Citus it commits first, because record_erasure runs as its owner, and two roles
 // cannot write to a node in one transaction.
 func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string, tenant *string, by By, erased int) error {
@@ -415,8 +417,22 @@ func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string
 		return err
 	}
 
-	_, err := q.Exec(ctx, s.sql(recordErasureSQL), spellings, tenant, by.Actor, by.Reason, erased)
-	return err
+	// The function reads only the first 100. Each further call also scrubs the reason of the first.
+	const maxSpellings = 100
+	for {
+		n := min(len(spellings), maxSpellings)
+		if _, err := q.Exec(ctx, s.sql(recordErasureSQL), spellings[:n], tenant, by.Actor, by.Reason, erased); err != nil {
+			return err
+		}
+
+		spellings = spellings[n:]
+		if len(spellings) == 0 {
+			return nil
+		}
+
+		by.Reason = "further addresses of the previous erasure"
+		erased = 0
+	}
 }
 
 // No index covers payloads, so each statement reads one page of the newest jobs. Jobs to the address itself do not count.

@@ -253,6 +253,7 @@ func (p *planTables) suppressionPlans() map[string]planned {
 		"unexpired":      {sql: p.store.sql(unexpiredSuppressionsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
 		"repeat":         {sql: p.store.sql(repeatOptOutsSQL), args: repeatedOptOutColumns.args([]Suppression{{}}), reads: []string{"suppressions_pkey"}},
 		"erase bounces":  {sql: p.store.sql(eraseUndeliverableSQL), args: []any{hashes, "a"}, reads: byAddress},
+		"hash shared":    {sql: p.store.sql(hashSharedSuppressionsSQL), args: []any{hashes}, reads: byAddress},
 		"erase opt-outs": {sql: p.store.sql(eraseOptOutsSQL), args: []any{hashes, "a"}, reads: byAddress},
 		"erase events":   {sql: p.store.sql(eraseSuppressionEventsSQL), args: []any{[]string{"k"}, "a"}, reads: []string{"outbox_events_recipient"}},
 		"by job":         {sql: p.store.sql(suppressedByJobsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_job"}},

@@ -33,6 +33,15 @@ func (p *planTables) operatorPlans() map[string]planned {
 		"tenant's copies": {
 			sql: p.store.sql(findCopiesOfTenant), args: []any{id, "rare", planBatch, "ann", ""}, reads: []string{"notifications_tenant"},
 		},
+		"unsent mail": {
+			sql: p.store.sql(findUnsentMailOfAll), args: []any{id, none, planBatch, "ann", nil, "@"},
+			reads: []string{queueByID, "notification_outcomes_status", jobByID, "contents_hash"}, sorts: 2,
+		},
+		"tenant's unsent mail": {
+			sql: p.store.sql(findUnsentMailOfTenant), args: []any{id, "rare", planBatch, "ann", nil, "@"},
+			reads: []string{"notification_queue_tenant", queueByID, "notification_outcomes_tenant_status", jobByID, "contents_hash"}, sorts: 2,
+		},
+		"read unsent mail": {sql: p.store.sql(unsentMailSQL), args: []any{id}, reads: []string{jobByID, queueByID}},
 		"erase finished": {
 			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids()), []string{"key"}},
 			reads: []string{jobByID, outcomeByID, "notification_attempts_pkey", slotByID, "delivery_reports_pkey"},

@@ -144,7 +144,15 @@ var startPurgeSQL = register(`
 insert into @tenant_purges as p (tenant, actor, started_at) values ($1, $2, statement_timestamp())
 on conflict (tenant) do update set actor = excluded.actor, started_at = excluded.started_at, finished_at = null, jobs = 0`)
 
-// StartPurge pauses a tenant, and records and audits its purge. limits is the row that LockTenantLimits has locked.
+// A pause does not stop webhooks, but relays park the deliveries of a deleted endpoint. The order is that of a relay's locks.
+var deleteEndpointsOfTenantSQL = register(`
+with mine as materialized (
+    select w.id from @tenant_endpoints w where w.id = any(array(select x.id from @tenant_endpoints x where x.tenant = $1)) order by w.id for update
+)
+delete from @tenant_endpoints w using mine where w.id = any(array[mine.id])`)
+
+// StartPurge pauses a tenant, deletes its webhook endpoints, and records and audits its purge. limits is the row that
+// LockTenantLimits has locked.
 func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
 	// The event comes first, so that a replay finds the purge newer than its own event.
 	err := s.WriteRestoreEvents(ctx, tx, func(secret *Secret) []journal.Event {
@@ -163,6 +171,10 @@ func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits,
 		return Purge{}, err
 	}
 	if _, err := tx.Exec(ctx, s.sql(startPurgeSQL), limits.Tenant, by.Actor); err != nil {
+		return Purge{}, err
+	}
+
+	if _, err := tx.Exec(ctx, s.sql(deleteEndpointsOfTenantSQL), limits.Tenant); err != nil {
 		return Purge{}, err
 	}
 
@@ -276,7 +288,8 @@ const (
 	contactsStep = "contacts"
 )
 
-// Jobs come first, because they create most other rows. Events precede the endpoints that they are copied to.
+// Jobs come first, because they create most other rows. StartPurge has deleted the endpoints, except for one that
+// committed later.
 var purgeSteps = []purgeStep{
 	{name: jobsStep, limit: purgeBatch},
 	{"events", registerWalk("outbox_events"), walkBatch},

@@ -339,6 +339,9 @@ on conflict (tenant, provider) do update set last_at = excluded.last_at where ex
 -- name: store.addReplayedEventsSQL
 update "notifyq".notice_requests r set replayed_events = r.replayed_events || $2::text[], replayed_at = statement_timestamp() where r.id = $1;
 
+-- name: store.addRequestOptionSQL
+update "notifyq".notice_requests r set options = jsonb_set(r.options, array[$2::text], $3::text::jsonb) where r.id = $1::uuid;
+
 -- name: store.addSensitiveSQL
 update "notifyq".notification_queue q set sensitive_payload = p.payload
   from unnest($1::uuid[], $2::json[]) as p(id, payload)
@@ -2588,10 +2591,20 @@ select count(*), (select count(*) from mine), max(id::text)::uuid, (select row_s
                  or row_security_active('"notifyq".category_usage')) from walk;
 
 -- name: store.deleteDeliveriesSQL
-with mine as materialized (
-    select e.id from "notifyq".webhook_deliveries e where e.endpoint_id = $1 order by num_nonnulls(e.published_at, e.parked_at, e.parked_at) limit 10000 for update skip locked
+with page as materialized (
+    select e.id from "notifyq".webhook_deliveries e where e.endpoint_id = $1 order by num_nonnulls(e.published_at, e.parked_at, e.parked_at) limit $2
+), mine as materialized (
+    select e.id from "notifyq".webhook_deliveries e where e.id = any(array(select id from page)) order by e.id for update
+), gone as (
+    delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[mine.id])
 )
-delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[mine.id]);
+select count(*) from page;
+
+-- name: store.deleteEndpointsOfTenantSQL
+with mine as materialized (
+    select w.id from "notifyq".tenant_endpoints w where w.id = any(array(select x.id from "notifyq".tenant_endpoints x where x.tenant = $1)) order by w.id for update
+)
+delete from "notifyq".tenant_endpoints w using mine where w.id = any(array[mine.id]);
 
 -- name: store.deleteFinishedSQL
 delete from "notifyq".finished_jobs f using unnest($1::uuid[], $2::timestamptz[]) x (job_id, finished_at) where f.job_id = any(array[x.job_id]) and f.finished_at = x.finished_at;
@@ -4350,6 +4363,18 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
  cross join lateral (select w.id, w.tenant, w.channel from "notifyq".job_owners w
                       where w.provider_id_hash = sha256(convert_to(p.id, 'UTF8')) offset 0) w;
 
+-- name: store.findRequestsOfAll
+select r.id from "notifyq".notice_requests r
+ where $1::text is null and r.outcome is null and coalesce(r.created_at < $2::timestamptz, true)
+   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
+ order by r.tenant, r.idempotency_key;
+
+-- name: store.findRequestsOfTenant
+select r.id from "notifyq".notice_requests r
+ where r.tenant = $1 and r.outcome is null and coalesce(r.created_at < $2::timestamptz, true)
+   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
+ order by r.tenant, r.idempotency_key;
+
 -- name: store.findStaleSQL
 select q.id, case when q.status = 0 and q.expires_at is null and q.on_ambiguous & 2 > 0
                   then (select not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
@@ -4360,6 +4385,55 @@ select q.id, case when q.status = 0 and q.expires_at is null and q.on_ambiguous 
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true) from "notifyq".notifications n where n.id = q.id) end is true
   from "notifyq".notification_queue q where q.id > $1 order by q.id limit $2;
+
+-- name: store.findUnsentMailOfAll
+with page as materialized (
+    select x.id from ((select x.id from "notifyq".notification_queue x where x.id > $1::uuid order by x.id limit $3)
+        union all (select x.id from "notifyq".notification_outcomes x where (x.status, x.id) > (3, $1::uuid) and x.status <= 3 and x.status <> 2 order by x.status, x.id limit $3)
+        union all (select x.id from "notifyq".notification_outcomes x where (x.status, x.id) > (4, $1::uuid) and x.status <= 4 and x.status <> 2 order by x.status, x.id limit $3)) x order by x.id limit $3
+), mail as materialized (
+    select n.* from page cross join lateral (
+        select n.id, n.tenant, case when n.on_ambiguous + 0 >= 4 then n.payload -> 'contents' end as hashes,
+               case when n.sensitive then (select q.sensitive_payload::text from "notifyq".notification_queue q where q.id = n.id)
+                    else n.payload::text end collate "C" as text
+          from "notifyq".notifications n
+         where n.id = page.id and coalesce(n.tenant = $2::text, true) and coalesce(n.created_at < $5::timestamptz, true)
+           and n.erased_at is null and n.withdrawn is null and split_part(n.channel, '.', 1) not in ('SMS', 'PUSH') offset 0) n
+), parts as materialized (
+    select array_agg(m.id) as jobs, m.tenant, h.hash from mail m, json_array_elements_text(m.hashes) h (hash) group by m.tenant, h.hash
+)
+select (select count(*) from page), (select max(id::text)::uuid from page), array(
+    select m.id from mail m where m.text ~* $4::text or m.hashes is not null and m.text ~ ('[[,] ?"' || $6::text)
+    union
+    select unnest(p.jobs) from parts p
+     cross join lateral (select c.data collate "C" as text from "notifyq".contents c where c.hash = p.hash and c.tenant || '' = p.tenant limit 1) c
+     where c.text ~* $4 or left(c.text, 255) ~ ('^' || $6)
+    order by 1);
+
+-- name: store.findUnsentMailOfTenant
+with page as materialized (
+    select x.id from ((select x.id from "notifyq".notification_queue x where x.tenant = any(array[$2::text]) and (x.status, x.id) > (0, $1::uuid) and x.status <= 0 and x.tenant <> '' order by x.tenant, x.status, x.id limit $3)
+        union all (select x.id from "notifyq".notification_queue x where x.tenant = any(array[$2::text]) and (x.status, x.id) > (1, $1::uuid) and x.status <= 1 and x.tenant <> '' order by x.tenant, x.status, x.id limit $3)
+        union all (select x.id from "notifyq".notification_outcomes x where x.tenant = any(array[$2::text]) and (x.status, x.id) > (3, $1::uuid) and x.status <= 3 and x.status <> 2 order by x.tenant, x.status, x.id limit $3)
+        union all (select x.id from "notifyq".notification_outcomes x where x.tenant = any(array[$2::text]) and (x.status, x.id) > (4, $1::uuid) and x.status <= 4 and x.status <> 2 order by x.tenant, x.status, x.id limit $3)) x order by x.id limit $3
+), mail as materialized (
+    select n.* from page cross join lateral (
+        select n.id, n.tenant, case when n.on_ambiguous + 0 >= 4 then n.payload -> 'contents' end as hashes,
+               case when n.sensitive then (select q.sensitive_payload::text from "notifyq".notification_queue q where q.id = n.id)
+                    else n.payload::text end collate "C" as text
+          from "notifyq".notifications n
+         where n.id = page.id and coalesce(n.tenant = $2::text, true) and coalesce(n.created_at < $5::timestamptz, true)
+           and n.erased_at is null and n.withdrawn is null and split_part(n.channel, '.', 1) not in ('SMS', 'PUSH') offset 0) n
+), parts as materialized (
+    select array_agg(m.id) as jobs, m.tenant, h.hash from mail m, json_array_elements_text(m.hashes) h (hash) group by m.tenant, h.hash
+)
+select (select count(*) from page), (select max(id::text)::uuid from page), array(
+    select m.id from mail m where m.text ~* $4::text or m.hashes is not null and m.text ~ ('[[,] ?"' || $6::text)
+    union
+    select unnest(p.jobs) from parts p
+     cross join lateral (select c.data collate "C" as text from "notifyq".contents c where c.hash = p.hash and c.tenant || '' = p.tenant limit 1) c
+     where c.text ~* $4 or left(c.text, 255) ~ ('^' || $6)
+    order by 1);
 
 -- name: store.findUrgentSQL
 select q.tenant, q.id
@@ -4870,6 +4944,9 @@ select exists (select from (select e.tenant from "notifyq".outbox_events e order
 
 -- name: store.hasUnkeyedListSQL
 select not exists (select from "notifyq".suppression_secret k where k.only_row) and exists (select from "notifyq".suppressions s where coalesce(s.expires_at, 'infinity') > statement_timestamp());
+
+-- name: store.hashSharedSuppressionsSQL
+update "notifyq".suppressions s set address = null, code = null, job_id = null where s.address_hash = any($1::bigint[]) and num_nulls(s.tenant) = 1;
 
 -- name: store.hashedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),
@@ -6189,7 +6266,8 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second'),
        greatest(n.scheduled_at, n.created_at) + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
            * interval '1 microsecond', statement_timestamp()
-  from mine join "notifyq".notifications n on n.id = any(array[mine.id]);
+  from mine join "notifyq".notifications n on n.id = any(array[mine.id])
+   for no key update of n;
 
 -- name: store.lockDigestsSQL
 select count(pg_advisory_xact_lock(k)) from (select hashtextextended(name, 0) as k from unnest($1::text[]) name order by 1) l;
@@ -6219,6 +6297,9 @@ lock table "notifyq".api_keys in share row exclusive mode;
 
 -- name: store.lockLimitsSQL
 select pg_advisory_xact_lock($1::bigint);
+
+-- name: store.lockPayloadSQL
+select from "notifyq".notifications n where n.id = $1::uuid for no key update;
 
 -- name: store.lockPolicySQL
 insert into "notifyq".category_policies as p (override, tenant, category, rules, updated_at) values ($1, $2, $3, jsonb_build_object(), 'epoch')
@@ -6258,6 +6339,9 @@ select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''),
        n.tenant <> '' and coalesce((select (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing') from "notifyq".notification_outcomes o where o.id = n.id),
                                    (select (q.provider is not distinct from '_tenant' and coalesce(q.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(q.error_code, '') = 'own_account_failing') from "notifyq".notification_queue q where q.id = n.id), false)
   from "notifyq".notifications n where n.id = any($1::uuid[]) order by n.id for no key update;
+
+-- name: store.lockRequestOptionsSQL
+select r.tenant, r.created_at, r.options::text from "notifyq".notice_requests r where r.id = $1::uuid for update;
 
 -- name: store.lockRequestsSQL
 select n.id from unnest($1::uuid[]) x (id)
@@ -9842,6 +9926,9 @@ select (select count(*) from revoked), exists(select from "notifyq".api_keys k w
 -- name: store.revokePublicKeysSQL
 revoke execute on function "notifyq".change_tenant_key(text, text, text, bytea, text[], bigint, text, text) from public;
 
+-- name: store.rewritePayloadSQL
+update "notifyq".notifications n set payload = $2::json where n.id = $1::uuid;
+
 -- name: store.rollbackSQL
 rollback;
 
@@ -10043,7 +10130,8 @@ select s.event_id, s.deliveries, case when s.deliveries > 0 then pg_current_xact
 select s.tenant, s.senders from "notifyq".tenant_senders s where s.tenant = any($1::text[]);
 
 -- name: store.sensitivePayloadSQL
-select q.sensitive_payload from "notifyq".notification_queue q where q.id = $1::uuid;
+select q.sensitive_payload, (select (n.payload ->> 'bytes')::integer from "notifyq".notifications n where n.id = q.id)
+  from "notifyq".notification_queue q where q.id = $1::uuid;
 
 -- name: store.sentByIDSQL
 with gone as (
@@ -11131,6 +11219,12 @@ select w.tenant, w.name, d.deliveries, d.since
   from (select endpoint_id, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id) d
  cross join lateral (select w.tenant, w.name from "notifyq".tenant_endpoints w where w.id = d.endpoint_id offset 0) w
  order by w.tenant, w.name limit 20;
+
+-- name: store.unsentMailSQL
+select n.tenant, n.created_at, case when n.sensitive then q.sensitive_payload else n.payload end, n.sensitive is true,
+       n.on_ambiguous + 0 >= 4, q.claim_token is not null
+  from "notifyq".notifications n left join lateral (select * from "notifyq".notification_queue q where q.id = n.id offset 0) q on true
+ where n.id = $1::uuid and n.erased_at is null and q.cancel_reason is null;
 
 -- name: store.unsettledSQL
 select x.id, j.tenant, j.status = 1

@@ -695,7 +695,7 @@ func (s *Store) WithdrawSuppressions(ctx context.Context, tx Querier, entries []
 	return err
 }
 
-// An entry for all tenants is changed only by an erasure for all tenants.
+// With a tenant, this omits the entries for all tenants; see HashSharedSuppressions.
 const ofErasedAddressSQL = `s.address_hash = any($1::bigint[]) and ($2::text is null or s.tenant is not distinct from $2)`
 
 var (
@@ -717,6 +717,31 @@ func (s *Store) EraseSuppressions(ctx context.Context, q Querier, addresses []st
 		return nil
 	}
 	return s.eraseHashes(ctx, q, hashes, tenant, keepBounces)
+}
+
+var hashSharedSuppressionsSQL = register(`
+update @suppressions s set address = null, code = null, job_id = null where s.address_hash = any($1::bigint[]) and num_nulls(s.tenant) = 1`)
+
+// HashSharedSuppressions reduces the addresses' entries for all tenants to a hash, and reports whether there are any. It keeps
+// bounces too, because other tenants rely on them.
+func (s *Store) HashSharedSuppressions(ctx context.Context, q Querier, addresses []string) (found bool, err error) {
+	hashes, err := s.storedHashes(ctx, q, addresses)
+	if err != nil {
+		return false, err
+	}
+	if len(hashes) == 0 {
+		return false, nil
+	}
+
+	tag, err := q.Exec(ctx, s.sql(hashSharedSuppressionsSQL), hashes)
+	if err != nil {
+		return false, err
+	}
+	if tag.RowsAffected() == 0 {
+		return false, nil
+	}
+
+	return true, s.eraseSuppressionEvents(ctx, q, hashes, new("")) // their events have the default tenant
 }
 
 var suppressedByJobsSQL = register(`
@@ -744,6 +769,10 @@ func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tena
 		return err
 	}
 
+	return s.eraseSuppressionEvents(ctx, q, hashes, tenant)
+}
+
+func (s *Store) eraseSuppressionEvents(ctx context.Context, q Querier, hashes []int64, tenant *string) error {
 	keys := column(hashes, suppressionEventKey)
 	if _, err := q.Exec(ctx, s.sql(eraseSuppressionEventsSQL), keys, tenant); err != nil {
 		return err

@@ -164,22 +164,34 @@ func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, endpoint *Ten
 
 var deleteTenantEndpointSQL = register(`delete from @tenant_endpoints where id = $1`)
 
-// The order selects webhook_deliveries_log and puts pending deliveries first.
-var deleteDeliveriesSQL = register(`
-with mine as materialized (
-    select e.id from @webhook_deliveries e where e.endpoint_id = $1 order by {state} limit 10000 for update skip locked
-)
-delete from @webhook_deliveries e using mine where e.id = any(array[mine.id])`, "{state}", deliveryStateSQL)
+const deleteDeliveriesBatch = 10_000
 
-// DeleteTenantEndpoint deletes an endpoint and up to 10,000 of its deliveries. Relays park the others unsent, and
-// retention deletes them.
-func (s *Store) DeleteTenantEndpoint(ctx context.Context, q Querier, id string) error {
-	if _, err := q.Exec(ctx, s.sql(deleteTenantEndpointSQL), id); err != nil {
-		return err
+// The first order selects webhook_deliveries_log and puts pending deliveries first. The second is that of a relay's locks.
+var deleteDeliveriesSQL = register(`
+with page as materialized (
+    select e.id from @webhook_deliveries e where e.endpoint_id = $1 order by {state} limit $2
+), mine as materialized (
+    select e.id from @webhook_deliveries e where e.id = any(array(select id from page)) order by e.id for update
+), gone as (
+    delete from @webhook_deliveries e using mine where e.id = any(array[mine.id])
+)
+select count(*) from page`, "{state}", deliveryStateSQL)
+
+// DeleteTenantEndpoint deletes a batch of an endpoint's deliveries, and the endpoint together with the last batch. It reports
+// whether it has done that. The transaction must have locked the endpoint.
+func (s *Store) DeleteTenantEndpoint(ctx context.Context, tx Querier, id string) (deleted bool, err error) {
+	var count int
+	if err := tx.QueryRow(ctx, s.sql(deleteDeliveriesSQL), id, deleteDeliveriesBatch).Scan(&count); err != nil {
+		return false, err
+	}
+	if count == deleteDeliveriesBatch {
+		return false, nil
 	}
 
-	_, err := q.Exec(ctx, s.sql(deleteDeliveriesSQL), id)
-	return err
+	if _, err := tx.Exec(ctx, s.sql(deleteTenantEndpointSQL), id); err != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 var auditTenantEndpointSQL = register(`

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
@@ -77,6 +78,7 @@ func (s server) userRoutes() []route.Route {
 		Op: newOperation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
 			"Cancels the user's jobs, removes their personal data, and revokes their tokens and links. Repeat the request until inFlight is 0."),
 		Scope:     auth.ScopeOperate,
+		Slow:      true,
 		Serve:     s.eraseUser,
 		Body:      route.OptionalJSON[eraseUser](`{"reason": "Ticket 1234"}`),
 		Successes: route.OK[erasedUser]("The number of jobs"),
@@ -248,7 +250,9 @@ func (s server) eraseUser(ctx context.Context, call *route.Call) (route.Reply, e
 		return route.Reply{}, err
 	}
 
-	done, err := s.clientFor(call).Erase(ctx, userID(call), call.Operation(body.Reason))
+	client := s.clientFor(call)
+	core.Of(client).AllTenants = call.AllTenants
+	done, err := client.Erase(ctx, userID(call), call.Operation(body.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}

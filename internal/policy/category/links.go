@@ -72,7 +72,7 @@ func (c LinkCheck) Applies(job *store.Claimed) bool {
 func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	var held []*presend.Job
 	for _, j := range jobs {
-		if j.UnsubscribeURL == "" && !j.Essential && !j.Unprepared && optout.HasPlaceholder(j.Payload) {
+		if j.UnsubscribeURL == "" && !j.Essential && !j.Unprepared && needsPlaceholderFilled(j) {
 			held = append(held, j)
 		}
 	}
@@ -95,4 +95,9 @@ func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job)
 	c.Categories.used.Store(true)
 	c.Categories.Logger.Warn("job.link_missing", "jobId", held[0].ID, "category", held[0].Category, "jobs", len(held))
 	return nil
+}
+
+// needsPlaceholderFilled is false for a mail with a cc, which no policy gives a link.
+func needsPlaceholderFilled(j *presend.Job) bool {
+	return optout.HasPlaceholder(j.Payload) && !optout.HasCC(j.Channel, j.Payload)
 }

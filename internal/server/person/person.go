@@ -168,6 +168,8 @@ func Undelivered(o *Outcome) bool {
 // Directory is a users.Client, as the console uses it.
 type Directory interface {
 	In(tenant string) Directory
+	// AsOperator says that the caller may access all tenants. Erase then also hashes the suppressions for all tenants.
+	AsOperator() Directory
 	// Locate returns the user whose [Ref] is ref, in any tenant.
 	Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error)
 	List(ctx context.Context, p ListParams) (UserPage, error)

@@ -98,6 +98,8 @@ type RestoreWebhook struct {
 	GroupHash     string     `json:"groupHash,omitempty" doc:"A keyed hash of the notices' group"`
 	DueFrom       *time.Time `json:"dueFrom,omitempty" doc:"Only the inbox items that were scheduled for this time or later were removed"`
 	StoredBefore  *time.Time `json:"storedBefore,omitempty" doc:"Only the inbox items that were written before this time were removed"`
+
+	SharedSuppressions bool `json:"sharedSuppressions,omitempty" doc:"The erasure also reduced suppressions for all tenants to hashes"`
 }
 
 // ApplicationWebhook carries an event that the application sent to a tenant.

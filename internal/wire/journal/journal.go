@@ -91,6 +91,9 @@ type Event struct {
 	TenantHash    string   `json:"tenantHash,omitempty"` // keeps another installation's purge from applying
 	UserHash      string   `json:"userHash,omitempty"`
 
+	// SharedSuppressions means that an operator's erasure for one tenant has also hashed the suppressions for all tenants.
+	SharedSuppressions bool `json:"sharedSuppressions,omitempty"`
+
 	// ProfileHash differs between a stored user and a later one with the same ID.
 	ProfileHash string `json:"profileHash,omitempty"`
 

@@ -2,6 +2,7 @@ package emailapi_test
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,16 +47,22 @@ func TestBatchHasEachUnsubscribeLinkAndRepeatsExactly(t *testing.T) {
 	}
 }
 
-func TestCcWithAnUnsubscribeLinkGetsAWarning(t *testing.T) {
+// A provider that wraps another can add a cc to a delivery that has a link.
+func TestCcReadersNeverGetTheUnsubscribeLink(t *testing.T) {
 	t.Parallel()
-	for members, warned := range map[string]bool{
-		`"cc":"c@x.test",`: true, `"bcc":"c@x.test",`: false, `"cc":"ann@x.test",`: false,
-		`"cc":"c@x.test","headers":{"List-Unsubscribe":"<https://shop.test/own>"},`: false,
-	} {
+	const link = "https://shop.test/u/a"
+	for members, linked := range map[string]bool{`"cc":"c@x.test",`: false, `"bcc":"c@x.test",`: true, `"cc":"ann@x.test",`: true} {
+		var f fake
 		d := delivery(members)
-		d.UnsubscribeURL = "https://shop.test/u/a"
-		receipt, err := open(t, "resend", new(fake)).Deliver(t.Context(), d)
+		d.UnsubscribeURL = link
+		_, err := open(t, "resend", &f).Deliver(t.Context(), d)
 		require.NoError(t, err)
-		require.Equal(t, warned, receipt.Warning != "", members)
+		require.Equal(t, linked, strings.Contains(f.calls[0].body, link), members)
 	}
+
+	d := delivery(`"cc":"c@x.test","html":"` + link + `",`)
+	d.UnsubscribeURL = link
+	_, err := open(t, "resend", new(fake)).Deliver(t.Context(), d)
+	require.ErrorContains(t, err, "must not be combined with an unsubscribe link")
+	require.True(t, notifyq.IsPermanent(err))
 }

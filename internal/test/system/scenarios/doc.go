@@ -23,6 +23,7 @@
 //	invariants_test.go     what must not happen
 //	contacts_test.go       the invariants of users and templates
 //	limits_test.go         the invariants of usage, quotas and limits
+//	cc_test.go             what a cc reader must not get
 //	texts_test.go          each notice's own text and link, and who must and must not see them
 //	endings_test.go        the invariants that catch lost and late messages
 //	shrink_test.go         shortens a failing script

@@ -167,7 +167,9 @@ func generate(seed uint64) script {
 	g.addUserRetraction()
 	g.addOvertaken()
 	g.addSQL()
-	return addCopy(addWebhooks(g.script, seed), seed)
+	g.script = addWebhooks(g.script, seed)
+	g.addCCErasures()
+	return addCopy(g.script, seed)
 }
 
 // addBudget sets a budget at any point of some scripts, and may remove it later.

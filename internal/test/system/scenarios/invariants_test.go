@@ -41,6 +41,7 @@ var invariants = []struct {
 	{"frequency", chosenDigestsWait},
 	{"privacy", contentReachesOnlyItsRecipients},
 	{"content", contentArrivesWhole},
+	{"cc", ccReadersGetOnlyWhatTheyMay},
 	{"contact", callsGoToCurrentContacts},
 	{"zone", callsHaveTheirUsersZone},
 	{"clock", timesAreInTheirZone},

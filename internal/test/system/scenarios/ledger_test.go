@@ -31,6 +31,7 @@ type ledger struct {
 	calls              []*call
 	reports            []*report
 	withdrawals        []*withdrawal
+	ccErasures         []ccErasure
 	actions            []action
 	published, relayed []notifyq.Event // the application's events, as committed and as acknowledged
 	reached            []string        // situations that only a step can see

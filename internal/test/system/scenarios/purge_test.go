@@ -50,6 +50,13 @@ func (r *runner) purge(ctx context.Context, s step) error {
 	if late := filter(r.calls, func(c *call) bool { return c.Tenant == tenant && started.bindsRun(c.start.run) }); len(late) > 0 {
 		return fmt.Errorf("%s was sent during the purge", late[0].messages[0].Key)
 	}
+	for _, e := range filter(r.endpoints, func(e *tenantEndpoint) bool { return e.text("tenant") == tenant }) {
+		for _, q := range e.requests {
+			if started.bindsRun(q.start.run) {
+				return fmt.Errorf("%q got a webhook during the purge", e.step)
+			}
+		}
+	}
 	r.forget(tenant)
 	r.drop(func(s step) bool { return s.text("tenant") == tenant })
 	return nil

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
@@ -14,6 +15,9 @@ func (r *runner) checkShownMessages(ctx context.Context) (found []violation, err
 		shown, err := r.app.Reveal(ctx, j.ID, notifyq.Operation{Reason: "check"})
 		if err != nil {
 			return nil, err
+		}
+		if slices.ContainsFunc(j.requests, r.ccWasErased) { // a claimed job is sent with its old payload
+			continue
 		}
 		if fault := shownFault(j, &shown); fault != "" {
 			found = append(found, violation{"shown", fmt.Sprintf("%v %s, but shows %.300s with the notes %q", j, fault, shown.Message, shown.Notes)})

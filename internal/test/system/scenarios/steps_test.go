@@ -41,6 +41,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"cancel-group":  (*runner).cancelGroup,
 	"cancel-filter": (*runner).cancelByFilter,
 	"erase":         (*runner).erase,
+	"erase-cc":      (*runner).eraseCC,
 	"purge":         (*runner).purge,
 	"redrive":       (*runner).redrive,
 	"redrive-all":   (*runner).redriveAll,

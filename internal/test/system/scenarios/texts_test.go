@@ -166,7 +166,7 @@ func contentArrivesWhole(l *ledger, fail failFunc) {
 		for _, r := range filter(c.job.requests, c.carries) {
 			key := r.text("key")
 			wanted := []string{textOf(key), linkOf(key)}
-			if r.has("copy") && c.Channel == notifyq.ChannelEmail {
+			if r.has("copy") && c.Channel == notifyq.ChannelEmail && !l.ccWasErased(r) {
 				wanted = append(wanted, copyOf(key))
 			}
 

@@ -1,0 +1,203 @@
+package notifyq
+
+// This file removes an erased address from the cc and bcc of other people's mail. internal/policy/erasure has the design.
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/erasure"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// eraseCopies removes those of the recipients that are email addresses. It returns the number of changed jobs that a worker had
+// already claimed.
+func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *string) (claimed int, err error) {
+	var mailboxes, keys []string
+	for _, recipient := range recipients {
+		if mailbox := address.Mailbox(recipient); mailbox != "" {
+			mailboxes = append(mailboxes, mailbox)
+			keys = append(keys, c.mailboxKey(mailbox))
+		}
+	}
+	if len(mailboxes) == 0 {
+		return 0, nil
+	}
+
+	erased := erasure.Matcher(func(text string) bool {
+		return address.Mailbox(text) != "" && slices.Contains(keys, c.mailboxKey(text))
+	})
+	search := store.MailSearch{Tenant: tenant, Before: c.options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
+
+	// Requests come first, because a worker could turn them into jobs meanwhile.
+	err = c.eachRequest(ctx, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {
+		marked := erased.Mark(request.Payload)
+		if bytes.Equal(marked, request.Payload) {
+			return nil
+		}
+		return c.store.SetRequestOption(ctx, q, id, erasure.Member, strictjson.Member(marked, erasure.Member))
+	})
+	if err != nil {
+		return 0, err
+	}
+
+	first, err := c.rewriteMail(ctx, search, erased)
+	if err != nil {
+		return 0, err
+	}
+	if first.Jobs == 0 {
+		return 0, nil
+	}
+
+	// A worker may have copied an item into a digest just before the item was changed.
+	second, err := c.rewriteMail(ctx, search, erased)
+	return first.Claimed + second.Claimed, err
+}
+
+// mailboxKey is the same for all spellings and aliases of an email address.
+func (c *Client) mailboxKey(text string) string {
+	return c.recipientKey(ChannelEmail, address.Canonical(string(ChannelEmail), text))
+}
+
+func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erased erasure.Matcher) (total store.Rewritten, err error) {
+	err = c.store.EachUnsentMail(ctx, c.pool, search, func(jobs []uuid.UUID) error {
+		var done store.Rewritten
+		err := c.inTx(ctx, func(q store.Querier) (err error) {
+			done, err = c.store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
+		total.Jobs += done.Jobs
+		total.Claimed += done.Claimed
+		return nil
+	})
+	return total, err
+}
+
+// eachRequest visits the waiting notices from SQL that may match the search. Each is locked in a transaction of its own.
+func (c *Client) eachRequest(
+	ctx context.Context, search store.MailSearch, visit func(q store.Querier, id uuid.UUID, request store.UnsentMail) error,
+) error {
+	var ids []uuid.UUID
+	err := c.inTx(ctx, func(q store.Querier) (err error) {
+		ids, err = c.store.FindRequests(ctx, q, search)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, id := range ids {
+		err := c.inTx(ctx, func(q store.Querier) error {
+			request, err := c.store.LockRequestOptions(ctx, q, id)
+			if err != nil {
+				return err
+			}
+			if request.Payload == nil { // a worker has applied it
+				return nil
+			}
+			return visit(q, id, request)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eraseCopiesOfUser is eraseCopies for the addresses of a user's jobs that belong to no other user. It must precede the erasure of
+// those jobs, so that a repeat after an error still finds the addresses.
+func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *string) (claimed int, err error) {
+	recipients, err := c.countErasable(ctx, store.Filter{Tenant: tenant, User: user}, new(erasureProgress))
+	if err != nil {
+		return 0, err
+	}
+
+	var own []string
+	for _, recipient := range recipients {
+		if address.Mailbox(recipient) == "" {
+			continue
+		}
+
+		shared, err := c.hasOtherUser(ctx, recipient, user, tenant)
+		if err != nil {
+			return 0, err
+		}
+		if !shared {
+			own = append(own, recipient)
+		}
+	}
+	return c.eraseCopies(ctx, own, tenant)
+}
+
+// hasOtherUser reports whether another user has the address, or a job to it.
+func (c *Client) hasOtherUser(ctx context.Context, recipient, user string, tenant *string) (bool, error) {
+	owners, err := c.store.UsersOfAddresses(ctx, c.pool, c.suppressionAddresses(recipient), tenant, 2)
+	if err != nil {
+		return false, err
+	}
+	if slices.ContainsFunc(owners, func(owner store.UserKey) bool { return owner.ID != user }) {
+		return true, nil
+	}
+
+	queue := c.ForTenant(*tenant).with(core.Options{OnPrimary: true, SkipProviderIDs: true})
+	p := ListParams{Search: recipient, Limit: eraseBatch}
+	for {
+		page, err := queue.List(ctx, p)
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(page.Jobs, func(job Job) bool { return job.User != "" && job.User != user }) {
+			return true, nil
+		}
+
+		p.Cursor = page.Next
+		if p.Cursor == "" {
+			return false, nil
+		}
+	}
+}
+
+// eachCopy visits the addresses that eraseCopies could remove. A replay needs them, because its events have only hashes.
+func (c *Client) eachCopy(ctx context.Context, visit func(store.Name)) error {
+	visitor := func(mail store.UnsentMail) erasure.Matcher {
+		return func(text string) bool {
+			visit(store.Name{Kind: store.NameAddress, Text: text, Tenant: mail.Tenant, Since: mail.CreatedAt})
+			return false
+		}
+	}
+
+	search := store.MailSearch{Pattern: erasure.AnyCopy}
+	err := c.store.EachUnsentMail(ctx, c.pool, search, func(jobs []uuid.UUID) error {
+		return c.inTx(ctx, func(q store.Querier) error {
+			for _, id := range jobs {
+				mail, err := c.store.UnsentMail(ctx, q, id)
+				if err != nil {
+					return err
+				}
+				if mail.Payload != nil {
+					visitor(mail).EditPayload(mail.Payload)
+				}
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	search.Pattern = "@"
+	return c.eachRequest(ctx, search, func(_ store.Querier, _ uuid.UUID, request store.UnsentMail) error {
+		visitor(request).Mark(request.Payload)
+		return nil
+	})
+}
