@@ -5,14 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -258,4 +262,73 @@ func TestErasureScrubsReasonsOfAnyNumberOfAddresses(t *testing.T) {
 	_, err := a.queue.Erase(t.Context(), notifyq.EraseParams{User: "u42"})
 	require.NoError(t, err)
 	a.requireGone("zoe-")
+}
+
+func TestErasureFindsEverySpellingOfACopy(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	withoutTag := func(_ notifyq.Channel, to string) string { return strings.Replace(strings.ToLower(to), "+shop", "", 1) }
+	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler), RecipientKey: withoutTag})
+	require.NoError(t, err)
+
+	start, err := queue.StoreContent(t.Context(), "cy@example.com, zo")
+	require.NoError(t, err)
+	end, err := queue.StoreContent(t.Context(), "e@bücher.example, cy@example.com")
+	require.NoError(t, err)
+
+	lists := []string{
+		`"zoe\u002bshop\u0040b\u00fccher.example, cy@example.com"`,
+		`["ZOE@xn--bcher-kva.example","cy@example.com"]`,
+		`{"$contentRef":["` + start + `",{"text":"e@bücher.example"}]}`,
+		`{"$contentRef":[{"text":"zo"},"` + end + `"]}`,
+	}
+	for i, list := range lists {
+		a.schedule(mailTo(fmt.Sprint(i), `"text":"t","cc":`+list))
+	}
+
+	_, err = queue.EraseRecipient(t.Context(), "zoe@bücher.example")
+	require.NoError(t, err)
+	requireCopyToCy(t, a.sendAll(0, len(lists))...)
+}
+
+func TestADigestThatWaitsForAnErasureGetsTheNewPayload(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	s := core.InterfaceOf(a.queue).Store()
+	item := mailTo("item", `"text":"t",`+annAndCy)
+	item.Digest = &notifyq.Digest{Window: time.Hour}
+	jobs := []uuid.UUID{a.schedule(item)}
+
+	erasure := a.begin()
+	_, err := s.RewritePayloads(t.Context(), erasure, jobs, func([]byte) []byte { return []byte(`{}`) })
+	require.NoError(t, err)
+
+	var items []store.DigestItem
+	builder := a.begin()
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		items, err = s.LockDigestItems(t.Context(), builder, jobs)
+		done <- err
+	}()
+
+	a.awaitLocks(1)
+	require.NoError(t, erasure.Commit(t.Context()))
+	require.NoError(t, <-done)
+	require.JSONEq(t, `{}`, string(items[0].Payload))
+}
+
+func TestALargeSensitiveMailLoadsAfterAnErasure(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	n := mailTo("large", `"text":"`+strings.Repeat("t", 70_000)+`",`+annAndCy)
+	n.Sensitive = true
+	claimed := &store.Claimed{ID: a.schedule(n)}
+
+	_, err := a.queue.EraseRecipient(t.Context(), "ann@example.com")
+	require.NoError(t, err)
+
+	payload, err := core.InterfaceOf(a.queue).Store().LoadSensitive(t.Context(), a.pool, claimed, len(n.Payload))
+	require.NoError(t, err)
+	requireCopyToCy(t, notifyq.Delivery{Payload: payload})
 }
