@@ -814,6 +814,7 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	t.forTenants = true
 	t.peer = listen.NewPeer(store.KindEvents, "tenants", relayLoop{t.Relay})
 	t.store.UseDeliveries()
+	t.store.RecordsOrigin = cfg.recordsOrigin()
 	return t, nil
 }
 

@@ -109,8 +109,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		retry:   cfg.retryRules().Decide,
 	}
 
-	// A worker with a list of allowed recipients is made for staging, and must not mark its database as an original.
-	w.store.HoldsCopies = cfg.AllowedRecipients == nil
+	w.store.RecordsOrigin = cfg.recordsOrigin()
 
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
 		w.retry = wrap(w.retry)
@@ -136,6 +135,11 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		}
 	}
 	return w, nil
+}
+
+// recordsOrigin reports whether the worker is made for real recipients. Any other neither marks an original nor looks for a copy.
+func (cfg *WorkerConfig) recordsOrigin() bool {
+	return cfg.AllowedRecipients == nil && !cfg.stages().Development
 }
 
 // warnOfListMistakes logs the allowed recipients that probably match nobody, by their positions.
@@ -294,9 +298,6 @@ func (w *Worker) detectEngine(ctx context.Context, ownPool *pgxpool.Pool) {
 // detectCopy runs before any work, so that a copy of the database sends whatever is scheduled from now on.
 func (w *Worker) detectCopy(ctx context.Context, ownPool *pgxpool.Pool) {
 	w.copies = &copied.Check{Store: w.store, Pool: ownPool, Logger: w.log}
-	if !w.store.HoldsCopies {
-		return
-	}
 
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -419,14 +420,14 @@ func (w *Worker) noticeRequests(cfg *engine.Config) func(context.Context, *heart
 		defer closePool()
 
 		w.cfg.stages().Users.ApplyNotices(ctx, core.NoticeWorker{
-			Concurrency: concurrency,
-			Pool:        pool,
-			Logger:      w.log,
-			Channels:    channelNames(cfg.Channels),
-			HoldsCopies: w.store.HoldsCopies,
-			Due:         signals[true],
-			Unchecked:   signals[false],
-			Taken:       entry.Extend,
+			Concurrency:   concurrency,
+			Pool:          pool,
+			Logger:        w.log,
+			Channels:      channelNames(cfg.Channels),
+			RecordsOrigin: w.store.RecordsOrigin,
+			Due:           signals[true],
+			Unchecked:     signals[false],
+			Taken:         entry.Extend,
 		})
 	}
 }

@@ -30,6 +30,8 @@ var (
 	errContactLost = errors.New("to: has users who got the notice before a restore, and have no contact now")
 )
 
+var errHeld = errors.New("the request came with a copy of the database")
+
 // An application is one attempt to apply a request.
 type application struct {
 	client   *Client // for the request's tenant and transaction
@@ -56,8 +58,12 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 		a.usersStored = true
 	}
 
+	// A copy of the database stores the users in any case, or its own notices would miss them.
 	if a.request.Cancelled {
 		return nil
+	}
+	if a.request.Held {
+		return errHeld
 	}
 
 	// Erasing a request's last recipient also removes its options, which leaves nothing to check.

@@ -179,9 +179,6 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 	if request == nil || ctx.Err() != nil {
 		return false, err
 	}
-	if request.Held {
-		return true, err
-	}
 
 	// The transaction is lost. The failure must count nevertheless, or a request that always times out would be taken forever.
 	if err != nil {
@@ -228,7 +225,7 @@ func (l *requestLoop) nextClaim() store.NoticeClaim {
 		SkipTemplates: slices.Collect(maps.Keys(l.lacking)),
 		SkipFor:       othersFirstFor,
 		Resume:        l.turns%8 == 1,
-		HoldsCopies:   l.worker.HoldsCopies,
+		RecordsOrigin: l.worker.RecordsOrigin,
 	}
 	for _, priority := range priorities {
 		if last, ok := l.lastTenant[priority]; ok { // a name has no control characters, so this is the next one
@@ -278,6 +275,8 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 	switch {
 	case err == nil:
 		return store.NoticeResult{}
+	case errors.Is(err, errHeld):
+		return store.NoticeResult{Held: true}
 	case errors.Is(err, errUnreached), errors.Is(err, errContactLost):
 		return store.NoticeResult{Outcome: store.NoticeUnreached, Error: err.Error()}
 	case errors.Is(err, notifyq.ErrKeyReused):

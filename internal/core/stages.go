@@ -41,6 +41,9 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
 
+	// Development is set for the worker of -dev, which leaves the table database_origins to real workers.
+	Development bool
+
 	// NoticeSettings are compared like WorkerConfig.Settings, once the worker has taken a request of notify_json.
 	NoticeSettings []registration.Setting
 }
@@ -80,11 +83,11 @@ type UserStages[Queue, Target, Delivery any] struct {
 
 // NoticeWorker is what a worker gives to UserStages.ApplyNotices.
 type NoticeWorker struct {
-	Concurrency int
-	Pool        *pgxpool.Pool // has a connection for each request, which it opens on first use
-	Logger      *slog.Logger
-	Channels    []string // those of its providers
-	HoldsCopies bool     // see store.NoticeClaim
+	Concurrency   int
+	Pool          *pgxpool.Pool // has a connection for each request, which it opens on first use
+	Logger        *slog.Logger
+	Channels      []string // those of its providers
+	RecordsOrigin bool     // see store.NoticeClaim
 
 	Due       <-chan struct{} // a claim has seen a due request
 	Unchecked <-chan struct{} // a poll has not looked for one

@@ -382,12 +382,9 @@ func (s *Store) claim(
 		return nil, false, err
 	}
 
-	origin := Origin{Recorded: true}
+	var origin Origin
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		if s.HoldsCopies { // before the channels' locks, which other workers wait for
-			s.queueOrigin(b, &origin)
-		}
-
+		s.queueOrigin(b, &origin) // before the channels' locks, which other workers wait for
 		queueFirst(b)
 		b.Queue(sql, claimArgs(claimant, lanes)...).Query(func(rows pgx.Rows) (err error) {
 			jobs, metDangling, err = collectClaimed(rows, lanes)

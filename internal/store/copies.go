@@ -159,7 +159,7 @@ func (s *Store) Origin(ctx context.Context, pool *pgxpool.Pool) (Origin, error) 
 }
 
 // ON CONFLICT needs the primary key, which pg_restore creates after it has loaded the table. A worker that runs during a restore
-// thus cannot mistake the table for that of a new database.
+// thus cannot mistake the table for that of a new database. A restore of only the data lacks that protection.
 var recordOriginSQL = register(`
 with others as (
     delete from @database_origins o where o.database_oid <> $1::bigint or o.table_oid <> $2::bigint returning 1
@@ -191,10 +191,14 @@ func (s *Store) RecordOrigin(ctx context.Context, pool *pgxpool.Pool) (Origin, e
 	return s.ensureRecorded(ctx, pool, origin)
 }
 
-// ensureRecorded returns a zero origin with an error.
+// ensureRecorded returns a zero origin with an error. Without RecordsOrigin, the database counts as an original until another
+// process has recorded it.
 func (s *Store) ensureRecorded(ctx context.Context, pool *pgxpool.Pool, origin Origin) (Origin, error) {
 	if origin.Recorded {
 		return origin, nil
+	}
+	if !s.RecordsOrigin {
+		return Origin{Recorded: true}, nil
 	}
 
 	err := InTx(ctx, pool, func(tx Querier) (err error) {
@@ -217,7 +221,8 @@ const copyHoldsSQL = `exists (
 const heldUntilSQL = `case when ` + copyHoldsSQL + ` then 'infinity' else statement_timestamp() + interval '1 second' end`
 
 var holdNoticeSQL = register(`
-update @notice_requests r set postponed = true, next_attempt_at = t.due from (select ` + heldUntilSQL + ` as due offset 0) t where r.id = $1`)
+update @notice_requests r set postponed = true, next_attempt_at = t.due, new_users = null
+  from (select ` + heldUntilSQL + ` as due offset 0) t where r.id = $1`)
 
 var holdDeliveriesSQL = register(`
 update @webhook_deliveries e set claim_token = null, locked_by = null, next_attempt_at = t.due

@@ -188,7 +188,7 @@ type DeliveryFilter struct {
 
 const selectDeliveriesSQL = `
 select e.id, e.event_id, e.job_id, e.topic, {state}, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
-       e.created_at, case when e.claim_token is null and e.deferred_for is null and {state} = 0 then e.next_attempt_at end,
+       e.created_at, case when e.claim_token is null and e.deferred_for is null and {state} = 0 then nullif(e.next_attempt_at, 'infinity') end,
        coalesce(e.published_at, e.parked_at)
   from @webhook_deliveries e`
 

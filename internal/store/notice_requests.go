@@ -81,8 +81,8 @@ type NoticeClaim struct {
 	// Resume lets later claims take the postponed requests that are due. A claim that finds nothing always does that.
 	Resume bool
 
-	// HoldsCopies makes the claim look for requests that came with a copy of the database.
-	HoldsCopies bool
+	// RecordsOrigin is the worker's Store.RecordsOrigin.
+	RecordsOrigin bool
 }
 
 // noticeRequestSQL has the columns of the request n for scanNoticeRequest.
@@ -125,6 +125,7 @@ type NoticeResult struct {
 	Error   string        // why the request stays
 	Retry   time.Duration // when a request without an outcome is due again; zero keeps its due time
 	Failed  bool          // the attempt counts as a failure
+	Held    bool          // its new users are stored, and its notice waits for the decision about a copy
 
 	UsersStored bool // its new users are no longer needed
 }
@@ -144,13 +145,15 @@ update @notice_requests r
  where r.id = any(array[k.id])`)
 
 func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result NoticeResult) {
-	if result.Error == "" {
+	switch {
+	case result.Held:
+		b.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID))
+	case result.Error == "":
 		b.Queue(s.sql(deleteNoticeSQL), pgUUID(request.ID))
-		return
+	default:
+		b.Queue(s.sql(keepNoticeSQL),
+			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored)
 	}
-
-	b.Queue(s.sql(keepNoticeSQL),
-		pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored)
 }
 
 // KeepNotice stores the result of a request whose own transaction was lost. result must have an Error.
@@ -159,8 +162,7 @@ func (s *Store) KeepNotice(ctx context.Context, pool *pgxpool.Pool, request *Not
 }
 
 // ApplyNotice locks one due request, calls apply, and commits its writes together with its result. It returns nil if no request is
-// free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain. It does not call apply
-// for a request that is Held.
+// free. If it returns a request with an error, the transaction was rolled back or its commit is uncertain.
 func (s *Store) ApplyNotice(
 	ctx context.Context, pool *pgxpool.Pool, claim NoticeClaim, apply func(*Unit, *NoticeRequest) NoticeResult,
 ) (*NoticeRequest, error) {
@@ -194,11 +196,7 @@ func (s *Store) applyNotice(
 
 		tx := newSharedUnit(conn)
 		last := &pgx.Batch{}
-		switch {
-		case request == nil:
-		case request.Held:
-			last.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID))
-		default:
+		if request != nil {
 			s.queueNoticeResult(last, request, apply(tx, request))
 		}
 
@@ -226,10 +224,8 @@ func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeCla
 	queueSettings(b, conn, writePrelude)
 	b.Queue(noticeSettingsSQL, millisText(noticeLockTimeout+s.Margin), millisText(noticeIdleTimeout+s.Margin))
 
-	origin := Origin{Recorded: true}
-	if claim.HoldsCopies {
-		s.queueOrigin(b, &origin)
-	}
+	var origin Origin
+	s.queueOrigin(b, &origin)
 
 	var found []*NoticeRequest
 	b.Queue(s.sql(claimNoticeSQL),
@@ -246,7 +242,7 @@ func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeCla
 		return nil, nil
 	}
 
-	if !origin.Recorded {
+	if !origin.Recorded && claim.RecordsOrigin {
 		var err error
 		if origin, err = s.recordOrigin(ctx, conn); err != nil {
 			return nil, err
@@ -254,7 +250,7 @@ func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeCla
 	}
 
 	request := found[0]
-	if request.CreatedAt.Before(origin.stopsBefore()) {
+	if request.CreatedAt.Before(origin.CopiedAt) {
 		request.Held = origin.Holds()
 		request.Cancelled = origin.Decision == CancelCopy
 	}

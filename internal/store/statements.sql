@@ -2756,7 +2756,7 @@ select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) 
 select d.* from unnest($2::int[]) as s(state)
  cross join lateral (
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
-       e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then e.next_attempt_at end,
+       e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
        coalesce(e.published_at, e.parked_at)
   from "notifyq".webhook_deliveries e
      where e.endpoint_id = $1 and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = s.state
@@ -4999,7 +4999,8 @@ select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::
  where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null;
 
 -- name: store.holdNoticeSQL
-update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due from (select case when exists (
+update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due, new_users = null
+  from (select case when exists (
                select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
                 order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '1 second' end as due offset 0) t where r.id = $1;
 
@@ -6385,7 +6386,7 @@ select statement_timestamp() from "notifyq".users u where u.ref = $1::uuid and n
 
 -- name: store.loggedDeliverySQL
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
-       e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then e.next_attempt_at end,
+       e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
        coalesce(e.published_at, e.parked_at)
   from "notifyq".webhook_deliveries e
  where e.id = encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid);

@@ -25,8 +25,8 @@ type Store struct {
 	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
 	RestoreEvents bool
 
-	// HoldsCopies makes claims of jobs set Claimed.FirstOwnJob. Set it before use.
-	HoldsCopies bool
+	// RecordsOrigin lets claims record the origin. Without it, they obey only one that is already recorded. Set it before use.
+	RecordsOrigin bool
 
 	// Margin is zero except in tests; see timing.Margins. Set it before use.
 	Margin time.Duration

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/health"
@@ -50,8 +51,8 @@ type NodeConfig struct {
 	// Worker delivers notifications and publishes events.
 	Worker bool
 
-	// WorkerID replaces the worker's default ID.
-	WorkerID string
+	// Development marks the worker as that of -dev.
+	Development bool
 
 	// OpenBroker is required for a worker with OUTBOX_BROKER_URL.
 	OpenBroker OpenBroker
@@ -166,7 +167,7 @@ func (n *Node) initWork() error {
 	s := n.cfg.Settings
 	if !s.OutboxOnly {
 		attach := func(cfg *notifyq.WorkerConfig) {
-			cfg.ID = n.cfg.WorkerID
+			core.Of(cfg).Development = n.cfg.Development
 			n.attachHooks(cfg)
 		}
 

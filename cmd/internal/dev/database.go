@@ -18,7 +18,7 @@ import (
 // An inherited DATABASE_URL may be a real system's, whose jobs the mock provider would mark as sent. So -dev uses only a schema
 // that it created, or one without any row. It cannot go by the jobs, because a real queue may be idle or pruned.
 
-// markerTable is an empty table in each schema that -dev created. It precedes the migrations, so that a run that died can resume.
+// markerTable is an empty table in each schema that -dev was the first to use. It precedes the migrations, so that a run that died can resume.
 const markerTable = "created_by_dev"
 
 const remedy = "unset DATABASE_URL, or set DATABASE_SCHEMA to a new name"
@@ -50,7 +50,7 @@ const (
 		 where n.nspname = $1`
 )
 
-// claimSchema marks a schema in which notifyq is not installed yet. It fails if a schema without the marker has been used.
+// claimSchema marks a new or unused schema. It fails if a schema without the marker has been used.
 func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
 	return pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, claimLockSQL); err != nil {
@@ -66,7 +66,9 @@ func claimSchema(ctx context.Context, pool *pgxpool.Pool, name string) error {
 			return nil
 		}
 		if installed {
-			return checkUnused(ctx, tx, name)
+			if err := checkUnused(ctx, tx, name); err != nil {
+				return err
+			}
 		}
 
 		sql := "create table " + schema.Quote(name) + "." + markerTable + " ()"
@@ -107,23 +109,20 @@ func checkUnused(ctx context.Context, tx pgx.Tx, name string) error {
 	return nil
 }
 
-// workerPrefix begins the ID of -dev's worker. A default ID begins with a host name, which has no spaces.
-const workerPrefix = "notifyq-api -dev "
-
 const (
 	checkWorkersEvery  = 250 * time.Millisecond
 	codeUndefinedTable = "42P01"
 )
 
-var errOtherWorker = errors.New("a worker other than -dev uses the schema")
+var errOtherWorker = errors.New("a worker other than -dev has used the schema")
 
-// checkWorkers fails if an application has begun to use a schema that -dev created. A worker is listed until it shuts down, or for
-// a day after a crash.
+// checkWorkers fails if an application has begun to use a schema that -dev has marked. Its first worker leaves a lasting row, which
+// the worker of -dev does not.
 func checkWorkers(ctx context.Context, pool *pgxpool.Pool, name string) error {
-	sql := "select exists (select from " + schema.Quote(name) + ".workers where not starts_with(name, $1))"
+	sql := "select exists (select from " + schema.Quote(name) + ".database_origins)"
 
 	var found bool
-	err := pool.QueryRow(ctx, sql, pgx.QueryExecModeExec, workerPrefix).Scan(&found)
+	err := pool.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&found)
 	if store.Code(err) == codeUndefinedTable { // not migrated yet
 		return nil
 	}

@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
@@ -41,12 +42,7 @@ func TestDevRefusesAUsedSchemaThatItDidNotCreate(t *testing.T) {
 		require.ErrorContains(t, err, "unset DATABASE_URL, or set DATABASE_SCHEMA to a new name")
 	}
 
-	pool, err := pgxpool.New(t.Context(), db.URL) // db.Pool accepts only the library's statements
-	require.NoError(t, err)
-	t.Cleanup(pool.Close)
-	require.NoError(t, claimSchema(t.Context(), pool, db.Schema), "migrated, but not used yet")
-
-	_, err = db.Pool.Exec(t.Context(), "insert into "+db.Schema+".database_origins values (1, 1)")
+	_, err := db.Pool.Exec(t.Context(), "insert into "+db.Schema+".database_origins values (1, 1)")
 	require.NoError(t, err)
 	requireRefused("a worker has run, but no job exists yet")
 
@@ -86,15 +82,31 @@ func TestDevLeavesItsSchemaToAnotherWorker(t *testing.T) {
 	}))
 	require.NoError(t, err)
 
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
 	var group errgroup.Group
-	group.Go(func() error { return worker.Run(t.Context()) })
-	t.Cleanup(func() { require.NoError(t, group.Wait()) })
+	group.Go(func() error { return worker.Run(ctx) })
 
-	want := "DATABASE_URL: a worker other than -dev uses the schema " + db.Schema
+	want := "DATABASE_URL: a worker other than -dev has used the schema " + db.Schema
 	require.Eventually(t, func() bool { return len(first.ended) > 0 && len(second.ended) > 0 }, patience, 5*time.Millisecond)
 	require.ErrorContains(t, <-first.ended, want)
 	require.ErrorContains(t, <-second.ended, want)
+
+	stop() // as during a deployment
+	require.NoError(t, group.Wait())
 	require.ErrorContains(t, run(t, db).requireRefusal(t), want)
+}
+
+func TestDevUsesAMigratedSchemaAgain(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	first := launch(t, db)
+	first.shows(t, "is running")
+	schedule(t, db)
+	require.NoError(t, first.end(t))
+
+	launch(t, db).shows(t, "is running")
 }
 
 func TestDevCreatesItsSchemaAndUsesItAgain(t *testing.T) {

@@ -99,7 +99,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 		Margins:     d.Margins,
 		API:         true,
 		Worker:      true,
-		WorkerID:    workerPrefix + rand.Text()[:8],
+		Development: true,
 		Inbox:       true,
 		BaseURL:     baseURL,
 		TemporaryDB: temporaryDB,

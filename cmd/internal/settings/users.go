@@ -17,7 +17,7 @@ func userRows(s *Settings) []setting {
 		row("USERS_ALLOWED_ORIGINS", "", origins(&s.UsersOrigins),
 			"origins of the web pages that may call /me/ with a user's token; * allows all").readBy(RoleAPI),
 		row("USERS_TOKEN_KEYS", "", encryptionKeys(&s.UsersTokenKeys),
-			"keys for users' tokens, so that a copy of the database cannot create them; the first signs, and all are accepted").asSecret().readBy(RoleAPI),
+			"keys for users' tokens, so that a stolen backup cannot forge them; the first signs, and all are accepted").asSecret().readBy(RoleAPI),
 		row("USERS_SHOW_KEYS", "false", boolean(&s.UsersShowKeys),
 			"let /me/ show the keys and groups of inbox items, and select items by them").readBy(RoleAPI),
 	)

@@ -13,6 +13,9 @@
 // Every claim reads the row and the OIDs in its own transaction, because a database can be replaced under a running worker. The
 // store holds requests and deliveries back as part of their claims; see internal/store/copies.go.
 //
+// A worker with a list of allowed recipients records nothing. It obeys a row that another process has recorded, or it would turn
+// copied items and requests into new jobs.
+//
 // This assumes that a copy has other OIDs. A snapshot or a branch has the same, and looks like a failover. So does a dump of a
 // restored database, if both restores were the first on new servers. The system identifier would not help, because pg_upgrade
 // changes it too.

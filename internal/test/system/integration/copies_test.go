@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/google/uuid"
@@ -18,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -35,6 +37,14 @@ func (b *bundle) runInProduction() {
 func (b *bundle) becomeCopy() {
 	b.t.Helper()
 	b.exec(`delete from @database_origins; insert into @database_origins values (1, 1)`)
+}
+
+// recordOrigin does what a worker does when it starts.
+func (b *bundle) recordOrigin() {
+	b.t.Helper()
+	b.store.RecordsOrigin = true
+	_, err := b.store.RecordOrigin(b.t.Context(), b.Pool)
+	require.NoError(b.t, err)
 }
 
 // awaitCopy waits until a worker has found the copy, so that later jobs are its own.
@@ -294,8 +304,7 @@ func TestDecisionBetweenVerdictAndRecordStrandsNoCopiedJob(t *testing.T) {
 	ids := b.scheduleMany(3)
 	b.crash(3)
 	b.becomeCopy()
-	_, err := b.store.RecordOrigin(t.Context(), b.Pool)
-	require.NoError(t, err)
+	b.recordOrigin()
 
 	wait := func(id uuid.UUID) {
 		token := one[uuid.UUID](b, "select claim_token from @notification_queue where id = $1", id)
@@ -391,6 +400,7 @@ func TestCopyHoldsTenantsWebhooksButNoOutboxEvent(t *testing.T) {
 			publisher := &notifyqtest.Publisher{}
 			h.worker(func(cfg *notifyq.WorkerConfig) { cfg.Publisher = publisher })
 			h.awaitRowCount("@webhook_deliveries where next_attempt_at = 'infinity' and failure_count = 0", copied)
+			require.Zero(t, h.awaitLog(notifyq.WebhookPending, copied)[0].NextAttemptAt)
 			h.awaitRowCount("@outbox_events where published_at is not null", 2)
 			h.ping()
 			require.Len(t, h.received("crm"), 1)
@@ -407,4 +417,90 @@ func TestCopyHoldsTenantsWebhooksButNoOutboxEvent(t *testing.T) {
 			}
 		})
 	}
+}
+
+// restore.md tells staging to cancel the copy, and also to have a list of allowed recipients.
+func TestCancelledCopyAppliesNoNoticeUnderAListedWorker(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	ctx := t.Context()
+
+	people := b.signUpAnn(`"sendAt": "` + time.Now().Add(time.Hour).UTC().Format(time.RFC3339) + `",`)
+	b.becomeCopy()
+	require.NoError(t, b.client.CancelCopy(ctx, operator))
+
+	p := accepting()
+	runDue := func(allowed ...string) {
+		cfg := b.config(p)
+		cfg.AllowedRecipients = allowed
+		people.Attach(&cfg)
+		require.NoError(t, notifyqtest.RunDue(ctx, b.Pool, cfg))
+	}
+
+	runDue("@shop.example")
+	b.exec("update @notification_queue set next_attempt_at = now()") // an hour passes
+	runDue()
+	require.Empty(t, p.all(), "the customer got a notice that came with the cancelled copy")
+}
+
+// Another worker has found the copy. A digest of its items would count as the copy's own job.
+func TestListedWorkerBuildsNoDigestOfHeldItems(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	item := b.schedule(func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Window: time.Hour} })
+	_, err := b.client.SendNow(t.Context(), item, operator)
+	require.NoError(t, err)
+	b.becomeCopy()
+	b.recordOrigin()
+
+	listed := b.config(accepting())
+	listed.AllowedRecipients = []string{"@shop.example"}
+	b.start(listed)
+	b.awaitRowCount(copiedJobs, 1)
+	require.Equal(t, 1, b.count("@notifications"))
+}
+
+// After a move without a release, a sign-up waits with its notice. The application's next notice to that user must not be lost.
+func TestHeldSignUpLosesNoLaterNotice(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	people := b.signUpAnn("")
+	b.becomeCopy()
+
+	p := accepting()
+	runDue := func() {
+		cfg := b.config(p)
+		people.Attach(&cfg)
+		require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, cfg))
+	}
+	runDue()
+
+	_, err := people.Notify(t.Context(), users.Notice{Key: "later", Category: "welcome", To: []string{"ann"}})
+	require.NoError(t, err)
+
+	require.NoError(t, b.client.ReleaseCopy(t.Context(), operator))
+	runDue()
+	require.Len(t, p.all(), 2)
+}
+
+// signUpAnn writes a request that brings the user ann, with further JSON members.
+func (b *bundle) signUpAnn(members string) *users.Client {
+	t := b.t
+	ctx := t.Context()
+
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"welcome/email.tmpl": {Data: []byte(`{{define "subject"}}Welcome{{end}}{{define "text"}}Hello{{end}}`)},
+	}})
+	require.NoError(t, err)
+	people, err := users.New(b.Pool, b.client, users.Config{Templates: set})
+	require.NoError(t, err)
+	require.NoError(t, people.SetCategory(ctx, "welcome", users.Category{Via: []users.Via{{Channel: notifyq.ChannelEmail}}}))
+
+	request := `{"idempotencyKey": "k", "category": "welcome", "to": ["ann"], ` + members + `
+		"newUsers": [{"id": "ann", "addresses": {"EMAIL": "ann@customer.example"}}]}`
+	var refusal *string
+	require.NoError(t, b.Pool.QueryRow(ctx, "select detail from "+b.Schema+".notify_json($1)", request).Scan(&refusal))
+	require.Nil(t, refusal)
+
+	return people
 }
