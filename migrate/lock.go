@@ -133,7 +133,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// holder returns the PID of the backend that holds the lock, or 0 if it was just released.
+// holder returns the PID of the backend that holds the lock, or 0 if it was just released or pg_locks is hidden. An error
+// aborts the transaction, which a *heldError ends anyway.
 func holder(ctx context.Context, conn *pgx.Conn, key int64) (pid int) {
 	const sql = `
 		select l.pid from pg_catalog.pg_locks l

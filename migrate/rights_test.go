@@ -273,3 +273,36 @@ func TestSQLEndsWithTheGrantsAsComments(t *testing.T) {
 	}
 	require.Equal(t, grants, printed.String())
 }
+
+// Some operators hide the statistics views. Up reads them only for a log message.
+func TestStepIsRetriedWithoutAccessToTheStatisticsViews(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin, role, pool := withRole(t)
+	exec(t, admin, "create schema notifyq authorization %s; revoke select on pg_stat_activity from public", role)
+	exec(t, admin, "grant create on database %s to %s", admin.Config().ConnConfig.Database, role)
+	exec(t, pool, "%s", upTo(t, 3))
+
+	reader := session(t, admin)
+	_, err := reader.Exec(t.Context(), "begin; select from notifyq.notifications, notifyq.notification_queue, notifyq.outbox_events")
+	require.NoError(t, err)
+
+	finishReader := func() { _, _ = reader.Exec(t.Context(), "rollback") }
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{Logger: onMessage("waiting for a lock on a table", finishReader)})
+	require.NoError(t, err)
+}
+
+func TestUpWaitsForAnotherMigrationWithoutAccessToTheLocksView(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin, role, pool := withRole(t)
+	exec(t, admin, "create schema notifyq authorization %s; revoke select on pg_locks from public", role)
+
+	other := session(t, admin)
+	_, err := other.Exec(t.Context(), fmt.Sprintf("begin; select pg_advisory_xact_lock(%d)", migrate.LockKey(schema.Default)))
+	require.NoError(t, err)
+
+	finishOther := func() { _, _ = other.Exec(t.Context(), "rollback") }
+	_, err = migrate.QuickUp(t.Context(), pool, migrate.Options{Logger: onMessage(waiting, finishOther)})
+	require.NoError(t, err)
+}

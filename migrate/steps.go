@@ -150,7 +150,14 @@ func (s *session) yield(ctx context.Context, st step, deadline time.Time) error 
 		return err
 	}
 
-	pid, age := oldestUser(ctx, s.conn, s.opts.Schema)
+	pid, age, err := oldestUser(ctx, s.conn, s.opts.Schema)
+	if err != nil {
+		// The role may be unable to read the statistics views. Only the log needs them, but the error has aborted the transaction.
+		if _, err := s.conn.Exec(ctx, undoStepSQL); err != nil {
+			return err
+		}
+	}
+
 	s.opts.Logger.InfoContext(ctx, "waiting for a lock on a table",
 		"schema", s.opts.Schema,
 		"step", st.description,
@@ -214,7 +221,7 @@ func isLockConflict(err error) bool { return hasCode(err, codeLockNotAvailable, 
 
 // oldestUser returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
 // none, and the age is 0 if the role cannot see it.
-func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int) {
+func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int, err error) {
 	const sql = `
 		select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int
 		  from pg_catalog.pg_locks l
@@ -225,8 +232,9 @@ func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, se
 		   and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
 		 order by a.xact_start limit 1`
 
-	if err := conn.QueryRow(ctx, sql, schemaName).Scan(&pid, &seconds); err != nil {
-		return 0, 0
+	err = conn.QueryRow(ctx, sql, schemaName).Scan(&pid, &seconds)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return 0, 0, nil
 	}
-	return pid, seconds
+	return pid, seconds, err
 }
