@@ -61,14 +61,13 @@ const (
 	sessionScope
 )
 
-// knownSettingsSQL skips the settings that the server lacks, such as transaction_timeout before PostgreSQL 17.
-const knownSettingsSQL = `
-	  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
-	 where pg_catalog.current_setting(s.name, true) is not null`
-
-// queueSet applies the settings. The query returns their previous values, for scan.
+// queueSet applies the settings. The query returns their previous values, for scan. It skips the settings that the server lacks,
+// such as transaction_timeout before PostgreSQL 17.
 func (s settings) queueSet(b *pgx.Batch, within scope) *pgx.QueuedQuery {
-	const sql = "select s.name, pg_catalog.current_setting(s.name), pg_catalog.set_config(s.name, s.value, $3)" + knownSettingsSQL
+	const sql = `
+		select s.name, pg_catalog.current_setting(s.name), pg_catalog.set_config(s.name, s.value, $3)
+		  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+		 where pg_catalog.current_setting(s.name, true) is not null`
 
 	names, values := s.columns()
 	return b.Queue(sql, names, values, within == transactionScope)
@@ -83,12 +82,20 @@ func (s settings) scan(rows pgx.Rows) error {
 	return err
 }
 
-// queueRestore gives the session these values. A null value resets a setting, so that it follows the server's configuration again.
-// That is not enough if the pooler has set its own value. exit_on_error stays on until the commit.
+// queueRestore gives the session the values that scan has read. It first resets each setting, so that it follows the server's
+// configuration again. It then sets those that still differ, such as a pooler's own.
+//
+// The reset turns exit_on_error off, but that must stay on until the commit. The same statement therefore turns it on again. The
+// count makes that happen last.
 func (s settings) queueRestore(b *pgx.Batch) {
-	const sql = exitOnErrorSQL + ` from (
-		select count(pg_catalog.set_config(s.name, nullif(s.value, pg_catalog.set_config(s.name, null, false)), false))` +
-		knownSettingsSQL + `) restored (settings) where restored.settings > 0`
+	const sql = `
+		with defaults as materialized (
+			select s.name, s.value, pg_catalog.set_config(s.name, null, false) as default_value
+			  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+		), restored as materialized (
+			select pg_catalog.set_config(d.name, d.value, false) from defaults d where d.value <> d.default_value
+		)
+		select count(*), pg_catalog.set_config('exit_on_error', 'on', true) from restored`
 
 	names, values := s.columns()
 	b.Queue(sql, names, values)
