@@ -4,7 +4,7 @@
 # They require PostgreSQL, the image in your registry, and these objects:
 #
 #   secret notifyq-database    url: postgres://…?sslmode=verify-full&sslrootcert=/etc/notifyq/ca.crt
-#   secret notifyq-migration   url: the schema owner's connection string, bypassing any transaction pooler
+#   secret notifyq-migration   url: the schema owner's connection string
 #   secret notifyq-api         keys: key::scope+scope,key:*:scope+scope,…
 #   secret notifyq-worker      provider-url, webhook-url, webhook-secret
 #   config map notifyq-ca      ca.crt: the CA certificate for the database

@@ -74,7 +74,7 @@ var (
 	// ErrLocked means that another migration or session held a lock for longer than LockTimeout.
 	ErrLocked = errors.New("another migration is running")
 	// ErrPooled means that the connection goes through a pooler that refuses transactions, or a parameter of the connection string.
-	ErrPooled = errors.New("the connection goes through a pooler such as PgBouncer; set Options.DirectURL to connect directly")
+	ErrPooled = errors.New("a pooler such as PgBouncer refuses transactions or a connection parameter; set Options.DirectURL to connect directly")
 )
 
 func (o Options) withDefaults() (runOptions, error) {
