@@ -4,7 +4,8 @@
 //
 // The payload is a JSON object whose "text" field (alias "body") has at most 40,000 characters. Fields of the "slack"
 // object are merged into the message, as in {"slack":{"blocks":[…]}}. Other fields are ignored. The recipient is a
-// channel ID or a user ID. An incoming webhook posts to its own channel, so it refuses a user ID and ignores any other recipient.
+// channel ID or a user ID. An incoming webhook posts to its own channel, so it refuses a direct message and ignores any other
+// recipient.
 //
 // # Duplicates
 //
@@ -132,22 +133,25 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	return p.api.DeliverMessage(ctx, d, members.Text)
 }
 
-// CheckRecipient refuses a user ID if the provider has a WebhookURL, because the whole channel would read that user's message.
+// CheckRecipient refuses a direct message if the provider has a WebhookURL, because the whole channel would read it.
 // users.Open calls it at scheduling.
 func (p *Provider) CheckRecipient(recipient string) error {
-	if p.usesWebhook && isUser(recipient) {
-		const rule = "must not be a Slack user ID, because WebhookURL posts only to its channel; use a Token, or name the channel"
+	if p.usesWebhook && isDirect(recipient) {
+		const rule = "must not be a Slack user or direct message, because WebhookURL posts only to its channel; use a Token, or name the channel"
 		return &notifyq.InvalidError{Field: "Recipient", Rule: rule}
 	}
 	return nil
 }
 
-// userID also matches an ID that is written as a mention.
-var userID = lazyregexp.New(`^<?@?[UW][A-Z0-9]{8,}>?$`)
+// directID matches the ID of a user (U or W) or of a direct message conversation (D).
+var directID = lazyregexp.New(`^<?@?[DUW][A-Z0-9]{8,}>?$`)
 
-// isUser requires a digit, so that it does not match a label such as WAREHOUSE.
-func isUser(recipient string) bool {
-	return userID.MatchString(recipient) && strings.ContainsAny(recipient, "0123456789")
+// isDirect reports whether recipient is a mention or a directID. An ID needs a digit, so that a label such as DEPLOYMENTS passes.
+func isDirect(recipient string) bool {
+	if strings.Contains(recipient, "<@") {
+		return true
+	}
+	return directID.MatchString(recipient) && strings.ContainsAny(recipient, "0123456789")
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

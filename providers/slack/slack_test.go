@@ -192,7 +192,7 @@ func TestWebhookRefusesAMessageForOneUser(t *testing.T) {
 	}
 	webhook := Config{WebhookURL: server.URL, URL: server.URL}
 
-	users := []string{"U024BE7LH", "W012A3CDE45", "@U024BE7LH", "<@U024BE7LH>"}
+	users := []string{"U024BE7LH", "W012A3CDE45", "@U024BE7LH", "<@U024BE7LH>", "<@UJQRTKLMN>", "<@U024BE7LH|ann>", "D024BE91L"}
 	for _, user := range users {
 		err := deliver(webhook, user)
 		require.True(t, notifyq.IsPermanent(err), "%s: %v", user, err)
@@ -201,7 +201,7 @@ func TestWebhookRefusesAMessageForOneUser(t *testing.T) {
 	}
 	require.Zero(t, posts.Load())
 
-	for _, name := range []string{"C024BE7LH", "UPDATES", "WAREHOUSE", "WEB1", "#updates2027"} {
+	for _, name := range []string{"C024BE7LH", "UPDATES", "WAREHOUSE", "DEPLOYMENTS", "WEB1", "#updates2027"} {
 		require.NoError(t, deliver(webhook, name), name)
 	}
 	require.NoError(t, deliver(Config{Token: "xoxb-1", URL: server.URL}, users[0]))
