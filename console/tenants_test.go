@@ -184,4 +184,8 @@ func TestWarningCookieIsSecureOverHTTPS(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.secure, cookie.Secure, c.value)
 	}
+
+	page := httptest.NewRecorder()
+	handler.ServeHTTP(page, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
+	require.Contains(t, page.Body.String(), `<meta name="referrer" content="same-origin">`, "a proxy's policy could hide Origin")
 }

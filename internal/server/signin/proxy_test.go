@@ -1,19 +1,26 @@
 package signin
 
 import (
+	"bytes"
+	"context"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // nginxConfig sets no header, so the console gets neither X-Forwarded-Proto nor the public Host.
@@ -101,4 +108,50 @@ func TestCookieIsSecureBehindNginxWithHTTPS(t *testing.T) {
 func TestPlainHTTPSignsInWithoutASecureCookie(t *testing.T) {
 	t.Parallel()
 	open(t).browser(t).requireSessionCookies(t, false)
+}
+
+// With nginx's "add_header Referrer-Policy no-referrer", a browser sends "Origin: null" with a form, unless the page has its own policy.
+func TestCookieIsSecureBehindAProxyThatAddsAReferrerPolicy(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	if _, err := exec.LookPath("chromium"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("chromium is not installed")
+	}
+
+	target, err := url.Parse(open(t).server.URL)
+	require.NoError(t, err)
+
+	cookies := make(chan *http.Cookie, 10)
+	proxy := httptest.NewTLSServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
+		ModifyResponse: func(r *http.Response) error {
+			r.Header.Add("Referrer-Policy", "no-referrer")
+			if r.Request.Method == http.MethodPost && len(r.Cookies()) > 0 {
+				cookies <- r.Cookies()[0]
+				return nil
+			}
+			return submitKey(r)
+		},
+	})
+	defer proxy.Close()
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_ = exec.CommandContext(ctx, "chromium", "--headless", "--no-sandbox", "--ignore-certificate-errors", "--no-proxy-server",
+		"--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+		"--user-data-dir="+t.TempDir(), "--virtual-time-budget=5000", "--dump-dom", proxy.URL+"/x/y/signin").Run()
+
+	require.NotEmpty(t, cookies, "no sign-in")
+	require.True(t, (<-cookies).Secure)
+}
+
+// submitKey adds a script that fills in the form, in place of a person.
+func submitKey(r *http.Response) error {
+	page, err := io.ReadAll(r.Body)
+	page = bytes.Replace(page, []byte("</form>"),
+		[]byte(`</form><script>const f = document.forms[0]; if (f.key) { f.key.value = "`+operator+`"; f.submit() }</script>`), 1)
+	r.Body = io.NopCloser(bytes.NewReader(page))
+	r.Header.Del("Content-Length")
+	r.Header.Del("Content-Security-Policy")
+	return err
 }
