@@ -11,6 +11,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
 // Service is an AWS service, named by the first label of its hosts.
@@ -71,7 +73,10 @@ func (s Service) Endpoint(region string, parse func(string) (string, error)) (st
 
 // resolve reads the variables itself. The SDK's parser fails on unrelated ones, such as the CLI's AWS_RETRY_MODE=legacy.
 func (s Service) resolve(region string, parse func(string) (string, error)) (string, error) {
-	profile := loadProfile()
+	profile, err := loadProfile()
+	if err != nil {
+		return "", err
+	}
 
 	ignoreURLs, ignoreErr := boolSetting("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", aws.ToBool(profile.IgnoreConfiguredEndpoints))
 	fips, fipsErr := boolSetting("AWS_USE_FIPS_ENDPOINT", profile.UseFIPSEndpoint == aws.FIPSEndpointStateEnabled)
@@ -126,17 +131,42 @@ func (s Service) configuredURL(profile config.SharedConfig) urlSetting {
 	return urlSetting{source: "the AWS profile's endpoint_url", url: profile.BaseEndpoint, forAllServices: true}
 }
 
-// loadProfile returns an empty profile if it is missing or invalid. The credential chain reports that if it needs the profile.
-func loadProfile() config.SharedConfig {
+// loadProfile returns an empty profile if it is missing. It does the same for an invalid one, if no endpoint setting can be lost.
+// The credential chain reports both cases if it needs the profile.
+func loadProfile() (config.SharedConfig, error) {
 	name := cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"), config.DefaultSharedConfigProfile)
+	configFile := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename())
+	credentialsFile := cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())
+
 	profile, err := config.LoadSharedConfigProfile(context.Background(), name, func(o *config.LoadSharedConfigOptions) {
-		o.ConfigFiles = []string{cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename())}
-		o.CredentialsFiles = []string{cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())}
+		o.ConfigFiles = []string{configFile}
+		o.CredentialsFiles = []string{credentialsFile}
 	})
-	if err != nil {
-		return config.SharedConfig{}
+	if err == nil {
+		return profile, nil
 	}
-	return profile
+
+	// The SDK wraps the same error for a missing source_profile.
+	if missing, ok := errors.AsType[config.SharedConfigProfileNotExistError](err); ok && missing.Profile == name {
+		return config.SharedConfig{}, nil
+	}
+
+	// The SDK's error may quote a value.
+	if setsEndpoint(configFile) || setsEndpoint(credentialsFile) {
+		return config.SharedConfig{}, errors.New("the AWS profile is invalid for the Go SDK, and its files have endpoint settings; " +
+			"you can also correct the profile, for example its retry_mode or source_profile")
+	}
+	return config.SharedConfig{}, nil
+}
+
+var endpointSetting = lazyregexp.New(
+	`(?im)^\s*(endpoint_url\s*[=:]|(use_fips_endpoint|use_dualstack_endpoint|ignore_configured_endpoint_urls)\s*[=:]\W*true)`)
+
+// setsEndpoint reports whether any section of an AWS file has a setting that selects an endpoint. Like the SDK, it treats an
+// unreadable file as empty.
+func setsEndpoint(file string) bool {
+	text, err := os.ReadFile(file)
+	return err == nil && endpointSetting.MatchString(string(text))
 }
 
 func boolSetting(variable string, inProfile bool) (bool, error) {
