@@ -32,7 +32,8 @@ import (
 // "CheckPayload(json.RawMessage) error" becomes the channel's validator in users.Open. It may see only one of a
 // notice's jobs for each locale.
 //
-// "CheckRecipient(string) error" lets users.Open refuse a recipient at scheduling, if all of the channel's providers refuse it.
+// "CheckRecipient(string) error" lets users.Open refuse a recipient at scheduling. One refusal in Route.Failover is enough,
+// unless the route has LookUp, or one of its Accounts accepts the recipient.
 //
 // A wrapper that embeds this interface hides these methods. Embed the concrete type instead, such as *smtp.Provider, or
 // forward each method with a type assertion. The wrappers in the packages tracing and metrics forward all four, and

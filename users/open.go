@@ -228,7 +228,8 @@ func recipientValidator(
 	}
 }
 
-// checkRecipient refuses only a recipient whom none of a channel's providers could reach.
+// checkRecipient refuses what any provider of a failover list refuses, because a brief outage can move a job there. It cannot see
+// the tenant, so it accepts what any of Route.Accounts does.
 func checkRecipient(provider notifyq.ProviderConfig, recipient string) error {
 	route := provider.Route
 	if route == nil {
@@ -239,13 +240,13 @@ func checkRecipient(provider notifyq.ProviderConfig, recipient string) error {
 	}
 
 	var err error
-	for _, members := range [][]notifyq.ProviderConfig{route.Failover, route.Accounts} {
-		for _, m := range members {
-			err = declared.CheckRecipient(m.Provider, recipient)
-			if err == nil {
-				return nil
-			}
-		}
+	for _, m := range route.Failover {
+		err = cmp.Or(err, declared.CheckRecipient(m.Provider, recipient))
+	}
+
+	accepts := func(m notifyq.ProviderConfig) bool { return declared.CheckRecipient(m.Provider, recipient) == nil }
+	if err != nil && slices.ContainsFunc(route.Accounts, accepts) {
+		return nil
 	}
 	return err
 }

@@ -149,7 +149,7 @@ func TestOpenGivesEveryProcessItsValidators(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesARecipientThatNoProviderAccepts(t *testing.T) {
+func TestOpenRefusesARecipientThatAProviderRefuses(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
@@ -159,6 +159,7 @@ func TestOpenRefusesARecipientThatNoProviderAccepts(t *testing.T) {
 	bot, err := slack.New(slack.Config{Token: "xoxb-1", URL: "http://127.0.0.1:1"})
 	require.NoError(t, err)
 	both := []notifyq.ProviderConfig{{Name: "bot", Provider: bot}, {Name: "webhook", Provider: webhook}}
+	botForTenants := &notifyq.Route{Failover: both[1:], Accounts: both[:1], ForTenant: func(string) string { return "bot" }}
 
 	for name, c := range map[string]struct {
 		chat    notifyq.ProviderConfig
@@ -167,7 +168,8 @@ func TestOpenRefusesARecipientThatNoProviderAccepts(t *testing.T) {
 		"webhook":         {chat: notifyq.ProviderConfig{Provider: webhook}, refused: true},
 		"wrapped webhook": {chat: notifyq.ProviderConfig{Provider: tracing.Provider(webhook, tracing.Config{})}, refused: true},
 		"bot":             {chat: notifyq.ProviderConfig{Provider: bot}},
-		"failover":        {chat: notifyq.ProviderConfig{Route: &notifyq.Route{Failover: both}}},
+		"failover":        {chat: notifyq.ProviderConfig{Route: &notifyq.Route{Failover: both}}, refused: true},
+		"tenant's bot":    {chat: notifyq.ProviderConfig{Route: botForTenants}},
 	} {
 		app := openApp(t, db, func(s *users.Setup, _ *users.Declaration) {
 			s.Worker.Providers["CHAT"] = c.chat
