@@ -202,6 +202,10 @@ type Client struct {
 	notice         *noticeChecks // set only by withNotice
 	warnOfTemplate func(string)  // set only by withTemplateWarnings
 
+	// These are set by withPolicies.
+	givesLink    func(store.Querier, store.PolicyKey) bool
+	policiesFrom store.Querier
+
 	// What sibling packages have added.
 	stages core.ClientStages[Notification]
 	users  *core.SharedUsers

@@ -1,6 +1,7 @@
 package notifyq
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -44,19 +45,20 @@ import (
 // prepare calls the Prepare hook.
 func (w *Worker) prepare(ctx context.Context, job *engine.Job) engine.Prepared {
 	given := deliveryOf(job)
-	hasCC := job.Category != "" && optout.HasCC(job.Channel, job.Payload)
-	prepared := w.prepareFrom(ctx, job, given, hasCC)
+	core.Of(&given).HasCC = job.HasCC()
+	prepared := w.prepareFrom(ctx, job, given)
 
 	// A hook or a template has added a cc. It may have encoded the link in any way, so it must start again without one.
-	if given.UnsubscribeURL != "" && optout.HasCC(job.Channel, prepared.Payload) {
+	if given.UnsubscribeURL != "" && prepared.HasCC {
 		given.UnsubscribeURL = ""
-		return w.prepareFrom(ctx, job, given, true)
+		core.Of(&given).HasCC = true
+		return w.prepareFrom(ctx, job, given)
 	}
 	return prepared
 }
 
-func (w *Worker) prepareFrom(ctx context.Context, job *engine.Job, given Delivery, hasCC bool) engine.Prepared {
-	warnings := &content.Warnings{PolicyZone: job.PolicyZone(), HasCC: hasCC}
+func (w *Worker) prepareFrom(ctx context.Context, job *engine.Job, given Delivery) engine.Prepared {
+	warnings := &content.Warnings{PolicyZone: job.PolicyZone()}
 
 	items, err := digestItems(job.Claimed)
 	if err != nil {
@@ -84,7 +86,13 @@ func (w *Worker) prepareFrom(ctx context.Context, job *engine.Job, given Deliver
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, job.Claimed)}
 	}
 
+	hasCC := job.HasCC()
+	if job.Category != "" && !bytes.Equal(delivery.Payload, job.Payload) {
+		hasCC = suppression.HasCC(job.Channel, delivery.Payload)
+	}
+
 	return engine.Prepared{
+		HasCC:     hasCC,
 		Payload:   delivery.Payload,
 		Warning:   cleanError(warnings.String()),
 		Rendering: renderingOf(job.Claimed, &delivery, items, warnings),
@@ -273,6 +281,7 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 		Canonical:        w.linkAddress,
 		DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
+	w.links = category.LinkCheck{Categories: categories, HasCC: suppression.HasCC}
 	w.hooks.Categories = categories
 	w.hooks.Canonical = address.Canonical
 
@@ -302,7 +311,7 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 			Category: categories,
 			Wake:     func() { w.engine.Load().Wake() },
 		},
-		category.LinkCheck{Categories: categories},
+		w.links,
 		fallbacks,
 	}
 
@@ -568,7 +577,7 @@ func (w *Worker) deliver(ctx context.Context, job *engine.Job) engine.Result {
 }
 
 func (w *Worker) deliverWith(ctx context.Context, provider Provider, job *engine.Job) engine.Result {
-	receipt, err := provider.Deliver(ctx, finalDelivery(job))
+	receipt, err := provider.Deliver(ctx, w.finalDelivery(job))
 	return w.resultOf(ctx, job, receipt, err)
 }
 
@@ -581,7 +590,7 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 
 	batch := make([]Delivery, len(jobs))
 	for i, job := range jobs {
-		batch[i] = finalDelivery(job)
+		batch[i] = w.finalDelivery(job)
 	}
 
 	returned := batcher.DeliverBatch(ctx, batch)
@@ -598,27 +607,30 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 }
 
 // finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. A sensitive or essential job
-// without a link loses them, and so does a mail with a cc. Other jobs that were not held keep them, because a gateway may fill them in.
-func finalDelivery(job *engine.Job) Delivery {
+// without a link loses them, and so does a mail whose cc rules out its link. Other jobs that were not held keep them,
+// because a gateway may fill them in.
+func (w *Worker) finalDelivery(job *engine.Job) Delivery {
 	d := deliveryOf(job)
-	if d.UnsubscribeURL != "" || job.Sensitive || job.Essential() || losesLinkToCC(job) {
+	if d.UnsubscribeURL != "" || job.Sensitive || job.Essential() || w.losesLinkToCC(job) {
 		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
 	}
 	return d
 }
 
-// linkOf returns the job's unsubscribe link, unless its current payload has a cc.
+// linkOf returns the job's unsubscribe link, unless it has a cc.
 func linkOf(job *engine.Job) string {
 	link := job.UnsubscribeURL()
-	if link == "" || optout.HasCC(job.Channel, job.Payload) {
+	if link == "" || job.HasCC() {
 		return ""
 	}
 	return link
 }
 
-// losesLinkToCC reports whether the job has a placeholder that its cc keeps from being filled.
-func losesLinkToCC(job *engine.Job) bool {
-	return job.Category != "" && optout.HasPlaceholder(job.Payload) && optout.HasCC(job.Channel, job.Payload)
+// losesLinkToCC reports whether the job has a placeholder that its cc keeps from being filled. Without the cc, it would
+// get a link or wait for one.
+func (w *Worker) losesLinkToCC(job *engine.Job) bool {
+	wantsLink := job.UnsubscribeURL() != "" || (!job.Essential() && w.links.Applies(job.Claimed))
+	return wantsLink && job.HasCC() && optout.HasPlaceholder(job.Payload)
 }
 
 func deliveryOf(job *engine.Job) Delivery {
@@ -715,7 +727,7 @@ const (
 
 // resultOf is engineResult with the copies that the pre-send checks dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt, err error) engine.Result {
-	if err == nil && losesLinkToCC(job) {
+	if err == nil && w.losesLinkToCC(job) {
 		job.Warning = joinWarnings(optout.CCWarning, job.Warning)
 	} else if err == nil && job.UnsubscribeURL() == "" && optout.HasPlaceholder(job.Payload) {
 		warning := store.WarningNoLink

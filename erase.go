@@ -57,8 +57,8 @@ type Erased struct {
 	Erased    int // jobs whose personal data was removed, including the cancelled jobs
 
 	// InFlight is the number of jobs that keep their data because a worker was processing them. They get no further
-	// attempt. It also counts other people's mail whose current attempt may still have the address as cc or bcc. If it is not zero,
-	// repeat the call after the lease duration.
+	// attempt. It also counts other people's mail whose current attempt may still have an erased address as cc or bcc. If it is not
+	// zero, repeat the call after the lease duration.
 	InFlight int
 
 	// Warning says what to do if the erasure cancelled an essential job, or if an email address or phone number remains in other
@@ -72,7 +72,7 @@ type erasureProgress struct {
 	essential []string // the essential categories whose jobs it has cancelled
 
 	copiesErased  bool
-	claimedCopies int // see eraseCopies
+	claimedCopies int // see copiesInFlight
 }
 
 func (e *erasureProgress) addEssential(categories []string) {
@@ -416,15 +416,16 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 
 	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true, Before: c.options.ReplayedAt}}
 	erase := func() (err error) {
-		if !c.options.SkipCopies {
-			if err := c.withdrawForErasure(ctx, &erasures[0], progress); err != nil { // the search may take a while
-				return err
-			}
+		if err := c.withdrawForErasure(ctx, &erasures[0], progress); err != nil { // the search may take a while
+			return err
+		}
+		if err := c.eraseCopiesOfUser(ctx, p.User, tenant); err != nil {
+			return err
+		}
 
-			progress.claimedCopies, err = c.eraseCopiesOfUser(ctx, p.User, tenant)
-			if err != nil {
-				return err
-			}
+		progress.claimedCopies, err = c.copiesInFlight(ctx, tenant)
+		if err != nil {
+			return err
 		}
 		return c.eraseJobs(ctx, &erasures[0], progress)
 	}
@@ -527,7 +528,11 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			}
 		}
 
-		progress.claimedCopies, err = c.eraseCopies(ctx, recipients, tenant)
+		if err := c.eraseCopies(ctx, recipients, tenant); err != nil {
+			return err
+		}
+
+		progress.claimedCopies, err = c.copiesInFlight(ctx, tenant)
 		progress.copiesErased = err == nil
 		return err
 	}

@@ -16,9 +16,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// eraseCopies removes those of the recipients that are email addresses. It returns the number of changed jobs that a worker had
-// already claimed.
-func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *string) (claimed int, err error) {
+// eraseCopies removes those of the recipients that are email addresses.
+func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *string) error {
 	var mailboxes, keys []string
 	for _, recipient := range recipients {
 		if mailbox := address.Mailbox(recipient); mailbox != "" {
@@ -27,7 +26,7 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 		}
 	}
 	if len(mailboxes) == 0 {
-		return 0, nil
+		return nil
 	}
 
 	erased := erasure.Matcher(func(text string) bool {
@@ -36,7 +35,7 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 	search := store.MailSearch{Tenant: tenant, Before: c.options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
-	err = c.eachRequest(ctx, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {
+	err := c.eachRequest(ctx, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {
 		marked := erased.Mark(request.Payload)
 		if bytes.Equal(marked, request.Payload) {
 			return nil
@@ -44,20 +43,29 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 		return c.store.SetRequestOption(ctx, q, id, erasure.Member, strictjson.Member(marked, erasure.Member))
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 
-	first, err := c.rewriteMail(ctx, search, erased)
+	changed, err := c.rewriteMail(ctx, search, erased)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	if first.Jobs == 0 {
-		return 0, nil
+	if changed == 0 {
+		return nil
 	}
 
 	// A worker may have copied an item into a digest just before the item was changed.
-	second, err := c.rewriteMail(ctx, search, erased)
-	return first.Claimed + second.Claimed, err
+	_, err = c.rewriteMail(ctx, search, erased)
+	return err
+}
+
+// copiesInFlight counts the mail that a worker may still send to an erased copy. It includes the mail of other erasures, because a
+// changed job no longer shows whose address it had.
+func (c *Client) copiesInFlight(ctx context.Context, tenant *string) (int, error) {
+	if c.isReplay() { // no worker holds a restored claim
+		return 0, nil
+	}
+	return c.store.OutdatedClaims(ctx, c.pool, tenant)
 }
 
 // mailboxKey is the same for all spellings and aliases of an email address.
@@ -65,25 +73,24 @@ func (c *Client) mailboxKey(text string) string {
 	return c.recipientKey(ChannelEmail, address.Canonical(string(ChannelEmail), text))
 }
 
-func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erased erasure.Matcher) (total store.Rewritten, err error) {
+func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erased erasure.Matcher) (total int, err error) {
 	err = c.store.EachUnsentMail(ctx, c.pool, search, func(jobs []uuid.UUID) error {
-		var done store.Rewritten
+		var changed int
 		err := c.inTx(ctx, func(q store.Querier) (err error) {
-			done, err = c.store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
+			changed, err = c.store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 
-		total.Jobs += done.Jobs
-		total.Claimed += done.Claimed
+		total += changed
 		return nil
 	})
 	return total, err
 }
 
-// eachRequest visits the waiting notices from SQL that may match the search. Each is locked in a transaction of its own.
+// eachRequest visits the notices from SQL that may match the search. Each is locked in a transaction of its own.
 func (c *Client) eachRequest(
 	ctx context.Context, search store.MailSearch, visit func(q store.Querier, id uuid.UUID, request store.UnsentMail) error,
 ) error {
@@ -116,10 +123,10 @@ func (c *Client) eachRequest(
 
 // eraseCopiesOfUser is eraseCopies for the addresses of a user's jobs that belong to no other user. It must precede the erasure of
 // those jobs, so that a repeat after an error still finds the addresses.
-func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *string) (claimed int, err error) {
+func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *string) error {
 	recipients, err := c.countErasable(ctx, store.Filter{Tenant: tenant, User: user}, new(erasureProgress))
 	if err != nil {
-		return 0, err
+		return err
 	}
 
 	var own []string
@@ -130,7 +137,7 @@ func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *str
 
 		shared, err := c.hasOtherUser(ctx, recipient, user, tenant)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		if !shared {
 			own = append(own, recipient)

@@ -137,6 +137,8 @@ type Delivery struct {
 	// Legacy is true if a release before schema version 15 stored the job. The built-in providers then ignore the payload
 	// members that those releases ignored.
 	Legacy bool
+
+	deliveryFacts
 }
 
 // Receipt is returned by a provider that accepted a notification.

@@ -910,7 +910,7 @@ func tenantEndpointOf(e *relay.Event) relay.Endpoint {
 func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result {
 	to := e.Delivery.Endpoint
 	if to == nil {
-		return publishResult(Permanent(errors.New("the endpoint was deleted")))
+		return publishResult(Permanent(errors.New("the endpoint was deleted, or row-level security hides it")))
 	}
 
 	secrets, err := endpointsecret.Open(t.keys, to)

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -160,7 +161,7 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 		return
 	}
 
-	if err := revealed.render(ctx, set, state); err != nil {
+	if err := revealed.renderAsWorker(ctx, set, state); err != nil {
 		revealed.addNote("The message cannot be rendered now: " + err.Error() + ".")
 	}
 }
@@ -209,6 +210,22 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 		assumed.LinkBytes = len(shownLink)
 	}
 	return assumed
+}
+
+// renderAsWorker is render, but omits the link that an unsent mail will lose to its cc.
+func (r *Revealed) renderAsWorker(ctx context.Context, set core.Templates, state store.RenderState) error {
+	before := *r
+	if err := r.render(ctx, set, state); err != nil {
+		return err
+	}
+	if r.Job.Status == StatusSent || state.Rendering.LinkBytes == 0 || !suppression.HasCC(string(r.Job.Channel), r.Message) {
+		return nil
+	}
+
+	*r = before
+	state.Rendering.LinkBytes = 0
+	state.Rendering.HasCC = true
+	return r.render(ctx, set, state)
 }
 
 // render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
@@ -261,6 +278,7 @@ func (r *Revealed) renderTemplates(
 		TimeZone:       record.TimeZone,
 		Link:           link,
 		Essential:      record.Essential,
+		HasCC:          record.HasCC,
 		FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)),
 		Payload:        payload,
 		IsDigest:       j.DigestSize > 0,
@@ -394,6 +412,7 @@ func renderingOf(job *store.Claimed, delivery *Delivery, items []DigestItem, not
 		PolicyZone: notes.UsedPolicyZone(),
 		LinkBytes:  len(delivery.UnsubscribeURL),
 		Essential:  delivery.Essential,
+		HasCC:      core.Of(delivery).HasCC,
 		Checksum:   new(checksum(message)),
 	}
 

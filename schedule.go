@@ -45,7 +45,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 		return Scheduled{}, err
 	}
 
-	job, err := c.withTemplateWarnings(ctx).newJob(n)
+	job, err := c.withTemplateWarnings(ctx).withPolicies(ctx, c.pool, []Notification{n}).newJob(n)
 	if err != nil {
 		// The request may repeat one that was valid when it was stored. A batch looks for that job before it refuses.
 		if job.Key != "" {
@@ -284,7 +284,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	if len(ns) > 1 {
 		c = c.withNotice(ns)
 	}
-	c = c.withTemplateWarnings(ctx)
+	c = c.withTemplateWarnings(ctx).withPolicies(ctx, q, ns)
 
 	trace := c.traceContext(ctx)
 	forwarded := c.options.Forwarded

@@ -18,6 +18,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -28,6 +29,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -123,18 +125,47 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	return n.Payload, nil
 }
 
-// checkCC refuses a mail with a cc whose body needs the unsubscribe link. It accepts a job that is known to get no link anyway, and
-// an item, whose digest may have no cc.
+// checkCC refuses a mail with a cc whose body needs the unsubscribe link that its policy gives. It accepts a sensitive job, which must
+// not fail for a footer, and an item, whose digest may have no cc.
 func (c *Client) checkCC(n *Notification, payload json.RawMessage) error {
-	essential := c.options.Notice != nil && c.options.Notice.Essential
-	if n.Category == "" || n.Sensitive || n.Digest != nil || essential {
+	if n.Category == "" || n.Sensitive || n.Digest != nil {
 		return nil
 	}
 
-	if optout.HasPlaceholder(payload) && optout.HasCC(string(n.Channel), payload) {
+	if !optout.HasPlaceholder(payload) || !suppression.HasCC(string(n.Channel), payload) {
+		return nil
+	}
+
+	if c.givesLink(c.policiesFrom, category.Key(n.Tenant, n.Category)) {
 		return invalid("Payload.cc", optout.CCRule)
 	}
 	return nil
+}
+
+// withPolicies returns a client for one call, whose checkCC reads each policy from q when it first needs it.
+func (c *Client) withPolicies(ctx context.Context, q store.Querier, ns []Notification) *Client {
+	if !slices.ContainsFunc(ns, func(n Notification) bool { return n.Category != "" }) {
+		return c
+	}
+
+	known := map[store.PolicyKey]bool{}
+	clone := *c
+	clone.policiesFrom = q
+	clone.givesLink = func(q store.Querier, key store.PolicyKey) bool {
+		if gives, ok := known[key]; ok {
+			return gives
+		}
+
+		// A refusal is final, so an error must not cause one. A worker still leaves out the link, and warns.
+		p, err := category.ForJob(ctx, c.store, q, key)
+		if err != nil {
+			c.log.Debug("operation.check_failed", "action", "schedule", "error", store.Describe(err))
+		}
+
+		known[key] = p != nil && p.Unsubscribe
+		return known[key]
+	}
+	return &clone
 }
 
 // payloadError converts a validator's error about a payload that was not rendered.
@@ -210,6 +241,7 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 // The values that core.Of returns.
 type (
 	clientStages    = core.Hidden[core.ClientStages[Notification]]
+	deliveryFacts   = core.Hidden[core.DeliveryFacts]
 	usersQuietHours = core.Hidden[presend.QuietHours]
 	workerStages    = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
 )

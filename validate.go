@@ -150,7 +150,7 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 
 	// A payload with references is validated later, and those errors must name the fallback too.
 	if validate := fallbackJob.Validate; validate != nil {
-		fallbackJob.Validate = func(payload []byte) error { return inFallback(validate(payload)) }
+		fallbackJob.Validate = func(q store.Querier, payload []byte) error { return inFallback(validate(q, payload)) }
 		verdict := fallbackJob.Verdict
 		fallbackJob.Verdict = func() (bool, error) {
 			known, err := verdict()
@@ -365,11 +365,14 @@ func (c *Client) validateAndPack(job *store.NewJob, n Notification) error {
 	return nil
 }
 
-func (c *Client) validatorFor(n Notification, similar *similarJobs) func(payload []byte) error {
-	return func(payload []byte) error {
+func (c *Client) validatorFor(n Notification, similar *similarJobs) func(q store.Querier, payload []byte) error {
+	return func(q store.Querier, payload []byte) error {
+		clone := *c
+		clone.policiesFrom = q // the producer may hold the pool's last connection
+
 		expanded := n
 		expanded.Payload = payload
-		return c.validateOnce(expanded, similar)
+		return clone.validateOnce(expanded, similar)
 	}
 }
 

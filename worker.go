@@ -27,6 +27,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/copied"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
@@ -68,6 +69,7 @@ type Worker struct {
 	margins     timing.Margins
 	retry       engine.RetryPolicy
 	allowed     allowlist.Check
+	links       category.LinkCheck              // zero before Run
 	hooks       *resolve.Check                  // nil before Run
 	copies      *copied.Check                   // nil before Run
 	relay       *Relay                          // nil without a Publisher

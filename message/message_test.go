@@ -223,3 +223,23 @@ func roundTrip[M interface {
 	require.NoError(t, err)
 	require.Equal(t, string(first), string(second))
 }
+
+// A provider that wraps another has added the cc.
+func TestALateCCDoesNotGetAnEscapedLink(t *testing.T) {
+	t.Parallel()
+	const link = "https://example.com/stop?user=ben&key=secret"
+	for _, spelling := range []string{
+		`https://example.com/stop?user=ben&amp;key=secret`,
+		`https:\/\/example.com\/stop?user=ben\u0026key=secret`,
+		`https://track.example/?to=https%3A%2F%2Fexample.com%2Fstop%3Fuser%3Dben%26key%3Dsecret`,
+	} {
+		d := notifyq.Delivery{
+			Channel:        notifyq.ChannelEmail,
+			Recipient:      "ben@example.com",
+			UnsubscribeURL: link,
+			Payload:        []byte(`{"subject":"s","html":"<a href='` + spelling + `'>Stop</a>","cc":"ann@example.com"}`),
+		}
+		_, err := ComposeEmail(d, Address{Email: "shop@example.com"}, nil)
+		require.ErrorContains(t, err, "must not be combined with an unsubscribe link", spelling)
+	}
+}

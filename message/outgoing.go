@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"html"
 	"net/url"
 	"slices"
 	"strings"
@@ -123,10 +124,31 @@ func (m *OutgoingEmail) applyLink(d notifyq.Delivery) error {
 	case d.UnsubscribeURL == "":
 	case len(m.Cc) == 0:
 		m.addUnsubscribe(d.UnsubscribeURL)
-	case bytes.Contains(d.Payload, []byte(d.UnsubscribeURL)):
+	case hasLink(bytes.TrimSpace(d.Payload), d.UnsubscribeURL):
 		return invalid("cc", optout.CCRule)
 	}
 	return nil
+}
+
+// hasLink reports whether a string in a JSON value has the link, even if it is escaped for HTML or for a query.
+func hasLink(value []byte, link string) bool {
+	if value[0] == '"' {
+		text := strictjson.UnquoteString(value)
+		return strings.Contains(text, link) || strings.Contains(html.UnescapeString(text), link) || strings.Contains(text, url.QueryEscape(link))
+	}
+
+	for _, element := range strictjson.Elements(value) {
+		if hasLink(element, link) {
+			return true
+		}
+	}
+
+	for _, member := range strictjson.Members(value) {
+		if hasLink(member, link) {
+			return true
+		}
+	}
+	return false
 }
 
 // maxUnsubscribeBytes is the longest header value that Amazon SES accepts.

@@ -24,8 +24,8 @@ const maxSubjectBytes = 1000 // as in package message
 var noLink = rand.Text()
 
 // link is false in a condition if the job has no unsubscribe link. If it is printed anyway, Prepare keeps the job
-// pending, unless it is essential or sensitive, or has a cc. Scheduling refuses only a job with a cc or without a category,
-// because the policy at send time decides about the others.
+// pending, unless it is essential or sensitive, or has a cc. Scheduling refuses only a job without a category, or one whose
+// cc rules out its policy's link. The policy at send time decides about the others.
 type link string
 
 func (l link) String() string { return cmp.Or(string(l), noLink) }
@@ -56,7 +56,6 @@ type job struct {
 	userID       string
 	zone         string
 	link         link
-	hasCC        bool // see content.Warnings
 	sensitive    bool // it is never shortened
 	untranslated bool // it is rendered in the default language
 	probing      bool // a digest is not shortened, because it is only a trial or must be complete

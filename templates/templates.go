@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -356,7 +357,6 @@ func standIn(kept members) json.RawMessage {
 // a hook that calls Prepare must return or wrap it.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	result, err := s.prepare(ctx, d, content.MemoryOf(ctx), job{
-		hasCC:       content.HasCC(ctx),
 		unread:      content.Unread(ctx),
 		policyZone:  func() string { return content.PolicyZone(ctx) },
 		chosenTitle: chosenTitleOf(ctx, d),
@@ -538,9 +538,11 @@ func (j *job) setPayload(d *notifyq.Delivery, rendered members) error {
 	}
 
 	if j.usedLink && rendered.printsNoLink() {
-		if j.hasCC || optout.HasCC(string(j.channel), rendered.encode()) {
+		switch {
+		case d.Essential:
+		case core.Of(d).HasCC || suppression.HasCC(string(j.channel), rendered.encode()):
 			j.addNote(note{text: optout.CCWarning})
-		} else if !d.Essential && !d.Sensitive {
+		case !d.Sensitive:
 			return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 				"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 		}

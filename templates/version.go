@@ -100,6 +100,8 @@ func (s *Set) display(ctx context.Context, j *core.TemplateJob) (payload []byte,
 		Payload:        j.Payload,
 		DigestKey:      j.DigestKey,
 	}
+	core.Of(&d).HasCC = j.HasCC
+
 	if j.IsDigest {
 		items, err := summaries.Items(j.Payload)
 		if err != nil {

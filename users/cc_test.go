@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -42,6 +45,23 @@ func newCopyApp(t *testing.T, via users.Via) *app {
 	a.Attach(&a.worker)
 	a.setPolicy(notifyq.Policy{Unsubscribe: true})
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
+	return a
+}
+
+// newFooterApp is newCopyApp with a queue that renders "footer" at scheduling.
+func newFooterApp(t *testing.T) *app {
+	t.Helper()
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"footer/email.tmpl": {Data: []byte(`{{define "subject"}}s{{end}}{{define "text"}}[{{.Data.text}}]{{.UnsubscribeURL}}{{end}}`)},
+	}})
+	require.NoError(t, err)
+
+	a := newCopyApp(t, users.Via{Channel: email})
+	a.queue = a.queueWithTemplates(set)
+	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set, URL: "https://example.com"})
+	require.NoError(t, err)
+	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers, UnsubscribeURL: a.worker.UnsubscribeURL}
+	a.Attach(&a.worker)
 	return a
 }
 
@@ -231,4 +251,103 @@ func TestAnEssentialNoticeWithACCMayShareAFooter(t *testing.T) {
 	n.Template = "footer"
 	a.notify(n)
 	requireCCWithoutLink(t, a.sendAll(0, 1)...)
+}
+
+func TestAnEssentialJobWithACCMayShareAFooter(t *testing.T) {
+	t.Parallel()
+	a := newFooterApp(t)
+	a.setPolicy(notifyq.Policy{Essential: true})
+
+	n := mailTo("receipt", `"cc":"ann@example.com","$notifyqTemplate":{"name":"footer","data":{"text":"t"}}`)
+	n.Category = "news"
+	job := a.schedule(n)
+	requireCCWithoutLink(t, a.sendAll(0, 1)...)
+	require.Empty(t, a.job(job).Warning)
+}
+
+func TestAGatewayKeepsItsPlaceholderWithACC(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	const payload = `{"subject":"s","text":"Stop: {{unsubscribe_url}}","cc":"ann@example.com"}`
+
+	a.schedule(notifyq.Notification{IdempotencyKey: "go", Channel: email, Recipient: "ben@example.com", Category: "offers", Payload: []byte(payload)})
+	a.sql(`select @@schedule_json('{"idempotencyKey":"sql","channel":"EMAIL","recipient":"ben@example.com","category":"offers","payload":` + payload + `}')`)
+
+	for _, d := range a.sendAll(0, 2) {
+		require.JSONEq(t, payload, string(d.Payload))
+	}
+}
+
+func TestAChatMentionIsNoCC(t *testing.T) {
+	t.Parallel()
+	a := newCopyApp(t, users.Via{Channel: email})
+	a.worker.Providers["CHAT"] = notifyq.ProviderConfig{Provider: a.provider}
+	n := notifyq.Notification{IdempotencyKey: "a", Channel: "CHAT", Recipient: "U1", Category: "news", Payload: []byte(`{"text":"t","cc":"@oncall"}`)}
+	a.schedule(n)
+	assert.NotEmpty(t, a.sendAll(0, 1)[0].UnsubscribeURL)
+
+	n.IdempotencyKey = "b"
+	n.Payload = []byte(`{"text":"{{unsubscribe_url}}","cc":"@oncall"}`)
+	a.schedule(n)
+}
+
+func TestRevealShowsAMailWhoseHookAddedACC(t *testing.T) {
+	t.Parallel()
+	a := newFooterApp(t)
+	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		d.Payload = strictjson.WithMember(d.Payload, "cc", []byte(`"ann@example.com"`))
+		return nil
+	}
+	n := news("a", "ben")
+	n.Template = "footer"
+	job := a.notify(n).Jobs[0]
+	a.sendAll(0, 1)
+
+	shown, notes := a.reveal(job)
+	require.Contains(t, string(shown.Message), "[a]", notes)
+}
+
+func TestRevealShowsNoLinkInAWaitingMailWithACC(t *testing.T) {
+	t.Parallel()
+	a := newFooterApp(t)
+	n := withExtra(news("a", "ben"), `{"cc":"ann@example.com"}`)
+	n.Template = "footer"
+	a.setPolicy(notifyq.Policy{})
+	job := a.notify(n).Jobs[0]
+	a.setPolicy(notifyq.Policy{Unsubscribe: true})
+
+	shown, notes := a.reveal(job)
+	require.Contains(t, string(shown.Message), `"[a]"`, notes)
+}
+
+func TestRefusingACCNeedsOnlyOneConnection(t *testing.T) {
+	t.Parallel()
+	a := newCopyApp(t, users.Via{Channel: email})
+	cfg := a.pool.Config()
+	cfg.MinConns = 0
+	cfg.MaxConns = 1
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	queue, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	id, err := queue.StoreContent(t.Context(), "{{unsubscribe_url}}")
+	require.NoError(t, err)
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	for _, text := range []string{`"{{unsubscribe_url}}"`, `{"$contentRef":"` + id + `"}`} {
+		n := mailTo("a", `"cc":"ann@example.com","text":`+text)
+		n.Category = "news"
+		_, err := queue.Schedule(ctx, n)
+		requireInvalid(t, "Payload.cc", err)
+
+		err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+			_, err := queue.ScheduleTx(ctx, tx, n)
+			return err
+		})
+		requireInvalid(t, "Payload.cc", err)
+	}
 }

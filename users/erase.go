@@ -116,7 +116,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return total, err
 	}
 
-	queue := c.queueWith(core.Options{SkipCopies: ref != ""}) // eraseAddresses searches once, for all addresses
+	queue := c.queueWith(core.Options{SkipCopies: ref != ""}) // eraseAddresses warns once, for all addresses
 	erased, err := queue.Erase(ctx, notifyq.EraseParams{User: id, Operation: op})
 	c.addErased(ctx, &erased, total)
 	total = erased

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -331,4 +332,72 @@ func TestALargeSensitiveMailLoadsAfterAnErasure(t *testing.T) {
 	payload, err := core.InterfaceOf(a.queue).Store().LoadSensitive(t.Context(), a.pool, claimed, len(n.Payload))
 	require.NoError(t, err)
 	requireCopyToCy(t, notifyq.Delivery{Payload: payload})
+}
+
+// The service's guide retries ended requests in this way.
+func TestARetriedRequestOmitsAnErasedCopy(t *testing.T) {
+	t.Parallel()
+	a := newCopyApp(t, users.Via{Channel: email})
+	a.request("sql", "dee", `"extra": {"EMAIL": {`+annAndCy+`}}`)
+	require.Empty(t, a.run(0))
+	require.Regexp(t, "^sql unreached", a.requests()[0]) // nobody has stored dee yet
+	a.put(person("dee", "dee@example.com"))
+
+	require.Equal(t, notifyq.Erased{}, a.erase("ann"))
+	a.sql(`update @@notice_requests set outcome = null, ended_at = null, failures = 0 where outcome is not null and category = 'news'`)
+	requireCopyToCy(t, a.sendAll(0, 1)...)
+}
+
+func TestNoCopyIsSentOnceNothingIsInFlight(t *testing.T) {
+	t.Parallel()
+	a := newCopyApp(t, users.Via{Channel: email})
+	a.schedule(mailTo("plain", `"text":"t",`+annAndCy))
+
+	var inFlight []int
+	record := func(erased notifyq.Erased, err error) {
+		assert.NoError(t, err)
+		inFlight = append(inFlight, erased.InFlight)
+	}
+
+	// The worker has the old payload, and has yet to call the provider.
+	a.worker.Prepare = func(_ context.Context, _ *notifyq.Delivery) error {
+		record(a.queue.EraseRecipient(t.Context(), "dee@example.com"))
+		record(a.Erase(t.Context(), "ann", op))
+		record(a.Erase(t.Context(), "ann", op))
+		record(a.queue.EraseRecipient(t.Context(), "ann@example.com"))
+		record(a.queue.ForTenant("other").EraseRecipient(t.Context(), "ann@example.com"))
+		return nil
+	}
+
+	a.sendAll(0, 1)
+	require.Equal(t, []int{0, 1, 1, 1, 0}, inFlight)
+	require.Zero(t, a.erase("ann").InFlight)
+}
+
+func TestErasureRemovesEveryCopyThatCostsTheLink(t *testing.T) {
+	t.Parallel()
+	a := newCopyApp(t, users.Via{Channel: email})
+	for i, members := range []string{`"Cc":["ann@example.com"]`, `"headers":{"Cc":"ann@example.com"}`} {
+		a.schedule(mailTo(fmt.Sprint(i), `"text":"t",`+members))
+	}
+
+	a.erase("ann")
+	for _, d := range a.sendAll(0, 2) {
+		assert.NotContains(t, string(d.Payload), "ann@example.com")
+	}
+}
+
+func TestErasingAStoredUserCoversTheAddressesOfTheirJobs(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	a.put(person("ann", "home@example.com"))
+	n := mailTo("own", `"text":"t"`)
+	n.User = "ann"
+	n.Recipient = "ann@example.com"
+	n.Delay = time.Hour
+	a.schedule(n)
+	a.schedule(mailTo("copy", `"text":"t",`+annAndCy))
+
+	a.erase("ann")
+	requireCopyToCy(t, a.sendAll(0, 1)...)
 }

@@ -121,7 +121,6 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	notice := &core.Notice{
 		Renders:   f.payloads.canRender,
 		Warn:      f.payloads.noteMistake,
-		Essential: f.essential,
 		WrittenAt: f.origin.writtenAt,
 		Transit:   f.transit(),
 	}

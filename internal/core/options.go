@@ -20,8 +20,7 @@ type Options struct {
 	// SkipProviderIDs keeps List from scanning the history for a provider ID if a search has no other match.
 	SkipProviderIDs bool
 
-	// SkipCopies keeps Erase from naming other people's jobs that have the address. An erasure by user then leaves their cc and bcc
-	// alone too, because package users knows the addresses better.
+	// SkipCopies keeps Erase from naming other people's jobs that have the address.
 	SkipCopies bool
 
 	// AllTenants means that the caller of Erase may access all tenants, although the client is scoped to one.
@@ -54,9 +53,6 @@ type Options struct {
 type Notice struct {
 	Renders func(channel string, payload []byte) bool // reports whether a complete payload can be rendered
 	Warn    func(text string)                         // gets a likely mistake in a template
-
-	// Essential means that the notice's category is essential, so its jobs get no unsubscribe link.
-	Essential bool
 
 	// WrittenAt is when the application wrote the notice, if it has Tails.
 	WrittenAt time.Time

@@ -25,6 +25,12 @@ type Templates interface {
 	RenderItem(item *TemplateItem) ([]byte, error)
 }
 
+// DeliveryFacts is hidden in the notifyq.Delivery that a Prepare hook gets.
+type DeliveryFacts struct {
+	// HasCC means that the job can have no unsubscribe link because its mail has a cc, which a later hook may add.
+	HasCC bool
+}
+
 // TemplateJob has the fields of a notifyq.Delivery that rendering reads.
 type TemplateJob struct {
 	Channel        string
@@ -36,6 +42,7 @@ type TemplateJob struct {
 	DigestKey      string
 	PolicyZone     string
 	Essential      bool
+	HasCC          bool
 	IsDigest       bool
 	FirstAttemptAt time.Time
 	Payload        []byte

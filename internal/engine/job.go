@@ -58,6 +58,7 @@ type Job struct {
 	prepares         bool // it goes to the Prepare hook
 	preparing        bool
 	rendering        string // the Prepare hook's record of how it rendered the payload
+	hasCC            *bool  // nil until the payload was searched
 
 	unresolved    bool // it must go to the Resolve hook before the pre-send checks
 	resolvedAgain bool // the starter has just had it resolved

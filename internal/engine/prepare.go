@@ -18,6 +18,7 @@ type Prepared struct {
 	Payload   []byte
 	Warning   string // describes a problem with Payload, without quoting it
 	Rendering string // how Payload was rendered; see store.Sent
+	HasCC     bool   // the result of Job.HasCC for Payload
 	Verdict   presend.Verdict
 	Failure   *Result
 }
@@ -27,6 +28,14 @@ const unbatchedFor = 10 * time.Second
 
 // UnsubscribeURL returns the link that the pre-send checks attached to j, if any.
 func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
+
+// HasCC reports whether j has a category and a cc, which rules out a link. Its payload must have been loaded.
+func (j *Job) HasCC() bool {
+	if j.hasCC == nil {
+		j.hasCC = new(j.Category != "" && suppression.HasCC(j.Channel, j.Payload))
+	}
+	return *j.hasCC
+}
 
 // Essential reports whether the pre-send checks found j's category to be essential.
 func (j *Job) Essential() bool { return j.verdict.Essential }
@@ -109,6 +118,7 @@ func (e *Engine) runHook(j *Job) bool {
 	}
 
 	j.Payload = prepared.Payload
+	j.hasCC = new(prepared.HasCC)
 	j.rendering = prepared.Rendering
 	if !strings.Contains(j.Warning, prepared.Warning) {
 		j.Warning = strings.TrimPrefix(j.Warning+"; "+prepared.Warning, "; ")

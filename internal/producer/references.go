@@ -61,7 +61,7 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 			return nil, err
 		}
 
-		return job.Validate(payload), nil
+		return job.Validate(tx, payload), nil
 	})
 }
 

@@ -59,16 +59,16 @@ func (c *claimer) claimByEndpoint(ctx context.Context, room claimRoom) (claimRes
 	}
 
 	cfg := &c.relay.cfg
-	var metCopied bool
+	var leftOut bool
 	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) (claimed []store.ClaimedEvent, err error) {
-		claimed, metCopied, err = cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, plan, bytes)
+		claimed, leftOut, err = cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, plan, bytes)
 		return claimed, err
 	})
 	if err != nil {
 		return claimResult{}, err
 	}
 
-	if !metCopied { // otherwise, a lane that came back short may have further deliveries
+	if !leftOut { // otherwise, a lane that came back short may have further deliveries
 		c.lanes.advance(plan, events, bytes)
 	}
 	return claimResult{events: events, moreDue: len(c.lanes.queue) > 0}, nil

@@ -132,6 +132,11 @@ func (s *Store) Policies(ctx context.Context, pool *pgxpool.Pool, keys []PolicyK
 	return s.readPolicies(ctx, pool, policiesSQL, policyKeyColumns.args(keys, anyCase)...)
 }
 
+// PoliciesInAnyCase is Policies with anyCase, for a read that may be in a caller's transaction.
+func (s *Store) PoliciesInAnyCase(ctx context.Context, q Querier, keys []PolicyKey) ([]Policy, error) {
+	return collectWithForcedPlan(ctx, s, q, s.sql(policiesSQL), policyKeyColumns.args(keys, true), scanPolicy)
+}
+
 var listPoliciesSQL = register(selectPoliciesSQL + `
  where (p.override, p.tenant, p.category) > ($1::boolean, $2::text, $3::text) and ($4::text is null or not p.override or p.tenant = $4)
  order by p.override, p.tenant, p.category limit $5`)

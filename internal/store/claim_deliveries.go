@@ -4,6 +4,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -166,7 +167,7 @@ type ClaimedDelivery struct {
 	EventID    uuid.UUID
 	JobID      uuid.UUID // zero unless the event is about a job
 	EndpointID string
-	Endpoint   *TenantEndpoint // nil if it was deleted
+	Endpoint   *TenantEndpoint // nil if row-level security may hide it
 	OutOfOrder bool            // it was taken from the newest
 }
 
@@ -177,10 +178,10 @@ type DeliveryBytes struct {
 }
 
 // ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
-// URL or secret. metCopied reports that it has left out deliveries that came with a copy of the database.
+// URL or secret. leftOut reports that it has left out deliveries, which came with a copy of the database or had no endpoint.
 func (s *Store) ClaimDeliveries(
 	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes []DeliveryLane, bytes DeliveryBytes,
-) (events []ClaimedEvent, metCopied bool, err error) {
+) (events []ClaimedEvent, leftOut bool, err error) {
 	ids := make([]string, len(lanes))
 	for i := range lanes {
 		ids[i] = lanes[i].Endpoint
@@ -217,7 +218,48 @@ func (s *Store) ClaimDeliveries(
 		}
 		event.Body = event.appendTo(event.Body)
 	}
+
+	events, err = s.deleteOrphanedDeliveries(ctx, pool, claimant.Token, events)
+	if err != nil {
+		return nil, false, &partError{err}
+	}
 	return events, len(events) < claimed, nil
+}
+
+// endpointDeletedSQL is true if the endpoint of the delivery x no longer exists. A hidden endpoint only looks deleted.
+const endpointDeletedSQL = `not exists (select from @tenant_endpoints w where w.id = x.endpoint_id offset 0)
+       and not row_security_active('@tenant_endpoints')`
+
+// The order is that of the locks of DeleteTenantEndpoint.
+var deleteOrphanedDeliveriesSQL = register(`
+with mine as materialized (
+    select x.id from @webhook_deliveries x
+     where x.id = any($1::uuid[]) and x.claim_token = $2 and ` + endpointDeletedSQL + `
+     order by x.id for update
+)
+delete from @webhook_deliveries e using mine where e.id = any(array[mine.id]) returning e.id`)
+
+// deleteOrphanedDeliveries deletes the claimed deliveries of deleted endpoints, and returns the others. A purge leaves such deliveries,
+// and so does a transaction that commits after its endpoint's deletion.
+func (s *Store) deleteOrphanedDeliveries(ctx context.Context, pool *pgxpool.Pool, token uuid.UUID, events []ClaimedEvent) ([]ClaimedEvent, error) {
+	var orphans []uuid.UUID
+	for i := range events {
+		if events[i].Delivery.Endpoint == nil {
+			orphans = append(orphans, events[i].ID)
+		}
+	}
+	if len(orphans) == 0 {
+		return events, nil
+	}
+
+	var deleted [][16]byte
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(deleteOrphanedDeliveriesSQL), uuids(orphans), pgUUID(token)).Query(collectInto(&deleted, pgx.RowTo[[16]byte]))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(events, func(e ClaimedEvent) bool { return slices.Contains(deleted, [16]byte(e.ID)) }), nil
 }
 
 func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {

@@ -113,12 +113,11 @@ type UnsentMail struct {
 
 	sensitive bool
 	packed    bool
-	claimed   bool
 }
 
 var unsentMailSQL = register(`
 select n.tenant, n.created_at, case when n.sensitive then q.sensitive_payload else n.payload end, n.sensitive is true,
-       n.on_ambiguous + 0 >= {packed}, q.claim_token is not null
+       n.on_ambiguous + 0 >= {packed}
   from @notifications n left join lateral (select * from @notification_queue q where q.id = n.id offset 0) q on true
  where n.id = $1::uuid and n.erased_at is null and q.cancel_reason is null`)
 
@@ -126,7 +125,7 @@ select n.tenant, n.created_at, case when n.sensitive then q.sensitive_payload el
 func (s *Store) UnsentMail(ctx context.Context, q Querier, id uuid.UUID) (UnsentMail, error) {
 	var m UnsentMail
 	err := query(ctx, q, s.sql(unsentMailSQL), []any{pgUUID(id)}, func(rows pgx.Rows) error {
-		return scanOptional(rows, &m.Tenant, timeScanner{&m.CreatedAt}, &m.Payload, &m.sensitive, &m.packed, &m.claimed)
+		return scanOptional(rows, &m.Tenant, timeScanner{&m.CreatedAt}, &m.Payload, &m.sensitive, &m.packed)
 	})
 	if err != nil {
 		return UnsentMail{}, err
@@ -175,22 +174,29 @@ func (s *Store) expandReferences(ctx context.Context, q Querier, tenant string, 
 var (
 	lockPayloadSQL    = register(`select from @notifications n where n.id = $1::uuid for no key update`)
 	rewritePayloadSQL = register(`update @notifications n set payload = $2::json where n.id = $1::uuid`)
+
+	// A claim sets updated_at to locked_at, and a renewal changes neither. A later updated_at thus marks a claim whose worker has
+	// an outdated payload, until that claim ends.
+	outdateClaimSQL = register(`
+update @notification_queue q set updated_at = greatest(statement_timestamp(), q.locked_at + interval '1 microsecond')
+ where q.id = $1::uuid and q.status + 0 = {processing}`)
+	outdatedClaimsSQL = register(`
+select count(*) from @notification_queue q where q.status = {processing} and q.updated_at > q.locked_at and coalesce(q.tenant = $1::text, true)`)
 )
 
-// Rewritten counts the jobs whose payloads RewritePayloads has changed.
-type Rewritten struct {
-	Jobs    int
-	Claimed int // of those, the ones whose worker may have the old payload
+// OutdatedClaims counts the jobs that RewritePayloads has changed during their current claim, in one tenant or all.
+func (s *Store) OutdatedClaims(ctx context.Context, q Querier, tenant *string) (count int, err error) {
+	err = s.Query(ctx, q, s.sql(outdatedClaimsSQL), []any{tenant}, func(rows pgx.Rows) error { return scanOptional(rows, &count) })
+	return count, err
 }
 
 // RewritePayloads replaces the complete payloads of jobs, which must be in ID order, with the result of edit. It locks only the
 // jobs that change. Other jobs keep the contents that they share, and PruneContents deletes the rest.
-func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUID, edit func(payload []byte) []byte) (Rewritten, error) {
-	var done Rewritten
+func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUID, edit func(payload []byte) []byte) (changed int, err error) {
 	for _, id := range jobs {
 		m, err := s.UnsentMail(ctx, tx, id)
 		if err != nil {
-			return Rewritten{}, err
+			return 0, err
 		}
 		if m.Payload == nil || bytes.Equal(edit(m.Payload), m.Payload) {
 			continue
@@ -198,7 +204,7 @@ func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUI
 
 		m, err = s.lockUnsentMail(ctx, tx, id)
 		if err != nil {
-			return Rewritten{}, err
+			return 0, err
 		}
 		if m.Payload == nil {
 			continue
@@ -206,15 +212,15 @@ func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUI
 
 		m.Payload = edit(m.Payload)
 		if err := s.writePayload(ctx, tx, id, &m); err != nil {
-			return Rewritten{}, err
+			return 0, err
 		}
 
-		done.Jobs++
-		if m.claimed {
-			done.Claimed++
+		if _, err := tx.Exec(ctx, s.sql(outdateClaimSQL), pgUUID(id)); err != nil {
+			return 0, err
 		}
+		changed++
 	}
-	return done, nil
+	return changed, nil
 }
 
 // lockUnsentMail reads the job in a new snapshot, because another erasure may have changed it.
@@ -271,7 +277,7 @@ func (s *Store) RewriteNewJobs(ctx context.Context, tx Querier, jobs []uuid.UUID
 func registerFindRequests(inTenant string) statement {
 	return register(`
 select r.id from @notice_requests r
- where ` + inTenant + ` and r.outcome is null and coalesce(r.created_at < $2::timestamptz, true)
+ where ` + inTenant + ` and coalesce(r.created_at < $2::timestamptz, true)
    and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
  order by r.tenant, r.idempotency_key`)
 }
@@ -286,7 +292,7 @@ var (
 update @notice_requests r set options = jsonb_set(r.options, array[$2::text], $3::text::jsonb) where r.id = $1::uuid`)
 )
 
-// FindRequests returns the waiting notice requests whose options may match the search.
+// FindRequests returns the notice requests whose options may match the search. It includes ended ones, because operators retry them.
 func (s *Store) FindRequests(ctx context.Context, tx Querier, search MailSearch) ([]uuid.UUID, error) {
 	st := findRequestsOfAll
 	if search.Tenant != nil {

@@ -45,7 +45,7 @@ type NewJob struct {
 	Packed *content.Packed
 
 	// Validate is set if the payload has references. The caller must run it on the expanded payload before the insert.
-	Validate func(payload []byte) error
+	Validate func(q Querier, payload []byte) error
 
 	// Verdict is set with Validate. It returns its result without the payload, if that is known from a similar job.
 	Verdict func() (known bool, err error)

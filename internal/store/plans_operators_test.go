@@ -41,6 +41,8 @@ func (p *planTables) operatorPlans() map[string]planned {
 			sql: p.store.sql(findUnsentMailOfTenant), args: []any{id, "rare", planBatch, "ann", nil, "@"},
 			reads: []string{"notification_queue_tenant", queueByID, "notification_outcomes_tenant_status", jobByID, "contents_hash"}, sorts: 2,
 		},
+		"outdate claim":    {sql: p.store.sql(outdateClaimSQL), args: []any{id}, reads: []string{queueByID}},
+		"outdated claims":  {sql: p.store.sql(outdatedClaimsSQL), args: []any{none}, reads: []string{"notification_queue_processing"}},
 		"read unsent mail": {sql: p.store.sql(unsentMailSQL), args: []any{id}, reads: []string{jobByID, queueByID}},
 		"erase finished": {
 			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids()), []string{"key"}},

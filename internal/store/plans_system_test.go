@@ -101,6 +101,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"one":              {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id}, reads: []string{key}},
 		"replay":           {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},
 		"delete":           {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none", planBatch}, reads: []string{log, key}},
+		"delete orphans":   {sql: p.store.sql(deleteOrphanedDeliveriesSQL), args: []any{ids, id}, reads: []string{key, byID}},
 		"prune":            {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
 		"erase by address": {
 			sql: p.store.sql(eraseEventsOfAddress.deliveries), args: []any{"a", "a", nil}, reads: []string{"webhook_deliveries_address", byID},

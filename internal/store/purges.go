@@ -144,7 +144,7 @@ var startPurgeSQL = register(`
 insert into @tenant_purges as p (tenant, actor, started_at) values ($1, $2, statement_timestamp())
 on conflict (tenant) do update set actor = excluded.actor, started_at = excluded.started_at, finished_at = null, jobs = 0`)
 
-// A pause does not stop webhooks, but relays park the deliveries of a deleted endpoint. The order is that of a relay's locks.
+// A pause does not stop webhooks, but relays delete the deliveries of a deleted endpoint. The order is that of a relay's locks.
 var deleteEndpointsOfTenantSQL = register(`
 with mine as materialized (
     select w.id from @tenant_endpoints w where w.id = any(array(select x.id from @tenant_endpoints x where x.tenant = $1)) order by w.id for update
@@ -257,8 +257,7 @@ with walk as materialized (
 select count(*), max(created_at), (array_agg(event_id order by created_at desc, event_id desc))[1] from walk`)
 
 // A delivery does not name its tenant, so this takes those of every deleted endpoint. Nobody can read or send them.
-var purgeDeliveriesSQL = registerWalk("webhook_deliveries",
-	"{mine}", `$1::text <> '' and not exists (select from @tenant_endpoints w where w.id = x.endpoint_id offset 0)`)
+var purgeDeliveriesSQL = registerWalk("webhook_deliveries", "{mine}", `$1::text <> '' and `+endpointDeletedSQL)
 
 // An unmatched report also belongs to the tenants that it may be about, because its last recheck suppresses its address for them.
 var purgeUnmatchedReportsSQL = registerWalk("delivery_reports",

@@ -16,6 +16,7 @@ type Rendering struct {
 	TimeZone  string      `json:"zone,omitempty"`
 	LinkBytes int         `json:"link,omitempty"` // the unsubscribe link's length affects how a message is shortened
 	Essential bool        `json:"essential,omitempty"`
+	HasCC     bool        `json:"cc,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
 
 	// PolicyZone is set if the message has a time and the job has no zone. If it is empty, times kept their own offsets. 0.5.0 did not

@@ -2645,6 +2645,15 @@ with mine as materialized (
 )
 select count(*) from outcome;
 
+-- name: store.deleteOrphanedDeliveriesSQL
+with mine as materialized (
+    select x.id from "notifyq".webhook_deliveries x
+     where x.id = any($1::uuid[]) and x.claim_token = $2 and not exists (select from "notifyq".tenant_endpoints w where w.id = x.endpoint_id offset 0)
+       and not row_security_active('"notifyq".tenant_endpoints')
+     order by x.id for update
+)
+delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[mine.id]) returning e.id;
+
 -- name: store.deletePolicySQL
 with changed as (
     delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3
@@ -4365,13 +4374,13 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
 
 -- name: store.findRequestsOfAll
 select r.id from "notifyq".notice_requests r
- where $1::text is null and r.outcome is null and coalesce(r.created_at < $2::timestamptz, true)
+ where $1::text is null and coalesce(r.created_at < $2::timestamptz, true)
    and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
  order by r.tenant, r.idempotency_key;
 
 -- name: store.findRequestsOfTenant
 select r.id from "notifyq".notice_requests r
- where r.tenant = $1 and r.outcome is null and coalesce(r.created_at < $2::timestamptz, true)
+ where r.tenant = $1 and coalesce(r.created_at < $2::timestamptz, true)
    and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
  order by r.tenant, r.idempotency_key;
 
@@ -7015,6 +7024,13 @@ select date_bin($3::bigint * interval '1 microsecond', m.minute, timestamptz '20
  group by 1, 2
  order by 1, 2;
 
+-- name: store.outdateClaimSQL
+update "notifyq".notification_queue q set updated_at = greatest(statement_timestamp(), q.locked_at + interval '1 microsecond')
+ where q.id = $1::uuid and q.status + 0 = 1;
+
+-- name: store.outdatedClaimsSQL
+select count(*) from "notifyq".notification_queue q where q.status = 1 and q.updated_at > q.locked_at and coalesce(q.tenant = $1::text, true);
+
 -- name: store.overdueEventsSQL
 select e.next_attempt_at, e.id, (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 from "notifyq".outbox_events e
  where e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
@@ -7711,7 +7727,8 @@ select count(*), $2::timestamptz, $3::uuid from walk;
 
 -- name: store.purgeDeliveriesSQL
 with walk as materialized (
-    select x.id as id, $1::text <> '' and not exists (select from "notifyq".tenant_endpoints w where w.id = x.endpoint_id offset 0) as mine from "notifyq".webhook_deliveries x where x.id > $3::uuid order by x.id limit $4
+    select x.id as id, $1::text <> '' and not exists (select from "notifyq".tenant_endpoints w where w.id = x.endpoint_id offset 0)
+       and not row_security_active('"notifyq".tenant_endpoints') as mine from "notifyq".webhook_deliveries x where x.id > $3::uuid order by x.id limit $4
 ), gone as (
     delete from "notifyq".webhook_deliveries x using walk where walk.mine and x.id = any(array[walk.id])
 )
@@ -11223,7 +11240,7 @@ select w.tenant, w.name, d.deliveries, d.since
 
 -- name: store.unsentMailSQL
 select n.tenant, n.created_at, case when n.sensitive then q.sensitive_payload else n.payload end, n.sensitive is true,
-       n.on_ambiguous + 0 >= 4, q.claim_token is not null
+       n.on_ambiguous + 0 >= 4
   from "notifyq".notifications n left join lateral (select * from "notifyq".notification_queue q where q.id = n.id offset 0) q on true
  where n.id = $1::uuid and n.erased_at is null and q.cancel_reason is null;
 

@@ -59,7 +59,10 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 
 // LinkCheck holds a job whose payload has the unsubscribe placeholder, until its policy enables links. It must run after
 // Categories, which attaches the link.
-type LinkCheck struct{ Categories *Check }
+type LinkCheck struct {
+	Categories *Check
+	HasCC      func(channel string, payload []byte) bool
+}
 
 // Applies implements presend.Check. A login code must not wait for a footer, and a job without a category would wait forever.
 // If the application uses no links, the placeholder is its gateway's, or text that a user wrote.
@@ -72,7 +75,7 @@ func (c LinkCheck) Applies(job *store.Claimed) bool {
 func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	var held []*presend.Job
 	for _, j := range jobs {
-		if j.UnsubscribeURL == "" && !j.Essential && !j.Unprepared && needsPlaceholderFilled(j) {
+		if j.UnsubscribeURL == "" && !j.Essential && !j.Unprepared && c.needsPlaceholderFilled(j) {
 			held = append(held, j)
 		}
 	}
@@ -98,6 +101,6 @@ func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job)
 }
 
 // needsPlaceholderFilled is false for a mail with a cc, which no policy gives a link.
-func needsPlaceholderFilled(j *presend.Job) bool {
-	return optout.HasPlaceholder(j.Payload) && !optout.HasCC(j.Channel, j.Payload)
+func (c LinkCheck) needsPlaceholderFilled(j *presend.Job) bool {
+	return optout.HasPlaceholder(j.Payload) && !c.HasCC(j.Channel, j.Payload)
 }

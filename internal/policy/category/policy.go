@@ -147,7 +147,10 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 	if err != nil {
 		return nil, err
 	}
+	return matchesIn(rows, keys), nil
+}
 
+func matchesIn(rows []store.Policy, keys []store.PolicyKey) map[store.PolicyKey]policyMatch {
 	found := policiesInEffect(keys, rows)
 	matches := make(map[store.PolicyKey]policyMatch)
 	for _, k := range keys {
@@ -156,7 +159,7 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 			matches[k] = matchOtherCase(k, rows)
 		}
 	}
-	return matches, nil
+	return matches
 }
 
 // matchOtherCase takes only what holds mail back. A misspelled category must not become essential, and SQL finds the expiry and
@@ -194,12 +197,13 @@ func matchOtherCase(k store.PolicyKey, rows []store.Policy) policyMatch {
 }
 
 // ForJob returns the policy that workers apply to a job, or nil.
-func ForJob(ctx context.Context, s *store.Store, pool *pgxpool.Pool, k store.PolicyKey) (*Policy, error) {
-	matches, err := loadMatches(ctx, s, pool, []store.PolicyKey{k})
+func ForJob(ctx context.Context, s *store.Store, q store.Querier, k store.PolicyKey) (*Policy, error) {
+	keys := []store.PolicyKey{k}
+	rows, err := s.PoliciesInAnyCase(ctx, q, withDefaults(keys))
 	if err != nil {
 		return nil, err
 	}
-	return matches[k].policy, nil
+	return matchesIn(rows, keys)[k].policy, nil
 }
 
 // policiesInEffect decodes rows, and combines each key's override with its category's default.

@@ -13,6 +13,8 @@
 // content must still match a repeated request. Its jobs are changed in the transaction that stores them.
 //
 // A job's fingerprint does not change, so a repeated request still matches and restores nothing.
+//
+// A worker that has claimed a job still has the old payload. Every erasure counts that job as in flight until the claim ends.
 package erasure
 
 import (

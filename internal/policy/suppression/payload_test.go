@@ -10,6 +10,8 @@ import (
 )
 
 var withAndWithout = map[string]string{
+	`{"Cc":"gone@x","headers":{"BCC":"gone@x, b@x"}}`:  `{"headers":{"BCC":"b@x"}}`,
+	`{"cc":[{"emailAddress":{"address":"gone@x"}}]}`:   `{}`,
 	`{"cc":"Lee, Ann <a@x>; gone@x,b@x","n":1.0}`:      `{"cc":"Lee, Ann <a@x>, b@x","n":1.0}`,
 	` { "bcc" : {"name":"G","address":"gone@x"} }`:     `{}`,
 	`{"\u0063c":["\u0067one@x",7,null,{}],"bcc":[]}`:   `{"cc":[7,null,{}],"bcc":[]}`,
@@ -25,6 +27,22 @@ func TestWithoutCopies(t *testing.T) {
 	for payload, want := range withAndWithout {
 		require.Contains(t, Copies([]byte(payload)), "gone@x")
 		require.JSONEq(t, want, string(WithoutCopies([]byte(payload), dropGone)))
+	}
+}
+
+func TestHasCCRequiresAMailbox(t *testing.T) {
+	t.Parallel()
+	for payload, want := range map[string]bool{
+		`{"cc":"Ann <ann\u0040x>"}`:            true,
+		`{"cc":"\"a b\"@x"}`:                   true,
+		`{"\u0043\u0043":[{"Email":"ann@x"}]}`: true,
+		`{"headers":{"Cc":"ann@x"}}`:           true,
+		`{"cc":"@oncall <@U1>"}`:               false,
+		`{"cc":[],"bcc":"ann@x"}`:              false,
+		`{"data":{"cc":"ann@x"}}`:              false,
+		`{"cc":"ann@x"`:                        false,
+	} {
+		require.Equal(t, want, HasCC("EMAIL", []byte(payload)), payload)
 	}
 }
 

@@ -40,9 +40,6 @@ type Warnings struct {
 	// PolicyZone is the time zone of the job's policy, for [PolicyZone].
 	PolicyZone string
 
-	// HasCC means that the job has no unsubscribe link because its mail has a cc, which a later hook may add.
-	HasCC bool
-
 	mu       sync.Mutex
 	usedZone bool
 	text     string
@@ -198,12 +195,6 @@ func PolicyZone(ctx context.Context) string {
 
 	w.usedZone = true
 	return w.PolicyZone
-}
-
-// HasCC returns Warnings.HasCC of the job that is being prepared, if any.
-func HasCC(ctx context.Context) bool {
-	w, ok := ctx.Value(warningsKey{}).(*Warnings)
-	return ok && w.HasCC
 }
 
 // UsedPolicyZone returns the result of [PolicyZone], or nil if that was not called.

@@ -287,7 +287,7 @@ func TestTenantWebhookDeliveriesOfCrashedRelaysAndDeletedEndpoints(t *testing.T)
 	h.create("acme", "deleted")
 	h.worker()
 	require.Equal(t, 1, h.awaitLog(notifyq.WebhookPublished, 1)[0].Failures)
-	h.logs.await(t, "event.parked")
+	require.Eventually(t, func() bool { return h.count("@webhook_deliveries") == 1 }, patience, poll)
 	require.Empty(t, h.received("deleted"))
 }
 

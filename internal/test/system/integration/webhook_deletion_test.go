@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -53,6 +54,46 @@ func TestDeletingAnEndpointWaitsForALockedDelivery(t *testing.T) {
 	require.NoError(t, relay.Commit(t.Context()))
 	require.NoError(t, <-done)
 	require.Zero(t, h.count("@webhook_deliveries"))
+}
+
+func TestDeletingAnEndpointLeavesNoBodyOfAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "busy")
+
+	order, err := h.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = order.Rollback(t.Context()) }()
+	_, err = order.Exec(t.Context(), h.sql(`
+insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
+select gen_random_uuid(), gen_random_uuid(), id, now(), now(), 'order.paid', '', '{}' from @tenant_endpoints`))
+	require.NoError(t, err)
+
+	require.NoError(t, h.acme.Delete(t.Context(), "busy", h.op))
+	require.NoError(t, order.Commit(t.Context()))
+
+	h.worker(func(cfg *notifyq.WorkerConfig) { cfg.RecoveryInterval = 100 * time.Millisecond })
+	require.Eventually(t, func() bool {
+		return h.count("@webhook_deliveries where coalesce(published_at, parked_at) is null") == 0
+	}, patience, poll)
+	require.Empty(t, h.received("busy"))
+	require.Zero(t, h.count("@webhook_deliveries"))
+}
+
+func TestARelayKeepsTheDeliveriesOfAHiddenEndpoint(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "hidden")
+	h.addDeliveries("hidden", 1)
+	h.hide("tenant_endpoints", "name = 'hidden'")
+
+	cfg := h.config(notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, nil }))
+	cfg.Client = nil
+	cfg.TenantWebhooks = new(h.cfg)
+	h.restricted().start(cfg)
+
+	h.logs.await(t, "event.parked")
+	require.Equal(t, 1, h.count("@webhook_deliveries"))
 }
 
 func TestPurgeSendsNoWaitingWebhook(t *testing.T) {
