@@ -71,15 +71,18 @@ select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), co
 	  from pg_catalog.pg_stat_progress_create_index p where p.pid = $1;
 
 -- name: migrate.queueRestore.sql
-select pg_catalog.set_config('exit_on_error', 'on', true) from (
-		select count(pg_catalog.set_config(s.name, nullif(s.value, pg_catalog.set_config(s.name, null, false)), false))
-	  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
-	 where pg_catalog.current_setting(s.name, true) is not null) restored (settings) where restored.settings > 0;
+with defaults as materialized (
+			select s.name, s.value, pg_catalog.set_config(s.name, null, false) as default_value
+			  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+		), restored as materialized (
+			select pg_catalog.set_config(d.name, d.value, false) from defaults d where d.value <> d.default_value
+		)
+		select count(*), pg_catalog.set_config('exit_on_error', 'on', true) from restored;
 
 -- name: migrate.queueSet.sql
 select s.name, pg_catalog.current_setting(s.name), pg_catalog.set_config(s.name, s.value, $3)
-	  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
-	 where pg_catalog.current_setting(s.name, true) is not null;
+		  from unnest($1::pg_catalog.text[], $2::pg_catalog.text[]) s (name, value)
+		 where pg_catalog.current_setting(s.name, true) is not null;
 
 -- name: migrate.revokePublic.sql
 select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage')), false)
