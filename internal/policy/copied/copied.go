@@ -16,9 +16,8 @@
 // A worker with a list of allowed recipients records nothing. It obeys a row that another process has recorded, or it would turn
 // copied items and requests into new jobs.
 //
-// This assumes that a copy has other OIDs. A snapshot or a branch has the same, and looks like a failover. So does a dump of a
-// restored database, if both restores were the first on new servers. The system identifier would not help, because pg_upgrade
-// changes it too.
+// This assumes that a copy has other OIDs. A snapshot or a branch has the same, and looks like a failover. Two new servers also
+// assign the same OIDs if they run the same statements. The system identifier would not help, because pg_upgrade changes it too.
 package copied
 
 import (

@@ -53,18 +53,17 @@ async function write() {
 await Promise.all([write(), write(), write(), write()]);
 `
 
-// Node signs users up through PgBouncer, while workers are killed in the middle of a backlog. The latest release's worker sends
-// beside them. Each committed sign-up must get one inbox item and one delivery key, and the others nothing.
+// Node signs users up through PgBouncer, while workers are killed in the middle of a backlog. The latest release's worker takes
+// over from them. Each committed sign-up must get one inbox item and one delivery key, and the others nothing.
 func TestSystemNoticeLedger(t *testing.T) {
 	begin(t)
 	l := newNoticeLedger(t)
-	released := l.released("notifyq-worker")
 	size := level.Size(150, 1500)
 
 	for round := range level.Size(2, 8) {
 		require.NoError(t, l.signUp(fmt.Sprintf("backlog%d-", round), size))
 		backlog := l.column("select id::text from " + l.table("notice_requests"))
-		require.GreaterOrEqual(t, len(backlog), size/2, "the release's worker leaves the requests alone")
+		require.GreaterOrEqual(t, len(backlog), size/2)
 
 		var writer errgroup.Group
 		writer.Go(func() error { return l.signUp(fmt.Sprintf("live%d-", round), size/3) })
@@ -80,6 +79,8 @@ func TestSystemNoticeLedger(t *testing.T) {
 		require.NoError(t, writer.Wait())
 	}
 
+	require.NoError(t, l.signUp("released-", size/3))
+	released := l.released("notifyq-worker")
 	until(t, "the release's worker has sent a mail", func() bool { return released.logged("job.sent", "") > 0 })
 	l.worker()
 	l.awaitNoRows("notice_requests", "outcome is null")

@@ -21,7 +21,7 @@ import (
 // The latest release's relay publishes the plain events of today's writers, first alone and then beside today's relay.
 func TestSystemRollingUpgradeWithApplicationEvents(t *testing.T) {
 	begin(t)
-	r := newRolling(t)
+	r := newRolling(t, "WEBHOOK_TOPICS=*") // the upgrade step
 	old := r.released("notifyq-worker")
 	r.awaitReady(old)
 	r.migrate()
@@ -130,7 +130,7 @@ func (r *rolling) writeEvents() (bodies []string) {
 // share keys, and keep their order.
 func TestSystemRollingUpgradeWithOrderedEvents(t *testing.T) {
 	begin(t)
-	r := &rollingOrder{rolling: newRolling(t, "WEBHOOK_MAX_ATTEMPTS=1"), written: map[string][]string{}}
+	r := &rollingOrder{rolling: newRolling(t, "WEBHOOK_MAX_ATTEMPTS=1", "WEBHOOK_TOPICS=*"), written: map[string][]string{}}
 	oldAPI := r.released("notifyq-api")
 	r.awaitReady(oldAPI)
 	before := r.probe(oldAPI)

@@ -112,6 +112,8 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 		select gen_random_uuid(), now(), now(), 2, false, '', 'k', 'news', 'news', '{ann}', '{}', s.*
 		  from (values (now(), 'refused', 'to: x'), (now(), 'unreached', 'to: x'), (null, null, null)) s`)
 	b.exec(`update @notice_requests set replayed_at = now()`)
+	b.exec(`insert into @database_origins select d.oid::bigint, '@notifications'::regclass::oid::bigint, now() from pg_database d
+		where d.datname = current_database() on conflict (database_oid, table_oid) do update set copied_at = now()`)
 	b.exec(`select @store_content('shared')`)
 	b.recordReports(reportOf(ids[1], notifyq.ReportDelivered))
 	b.endpoint("a", "2 hours", "1 hour")

@@ -26,7 +26,9 @@ func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 	to := dbtest.NewServer(t, "wal_level", "logical")
 	db := *old.DB
 	db.URL, db.Pool = to.URL(), openPool(t, to.URL())
-	_, err := migrate.Up(t.Context(), db.Pool, migrate.Options{Schema: old.Schema})
+	_, err := db.Pool.Exec(t.Context(), "create schema other") // two new servers would give the same migrations the same OIDs
+	require.NoError(t, err)
+	_, err = migrate.Up(t.Context(), db.Pool, migrate.Options{Schema: old.Schema})
 	require.NoError(t, err)
 	b := bundleOn(t, &db)
 	b.exec(`truncate @schema_version`) // as pg_dump --schema-only leaves it
