@@ -75,7 +75,7 @@ func (c *Client) mailboxKey(text string) string {
 
 func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erased erasure.Matcher) (total int, err error) {
 	err = c.store.EachUnsentMail(ctx, c.pool, search, func(jobs []uuid.UUID) error {
-		var changed int
+		var changed []uuid.UUID
 		err := c.inTx(ctx, func(q store.Querier) (err error) {
 			changed, err = c.store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
 			return err
@@ -83,9 +83,13 @@ func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erase
 		if err != nil {
 			return err
 		}
+		if len(changed) == 0 {
+			return nil
+		}
+		total += len(changed)
 
-		total += changed
-		return nil
+		// A claim that began before the commit has read the old payload, but can lock the job only now.
+		return c.inTx(ctx, func(q store.Querier) error { return c.store.OutdateClaims(ctx, q, changed) })
 	})
 	return total, err
 }

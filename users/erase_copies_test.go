@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -372,6 +373,27 @@ func TestNoCopyIsSentOnceNothingIsInFlight(t *testing.T) {
 	a.sendAll(0, 1)
 	require.Equal(t, []int{0, 1, 1, 1, 0}, inFlight)
 	require.Zero(t, a.erase("ann").InFlight)
+}
+
+// The trigger stands for a claim that reads the payload before the erasure's commit, and takes the job just after it.
+func TestClaimAtTheErasuresCommitCountsAsInFlight(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newCopyApp(t, users.Via{Channel: email})
+	a.schedule(mailTo("plain", `"text":"t",`+annAndCy))
+
+	a.exec(`
+		create function @claim() returns trigger language plpgsql as $$ begin
+			update @notification_queue
+			   set status = 1, attempt_count = 1, claim_token = gen_random_uuid(), locked_by = 'w', first_attempt_at = now(),
+			       locked_at = now(), updated_at = now(), leased_until = now() + interval '1 hour' where id = new.id;
+			return null;
+		end $$;
+		create constraint trigger claim after update on @notifications initially deferred for each row execute function @claim()`)
+
+	erased, err := a.queue.EraseRecipient(t.Context(), "ann@example.com")
+	require.NoError(t, err)
+	require.Equal(t, 1, erased.InFlight)
 }
 
 func TestErasureRemovesEveryCopyThatCostsTheLink(t *testing.T) {

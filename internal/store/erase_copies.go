@@ -184,6 +184,16 @@ update @notification_queue q set updated_at = greatest(statement_timestamp(), q.
 select count(*) from @notification_queue q where q.status = {processing} and q.updated_at > q.locked_at and coalesce(q.tenant = $1::text, true)`)
 )
 
+// OutdateClaims marks those of the jobs that are claimed, for OutdatedClaims. It locks one at a time, in their order.
+func (s *Store) OutdateClaims(ctx context.Context, tx Querier, jobs []uuid.UUID) error {
+	for _, id := range jobs {
+		if _, err := tx.Exec(ctx, s.sql(outdateClaimSQL), pgUUID(id)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // OutdatedClaims counts the jobs that RewritePayloads has changed during their current claim, in one tenant or all.
 func (s *Store) OutdatedClaims(ctx context.Context, q Querier, tenant *string) (count int, err error) {
 	err = s.Query(ctx, q, s.sql(outdatedClaimsSQL), []any{tenant}, func(rows pgx.Rows) error { return scanOptional(rows, &count) })
@@ -192,11 +202,11 @@ func (s *Store) OutdatedClaims(ctx context.Context, q Querier, tenant *string) (
 
 // RewritePayloads replaces the complete payloads of jobs, which must be in ID order, with the result of edit. It locks only the
 // jobs that change. Other jobs keep the contents that they share, and PruneContents deletes the rest.
-func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUID, edit func(payload []byte) []byte) (changed int, err error) {
+func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUID, edit func(payload []byte) []byte) (changed []uuid.UUID, err error) {
 	for _, id := range jobs {
 		m, err := s.UnsentMail(ctx, tx, id)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		if m.Payload == nil || bytes.Equal(edit(m.Payload), m.Payload) {
 			continue
@@ -204,7 +214,7 @@ func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUI
 
 		m, err = s.lockUnsentMail(ctx, tx, id)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		if m.Payload == nil {
 			continue
@@ -212,15 +222,12 @@ func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUI
 
 		m.Payload = edit(m.Payload)
 		if err := s.writePayload(ctx, tx, id, &m); err != nil {
-			return 0, err
+			return nil, err
 		}
-
-		if _, err := tx.Exec(ctx, s.sql(outdateClaimSQL), pgUUID(id)); err != nil {
-			return 0, err
-		}
-		changed++
+		changed = append(changed, id)
 	}
-	return changed, nil
+
+	return changed, s.OutdateClaims(ctx, tx, changed)
 }
 
 // lockUnsentMail reads the job in a new snapshot, because another erasure may have changed it.
