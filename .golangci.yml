@@ -143,6 +143,7 @@ linters:
             - "!**/internal/test/dbtest/**"
             - "!**/internal/test/exampledb/**"
             - "!**/internal/test/manual/**"
+            - "!**/internal/test/nginxtest/**"
           deny:
             - pkg: github.com/stretchr/testify
               desc: only in tests
@@ -198,7 +199,7 @@ linters:
         linters: [ineffassign, staticcheck]
       # Packages testmode, timing and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|marginSlot|corePort|relayOptions|clientStages|workerStages) is unused
+        text: (testOptions|marginSlot|corePort|relayOptions|clientStages|workerStages|deliveryFacts|callerAccess) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("
