@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"slices"
@@ -181,66 +180,6 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		total.Warning = strings.TrimSpace(total.Warning + " " + c.warnOfCopies(ctx, tenant, p.User, addresses))
 	}
 	return total, nil
-}
-
-// The search for the mentions that remain reads finished jobs too, so it is bounded. The warning names maxNamedCopies jobs.
-const (
-	maxCopySearch  = 10_000
-	copySearchTime = 2 * time.Second
-	maxNamedCopies = 10
-)
-
-// warnOfCopies reports and returns its part of Erased.Warning. It ignores the jobs of user, which may be empty.
-func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
-	// Search only for email addresses and international numbers. Any other recipient could be an ordinary word, or a guess
-	// at a payload's secret.
-	addresses := slices.DeleteFunc(writtenForms(recipients), func(text string) bool {
-		isPhoneNumber := strings.HasPrefix(text, "+") && address.Number(text) != ""
-		return address.Mailbox(text) == "" && !isPhoneNumber
-	})
-	if len(addresses) == 0 {
-		return ""
-	}
-
-	jobs, complete, err := c.store.FindCopies(ctx, c.pool, store.CopySearch{
-		Addresses: addresses,
-		Tenant:    tenant,
-		User:      user,
-		MaxJobs:   maxCopySearch,
-		Within:    copySearchTime + c.margins.Timeout,
-	})
-	if err != nil { // the erasure itself has succeeded
-		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
-	}
-
-	text := copiesWarning(jobs, complete)
-	if len(jobs) > 0 {
-		core.Warn(ctx, c.log, "erase", text)
-	} else if !complete { // as with every erasure in a large queue
-		c.warnSparingly(ctx, "erase", &c.lastLogged.unsearched, text)
-	}
-	return text
-}
-
-// copiesWarning describes the result of a search for copies. It is empty if a complete search found no job.
-func copiesWarning(jobs []uuid.UUID, complete bool) string {
-	var sentences []string
-	if len(jobs) > 0 {
-		names := uuid.UUIDs(jobs[:min(len(jobs), maxNamedCopies)]).Strings()
-		if more := len(jobs) - len(names); more > 0 {
-			names = append(names, fmt.Sprintf("and %d more", more))
-		}
-		sentences = append(sentences,
-			"The address is also in other people's jobs: "+strings.Join(names, ", ")+".",
-			"Erasure removes it only from the cc and bcc of unsent mail. Erase the recipients of those jobs, or wait until retention deletes them.")
-	}
-
-	if !complete {
-		sentences = append(sentences, "No unsent mail has the address as cc or bcc after the erasure, but only the newest jobs were searched "+
-			"for other mentions. Those remain until retention deletes their jobs. The guide to personal data has a query that finds them.")
-	}
-
-	return strings.Join(sentences, " ")
 }
 
 // warnIfUserStored keeps the erasure of a user's jobs from being taken for that of all their data.

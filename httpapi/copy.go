@@ -12,39 +12,31 @@ import (
 )
 
 func copyRoutes() []route.Route {
-	return []route.Route{{
+	const work = "the jobs, notices and tenants' webhooks that came with a dump or another copy of a database. "
+	return []route.Route{
+		copyRoute("release", "Release a copy of the database",
+			"Sends "+work+"Call it after a restore or a move, once no worker runs on the old database."),
+		copyRoute("cancel", "Cancel what a copy of the database brought", "Cancels "+work+"Call it in staging."),
+	}
+}
+
+func copyRoute(action, summary, description string) route.Route {
+	return route.Route{
 		Op: huma.Operation{
-			OperationID: "release-copy",
+			OperationID: action + "-copy",
 			Method:      http.MethodPost,
-			Path:        "/copy/release",
-			Summary:     "Release a copy of the database",
-			Description: "Sends the jobs, notices and tenants' webhooks that came with a dump or another copy of a database. " +
-				"Call it after a restore or a move, once no worker runs on the old database.",
-			Tags: []string{tagWorkers},
+			Path:        "/copy/" + action,
+			Summary:     summary,
+			Description: description,
+			Tags:        []string{tagWorkers},
 		},
 		Scope:      auth.ScopeOperate,
 		AllTenants: true,
 		Body:       reasonOnly(),
 		Successes:  route.OK[api.Copy]("The decision"),
 		Problems:   []int{http.StatusConflict},
-		Serve:      decideCopy(true),
-	}, {
-		Op: huma.Operation{
-			OperationID: "cancel-copy",
-			Method:      http.MethodPost,
-			Path:        "/copy/cancel",
-			Summary:     "Cancel what a copy of the database brought",
-			Description: "Cancels the jobs, notices and tenants' webhooks that came with a dump or another copy of a database. " +
-				"Call it in staging.",
-			Tags: []string{tagWorkers},
-		},
-		Scope:      auth.ScopeOperate,
-		AllTenants: true,
-		Body:       reasonOnly(),
-		Successes:  route.OK[api.Copy]("The decision"),
-		Problems:   []int{http.StatusConflict},
-		Serve:      decideCopy(false),
-	}}
+		Serve:      decideCopy(action == "release"),
+	}
 }
 
 func decideCopy(release bool) route.Serve {

@@ -1,4 +1,4 @@
-// Package scheme tells whether a browser uses HTTPS, which a proxy may have terminated.
+// Package scheme reports whether a browser uses HTTPS, which a proxy may have terminated.
 package scheme
 
 import (

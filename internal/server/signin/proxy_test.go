@@ -5,45 +5,26 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
-	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/internal/test/nginxtest"
 )
 
-// nginxConfig sets no header, so the console gets neither X-Forwarded-Proto nor the public Host.
-const nginxConfig = `
-daemon off; pid nginx.pid;
-events {}
-http {
-    access_log off;
-    client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
-    server {
-        listen %s ssl;
-        ssl_certificate tls.pem; ssl_certificate_key tls.pem;
-        location / { proxy_pass %s; }
-    }
-}`
-
-// behindNginx moves the browser's site behind an nginx that terminates TLS. nginx inherits its socket, so requests wait until it
-// is ready.
+// behindNginx moves the browser's site behind an nginx that terminates TLS. It sets no header, so the console gets neither
+// X-Forwarded-Proto nor the public Host.
 func (b *browser) behindNginx(t *testing.T) {
 	t.Helper()
-	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("nginx is not installed")
-	}
 
 	// This server only provides a certificate, and a transport that trusts it.
 	issuer := httptest.NewTLSServer(http.NotFoundHandler())
@@ -53,28 +34,7 @@ func (b *browser) behindNginx(t *testing.T) {
 	keyPair := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw})
 	keyPair = append(keyPair, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 
-	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	require.NoError(t, err)
-	defer listener.Close()
-	socket, err := listener.File()
-	require.NoError(t, err)
-	defer socket.Close()
-
-	// The worker process of nginx drops root's privileges, and must reach its temporary files.
-	dir := t.TempDir()
-	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "tls.pem"), keyPair, 0o600))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), b.server.URL), 0o600))
-
-	cmd := exec.CommandContext(t.Context(), "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	cmd.Env = []string{"NGINX=3;"}
-	cmd.ExtraFiles = []*os.File{socket}
-	cmd.Stderr = t.Output()
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // this also stops its worker
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // it reports the cancellation
-
-	b.server = &httptest.Server{URL: "https://" + listener.Addr().String()}
+	b.server = &httptest.Server{URL: nginxtest.StartTLS(t, keyPair, "location / { proxy_pass "+b.server.URL+"; }")}
 	b.http.Transport = issuer.Client().Transport
 	t.Cleanup(b.http.CloseIdleConnections)
 }
