@@ -249,8 +249,8 @@ select n.id from unnest($1::uuid[]) x (id)
 // Erasure cannot reach the reason in an event, and tenants read it. The text of an operator or of Skip therefore becomes a code.
 const eventReasonSQL = `case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
             when r.reason in ('cancel_requested', 'replaced', 'retracted', 'group_cancelled', 'erased', 'payload_erased', 'category_limit',
-                              'fallback_started', 'fallback_unused', '` + ReasonSuppressed + `', '` + ReasonUnreachable + `', '` + ReasonCopied + `')
-            then r.reason else 'skipped' end`
+                              'fallback_started', 'fallback_unused', '` + ReasonSuppressed + `', '` + ReasonUnreachable + `',
+                              '` + ReasonCopied + `') then r.reason else 'skipped' end`
 
 // An outcome must not change just because retention has deleted a job. Hence sent is final, and a job that has lost its
 // digest or fallback has no event. A further device's job has no fallback of its own, so its cancellation is final.

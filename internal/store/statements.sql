@@ -1128,8 +1128,8 @@ select max(p.category_off_at) from (select * from "notifyq".user_preferences p w
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
             when r.reason in ('cancel_requested', 'replaced', 'retracted', 'group_cancelled', 'erased', 'payload_erased', 'category_limit',
-                              'fallback_started', 'fallback_unused', 'suppressed', 'unreachable', 'copied')
-            then r.reason else 'skipped' end as reason, statement_timestamp() as now
+                              'fallback_started', 'fallback_unused', 'suppressed', 'unreachable',
+                              'copied') then r.reason else 'skipped' end as reason, statement_timestamp() as now
       from unnest($1::uuid[]) x (id)
  cross join lateral (
      select c.id, bool_and(j.status >= 2) over () as ended, j.id as decided_by, j.finished_at,

@@ -105,7 +105,6 @@ func Escape(text string) string {
 	return strings.ReplaceAll(text, placeholderName, "unsubscribe\u2060_url")
 }
 
-
 // CCRule is why a mail with a cc is refused if its body needs the link.
 const CCRule = "must not be combined with an unsubscribe link, which would let the cc readers change the recipient's preferences; " +
 	"send each reader their own mail, or print the link inside {{with .UnsubscribeURL}}"

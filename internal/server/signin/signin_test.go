@@ -308,6 +308,7 @@ func TestScopesAndTenantLimitAccess(t *testing.T) {
 func TestSignInReturns503WhenDatabaseIsDown(t *testing.T) {
 	t.Parallel()
 	s := open(t)
+	s.Door.Keyless = true // only the database knows whether a key is needed
 	s.unavailable = errors.New("unavailable")
 	b := s.browser(t)
 	for _, a := range []response{b.get(t, "channels"), b.get(t, "signin"), b.signIn(t, operator, "")} {
@@ -320,6 +321,7 @@ func TestLoopbackIsAllowedWithoutKeys(t *testing.T) {
 	t.Parallel()
 	s := open(t)
 	s.Door.Stored = nil
+	s.Door.Keyless = true
 	b := s.browser(t)
 	a := b.get(t, "channels")
 	require.Equal(t, "/x/y/channels", a.path)
