@@ -139,15 +139,15 @@ func TestRetractTakesBackOneUsersNotice(t *testing.T) {
 	require.Regexp(t, `retract_for_user\s+acme\s+u42`, l.ok(t, "audit"))
 }
 
-func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
+func TestAnErasureNamesMentionsInOtherJobs(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()
 	l, _, _ := newLiveUsers(t)
 	copied, err := l.client.Schedule(t.Context(), notifyq.Notification{
-		Tenant: "acme", IdempotencyKey: "copied", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{"cc":["ann@example.com"]}`),
+		Tenant: "acme", IdempotencyKey: "copied", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{"text":"ask ann@example.com"}`),
 	})
 	require.NoError(t, err)
-	want := "other people's jobs, for example as cc: " + copied.ID.String()
+	want := "other people's jobs: " + copied.ID.String()
 	require.Contains(t, l.ok(t, "users", "erase", "u42", "-tenant", "acme", "-reason", "r", "-yes"), want)
 	require.Contains(t, l.ok(t, "erase", "ann@example.com", "-reason", "r", "-yes"), want)
 }
