@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -100,9 +99,20 @@ func Send(transport http.RoundTripper, req *http.Request, d notifyq.Delivery) (R
 	}
 	api.UseTransport(transport)
 
-	reply, err := api.Send(req.Context(), vendorapi.MaxResponseBytes, func(ctx context.Context) (*http.Request, error) {
+	ctx, cancel := context.WithCancel(req.Context())
+	defer cancel()
+
+	var repeat repeatGuard
+	if isRepeatable(req.Method) {
+		ctx = repeat.watch(ctx, cancel)
+	}
+
+	reply, err := api.Send(ctx, vendorapi.MaxResponseBytes, func(ctx context.Context) (*http.Request, error) {
 		return outgoing(ctx, req), nil
 	})
+	if repeat.stopped.Load() {
+		return Response{}, notifyq.Ambiguous(errors.New(name + ": no response: the connection was closed"))
+	}
 	if err != nil {
 		return Response{}, err
 	}
@@ -131,21 +141,13 @@ func checkRequest(req *http.Request) error {
 	return nil
 }
 
-// outgoing returns a copy of req that net/http does not repeat. When a reused connection closes before the response, it repeats a
-// GET and a request with an idempotency key. The first one may have been delivered.
+// outgoing returns the copy of req to send. Its idempotency key has a name in lower case, or net/http would repeat it like a GET.
 func outgoing(ctx context.Context, req *http.Request) *http.Request {
 	req = req.Clone(ctx)
 	for _, header := range []string{"Idempotency-Key", "X-Idempotency-Key"} {
 		if values, ok := req.Header[header]; ok {
 			delete(req.Header, header)
 			req.Header[strings.ToLower(header)] = values
-		}
-	}
-
-	if req.Method == http.MethodGet || req.Method == "" {
-		req.GetBody = nil
-		if req.Body == nil || req.Body == http.NoBody {
-			req.Body = io.NopCloser(strings.NewReader("")) // it cannot be rewound, and is not sent
 		}
 	}
 

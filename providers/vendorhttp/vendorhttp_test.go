@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -173,6 +174,82 @@ func TestRequestIsNotRepeatedWhenAReusedConnectionCloses(t *testing.T) {
 		require.EqualValues(t, 2, requests.Load(), c)
 		require.Equal(t, "k1", req.Header.Get(c.header), "the caller's request is unchanged")
 	}
+}
+
+func TestGetHasNoBodyOverHTTP2(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		assert.Equal(t, 2, r.ProtoMajor)
+		if r.ContentLength != 0 { // as CloudFront does
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	t.Cleanup(server.Close)
+
+	for range 2 {
+		_, err := Send(server.Client().Transport, get(t, server.URL), delivery)
+		require.NoError(t, err)
+	}
+}
+
+func get(t *testing.T, url string) *http.Request {
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	require.NoError(t, err)
+	return req
+}
+
+func TestGetIsNotRepeatedOnAnotherIdleConnection(t *testing.T) {
+	t.Parallel()
+	var (
+		opening  sync.WaitGroup
+		messages atomic.Int32
+	)
+	opening.Add(2)
+	server := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/open" {
+			opening.Done()
+			opening.Wait()
+			return
+		}
+		messages.Add(1)
+		panic(http.ErrAbortHandler)
+	})
+
+	var calls sync.WaitGroup
+	for range 2 {
+		req := get(t, server.URL+"/open")
+		calls.Go(func() {
+			_, err := Send(server.Client().Transport, req, delivery)
+			assert.NoError(t, err)
+		})
+	}
+	calls.Wait()
+
+	_, err := Send(server.Client().Transport, get(t, server.URL+"/send"), delivery)
+	require.True(t, notifyq.IsAmbiguous(err), err)
+	server.Close() // waits for a repeated request
+	require.EqualValues(t, 1, messages.Load())
+}
+
+// withToken is a transport that makes a request of its own first, with the same context.
+type withToken struct{ http.RoundTripper }
+
+func (w withToken) RoundTrip(req *http.Request) (*http.Response, error) {
+	token, err := w.RoundTripper.RoundTrip(req.Clone(req.Context()))
+	if err != nil {
+		return nil, err
+	}
+	_ = token.Body.Close()
+	return w.RoundTripper.RoundTrip(req)
+}
+
+func TestTransportMayRequestATokenBeforeAGet(t *testing.T) {
+	t.Parallel()
+	server := answering(t, http.StatusOK, "", "")
+	_, err := Send(withToken{server.Client().Transport}, get(t, server.URL), delivery)
+	require.NoError(t, err)
 }
 
 // fixedResponse is a transport that refuses every request with its text.
