@@ -718,12 +718,7 @@ func wrapsAmbiguous(err error) bool {
 	return ok && (marked.class == classAmbiguous || wrapsAmbiguous(marked.err))
 }
 
-const (
-	warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
-
-	gatewayRetryWarning = "An at-most-once job is retried after a gateway's 5xx, which can send a duplicate. " +
-		"Make the gateway deduplicate by Idempotency-Key, and set PROVIDER_URL_DEDUPLICATES or ProviderConfig.Deduplicates."
-)
+const warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
 
 // resultOf is engineResult with the copies that the pre-send checks dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt, err error) engine.Result {
@@ -742,23 +737,26 @@ func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt,
 	}
 
 	result := engineResult(ctx, receipt, err)
-
-	// This retry is safe only with the same service, and the tenant may have another account by then.
-	if job.Park && result.Class == engine.ClassTransient && job.Provider() == store.TenantAccount && wrapsAmbiguous(err) {
+	if job.Park && result.Class == engine.ClassTransient && w.retryMayDuplicate(job, err) {
 		result.Class = engine.ClassAmbiguous
-	}
-
-	retriesAtMostOnceJob := job.Park && result.Class == engine.ClassTransient
-	if retriesAtMostOnceJob && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(job).Deduplicates {
-		w.warnOnce(job, gatewayRetryWarning)
 	}
 	if result.Unanswered {
 		result.KeyMayChange = errors.Is(err, declared.ErrKeyMayChange)
-		w.warnOfDefaultTimeout(ctx, job)
 	}
 
 	w.suppressRefused(&result, job, receipt, err)
 	return result
+}
+
+// retryMayDuplicate reports whether the call may have been accepted, and the service may not recognize its retry.
+func (w *Worker) retryMayDuplicate(job *engine.Job, err error) bool {
+	if !wrapsAmbiguous(err) {
+		return false
+	}
+	if job.Provider() == store.TenantAccount { // the tenant may have another account by then
+		return true
+	}
+	return errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(job).Deduplicates
 }
 
 // joinWarnings joins two warnings, of which the second may be empty.
@@ -789,16 +787,6 @@ func (w *Worker) suppressRefused(result *engine.Result, job *engine.Job, receipt
 
 	refused := cmp.Or(suppression.Endpoint(job.Payload), job.Recipient)
 	w.suppress(result, job, refused, reason, invalidSince(callErr))
-}
-
-// warnOfDefaultTimeout warns if an unanswered call has reached a timeout that neither the provider nor the application chose.
-func (w *Worker) warnOfDefaultTimeout(ctx context.Context, job *engine.Job) {
-	deadline, limited := ctx.Deadline()
-	timedOut := limited && time.Until(deadline) < time.Second
-	if timedOut && w.cfg.undeclaredTimeouts[providerKeyOf(job)] {
-		w.warnOnce(job, "A provider call timed out after the default of 10 s, so its retry may be a duplicate. "+
-			"Set ProviderConfig.Timeout. If the provider wraps another, forward the method DefaultTimeout.")
-	}
 }
 
 // warnOnce logs a warning the first time that it applies to a channel.

@@ -191,7 +191,36 @@ func classifyPublish(class publishClass, err error) error {
 	if err == nil {
 		return nil
 	}
+	if class.overrules(err) {
+		err = overruledError{err}
+	}
 	return &publishError{class: class, err: err}
+}
+
+// overrules reports whether c contradicts a class that err already has, such as that of a failed request for a token.
+func (c publishClass) overrules(err error) bool {
+	if _, marked := errors.AsType[*deliveryError](err); !marked {
+		return false
+	}
+
+	switch c {
+	case classUnavailable:
+		return true
+	case classNotSent:
+		return !IsTransient(err) || wrapsAmbiguous(err)
+	default: // a refusal does not rule out that the message was accepted
+		return !IsTransient(err) && !wrapsAmbiguous(err)
+	}
+}
+
+// overruledError hides the classes of its error. errors.Is and errors.As still find everything else in it.
+type overruledError struct{ error }
+
+func (e overruledError) Is(target error) bool { return errors.Is(e.error, target) }
+
+func (e overruledError) As(target any) bool {
+	_, wantsClass := target.(**deliveryError)
+	return !wantsClass && errors.As(e.error, target)
 }
 
 // IsNotSent reports whether err was marked by NotSent or Unavailable.

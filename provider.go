@@ -23,9 +23,12 @@ import (
 //
 // An unclassified error after ctx is done is ambiguous, but [Rejected] and [NotSent] are retried even then.
 //
+// If an error has several classes, the outermost decides. [Rejected], [RetryAfter] and [SlowDown] do not rule out that an
+// ambiguous call was accepted, but [NotSent] and [Unavailable] do.
+//
 // # Optional methods
 //
-// "DefaultTimeout() time.Duration" gives the default of ProviderConfig.Timeout, up to 1 h. Zero means 10 s.
+// "DefaultTimeout() time.Duration" gives the default of ProviderConfig.Timeout, up to 1 h. Zero means 1 min.
 //
 // "Deduplicates() bool" has the effect of ProviderConfig.Deduplicates.
 //

@@ -225,6 +225,43 @@ func TestProviderErrorsKeepTheirClass(t *testing.T) {
 	require.True(t, IsPermanent(Permanent(Ambiguous(base))), "the outer mark counts")
 }
 
+func TestOuterMarkDecidesWhetherAMessageWasAccepted(t *testing.T) {
+	t.Parallel()
+	base := WithCode(errors.New("base"), "500")
+	safeRetry := RetryAfter(AmbiguousResponse(base), 0)
+
+	for name, c := range map[string]struct {
+		err         error
+		class       engine.Class
+		notAccepted bool
+	}{
+		"token request without a response":  {NotSent(fmt.Errorf("token: %w", Ambiguous(base))), engine.ClassTransient, true},
+		"token request refused":             {NotSent(Permanent(base)), engine.ClassTransient, true},
+		"token request with a dead address": {NotSent(Suppress(base, SuppressionBounce)), engine.ClassTransient, true},
+		"token request to be retried":       {NotSent(safeRetry), engine.ClassTransient, true},
+		"token server down":                 {Unavailable(AmbiguousResponse(base)), engine.ClassUnavailable, true},
+		"token server overloaded":           {Unavailable(SlowDown(base, 0)), engine.ClassUnavailable, true},
+		"delay around NotSent":              {RetryAfter(NotSent(Ambiguous(base)), time.Second), engine.ClassTransient, true},
+		"Permanent around NotSent":          {Permanent(NotSent(base)), engine.ClassPermanent, true},
+		"a 400 that means try again":        {Rejected(Permanent(base)), engine.ClassTransient, true},
+		"Rejected keeps an ambiguity":       {Rejected(AmbiguousResponse(base)), engine.ClassAmbiguous, false},
+		"Rejected keeps a safe retry":       {Rejected(safeRetry), engine.ClassTransient, false},
+		"SlowDown keeps an ambiguity":       {SlowDown(safeRetry, 0), engine.ClassTransient, false},
+		"a second call is not covered":      {errors.Join(NotSent(Ambiguous(base)), Ambiguous(base)), engine.ClassAmbiguous, false},
+	} {
+		result := engineResult(t.Context(), Receipt{}, c.err)
+		require.Equal(t, c.class, result.Class, name)
+		require.Equal(t, c.notAccepted, result.NotAccepted, name)
+		require.Equal(t, "500", result.ErrorCode, name)
+		require.Empty(t, SuppressionOf(c.err), name)
+		require.ErrorIs(t, c.err, base, name)
+	}
+
+	throttled := engineResult(t.Context(), Receipt{}, NotSent(SlowDown(base, time.Minute)))
+	require.True(t, throttled.Throttled)
+	require.Equal(t, time.Minute, throttled.RetryAfter)
+}
+
 func TestMarkingNilErrorReturnsNil(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, Permanent(nil))
@@ -350,15 +387,4 @@ func TestDeadAddressWithoutAutoSuppressIsLoggedOnce(t *testing.T) {
 	require.Equal(t, 1, strings.Count(warningsAfter(t.Context(), t, WorkerConfig{}, p, dead), "AUTO_SUPPRESS"))
 	require.Empty(t, warningsAfter(t.Context(), t, WorkerConfig{AutoSuppress: true}, p, dead))
 	require.Empty(t, warningsAfter(t.Context(), t, WorkerConfig{}, p, Permanent(refused)))
-}
-
-func TestTimeoutThatNobodyChoseIsLoggedOnce(t *testing.T) {
-	t.Parallel()
-	late, cancel := context.WithDeadline(t.Context(), time.Now())
-	defer cancel()
-	wrapper, lost := struct{ Provider }{slowProvider{}}, Ambiguous(errors.New("no response"))
-	require.Equal(t, 1, strings.Count(warningsAfter(late, t, WorkerConfig{}, ProviderConfig{Provider: wrapper}, lost), "DefaultTimeout"))
-	require.Empty(t, warningsAfter(late, t, WorkerConfig{}, ProviderConfig{Provider: wrapper, Timeout: 10 * time.Second}, lost))
-	require.Empty(t, warningsAfter(late, t, WorkerConfig{}, ProviderConfig{Provider: slowProvider{}}, lost))
-	require.Empty(t, warningsAfter(t.Context(), t, WorkerConfig{}, ProviderConfig{Provider: wrapper}, lost))
 }

@@ -32,7 +32,7 @@ import (
 type ProviderConfig struct {
 	Provider Provider
 
-	// Timeout limits one provider call. The default is the Provider's DefaultTimeout, or else 10 s.
+	// Timeout limits one provider call. The default is the Provider's DefaultTimeout, or else 1 min.
 	//
 	// The maximum is 1 h, or the worker's Lease minus 100 ms if that is longer. The worker renews the lease of a call
 	// that may outlast it. If renewal keeps failing, the call's context is cancelled with cause [ErrLeaseLost] before
@@ -251,8 +251,6 @@ type WorkerConfig struct {
 	// or the table behind Route.ForTenant.
 	Settings []Setting
 
-	undeclaredTimeouts map[providerKey]bool // true if the provider has the worker's default timeout
-
 	byKey            map[providerKey]ProviderConfig
 	maxAdaptiveBatch int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock            *timing.Clock // nil except in tests
@@ -349,7 +347,7 @@ const maxBatch = 10_000
 const (
 	defaultConcurrency     = 10
 	defaultBatchSize       = 100
-	defaultProviderTimeout = 10 * time.Second
+	defaultProviderTimeout = time.Minute // retrying a slow call can send a duplicate
 	maxConcurrency         = 10_000
 )
 
@@ -418,15 +416,8 @@ func (cfg *WorkerConfig) records(topic string) bool {
 func (cfg *WorkerConfig) applyProviderDefaults() {
 	cfg.Providers = maps.Clone(cfg.Providers)
 	cfg.byKey = make(map[providerKey]ProviderConfig)
-	cfg.undeclaredTimeouts = make(map[providerKey]bool)
 
 	for channel, provider := range cfg.Providers {
-		for _, member := range provider.members() {
-			key := providerKey{channel: string(channel), name: member.Name}
-			timeout := cmp.Or(member.Timeout, provider.Timeout, declared.Timeout(member.Provider))
-			cfg.undeclaredTimeouts[key] = timeout <= 0
-		}
-
 		provider.Concurrency = cmp.Or(provider.Concurrency, cfg.Concurrency)
 		provider.Deduplicates = provider.deduplicates()
 		if provider.Route != nil {

@@ -615,7 +615,7 @@ func TestProvidersDeclareTheirDefaultTimeout(t *testing.T) {
 	}
 	plain, mail := newCourier(), new(smtp.Provider)
 	for want, providers := range map[time.Duration][]notifyq.Provider{
-		10 * time.Second: {plain, declaring{plain, 0}, declaring{plain, -1}},
+		time.Minute:      {plain, declaring{plain, 0}, declaring{plain, -1}},
 		10 * time.Minute: {mail},
 		time.Millisecond: {declaring{plain, 1}},
 		time.Hour:        {declaring{plain, 48 * time.Hour}},
@@ -628,8 +628,8 @@ func TestProvidersDeclareTheirDefaultTimeout(t *testing.T) {
 	route := &notifyq.Route{Failover: []config{
 		{Name: "a", Provider: mail}, {Name: "b", Provider: plain}, {Name: "c", Provider: mail, Timeout: time.Second},
 	}}
-	check(config{Route: route}, 10*time.Minute, 10*time.Second, time.Second)
-	check(config{Route: route, Timeout: time.Minute}, time.Minute, time.Minute, time.Second)
+	check(config{Route: route}, 10*time.Minute, time.Minute, time.Second)
+	check(config{Route: route, Timeout: time.Hour}, time.Hour, time.Hour, time.Second)
 }
 
 // slowSMTP has the SMTP provider's declarations, and a server that the test controls.
@@ -683,14 +683,15 @@ func TestNewWorkerWarnsOfAllowedRecipientsThatMatchNobody(t *testing.T) {
 	require.NotContains(t, log.String(), "2025550101")
 }
 
-func TestRetryOfAnAtMostOnceJobAfterAGatewayErrorWarns(t *testing.T) {
+func TestAtMostOnceJobIsNotRetriedAfterAGatewayMayHaveAcceptedIt(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		status       int
 		policy       notifyq.AmbiguousPolicy
 		deduplicates bool
-		warned       bool
+		parked       bool
 	}{
+		"502":           {502, notifyq.AmbiguousPark, false, true},
 		"500":           {500, notifyq.AmbiguousPark, false, true},
 		"504":           {504, notifyq.AmbiguousPark, false, true},
 		"503":           {503, notifyq.AmbiguousPark, false, false},
@@ -713,8 +714,13 @@ func TestRetryOfAnAtMostOnceJobAfterAGatewayErrorWarns(t *testing.T) {
 			cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: p, Deduplicates: c.deduplicates}
 			b.start(cfg)
 			id := b.schedule(1, func(n *notifyq.Notification) { n.OnAmbiguous = c.policy })[0]
-			require.Equal(t, notifyq.StatusSent, b.awaitEnd(id).Status)
-			require.Equal(t, c.warned, strings.Contains(fmt.Sprint(b.logged("operation.warning")), "can send a duplicate"))
+
+			wantStatus, wantCalls := notifyq.StatusSent, 2
+			if c.parked {
+				wantStatus, wantCalls = notifyq.StatusDeadLettered, 1
+			}
+			require.Equal(t, wantStatus, b.awaitEnd(id).Status)
+			require.EqualValues(t, wantCalls, calls.Load())
 		})
 	}
 }

@@ -26,7 +26,7 @@
 // # Slow webhooks
 //
 // Anybody can connect a webhook that hangs. A provider therefore makes at most two calls to each webhook at a time, and a further
-// job is retried if it cannot start within 2 s. For the same reason, it keeps the worker's default timeout of 10 s.
+// job is retried if it cannot start within 2 s. For the same reason, its default timeout is only 10 s.
 //
 // Many webhooks can also hang on one server. Once four calls to a host and port have run for a second, its other jobs are
 // postponed without using an attempt. A server that responds slowly gets twice its recent response time instead, up to 5 s. The
@@ -43,6 +43,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
@@ -158,6 +159,9 @@ func (p *Provider) post(ctx context.Context, d notifyq.Delivery) (notifyq.Receip
 	accepted = err == nil
 	return receipt, err
 }
+
+// DefaultTimeout is 10 s, because anybody can connect a webhook that hangs. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return 10 * time.Second }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }

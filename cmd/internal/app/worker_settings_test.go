@@ -53,21 +53,17 @@ func TestReserveAndRequestEventsReachTheWorker(t *testing.T) {
 	require.True(t, cfg.RequestEvents)
 }
 
-func TestJobBackoffNeverReplacesTheWebhookScheduleSilently(t *testing.T) {
-	level.Slow(t)
+func TestWebhooksKeepTheirScheduleWhenTheJobsBackoffChanges(t *testing.T) {
 	t.Parallel()
-	const webhook = " WEBHOOK_URL=https://hooks.example WEBHOOK_SECRET=whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="
-	for fields, want := range map[string]struct{ replaced, warned bool }{
-		webhook:                               {},
-		"MAX_RETRY_DELAY_MS=600000":           {replaced: true},
-		"MAX_RETRY_DELAY_MS=600000" + webhook: {replaced: true, warned: true},
-		"BASE_RETRY_DELAY_MS=500 WEBHOOK_JOB_BACKOFF=true" + webhook:  {replaced: true},
-		"BASE_RETRY_DELAY_MS=500 WEBHOOK_JOB_BACKOFF=false" + webhook: {},
+	for fields, replaced := range map[string]bool{
+		"":                          false,
+		"MAX_RETRY_DELAY_MS=600000": false,
+		"BASE_RETRY_DELAY_MS=500":   false,
+		"BASE_RETRY_DELAY_MS=500 WEBHOOK_JOB_BACKOFF=true": true,
 	} {
 		environ := append(strings.Fields(fields), "DATABASE_URL=postgres://localhost/unused", "PROVIDER=mock")
 		s, err := settings.Load(environ, settings.Options{Role: settings.RoleWorker})
 		require.NoError(t, err)
-		require.Equal(t, want.replaced, webhookRelay(s).Retry.BaseDelay > 0, fields)
-		require.Equal(t, want.warned, strings.Contains(strings.Join(s.Warnings, "\n"), "WEBHOOK_JOB_BACKOFF=false"), fields)
+		require.Equal(t, replaced, webhookRelay(s).Retry.BaseDelay > 0, fields)
 	}
 }

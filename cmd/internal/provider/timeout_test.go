@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/providers/apns"
+	"github.com/notifyq/notifyq/providers/chatwebhook"
 	"github.com/notifyq/notifyq/providers/fcm"
 	"github.com/notifyq/notifyq/providers/mailgun"
 	"github.com/notifyq/notifyq/providers/postmark"
@@ -36,6 +37,7 @@ func TestProvidersAndWrappersDeclareTheirTimeout(t *testing.T) {
 	require.NoError(t, err)
 	for want, providers := range map[time.Duration][]declaring{
 		10 * time.Minute: {new(smtp.Provider)},
+		10 * time.Second: {new(chatwebhook.Provider)},
 		time.Minute: {
 			new(apns.Provider), new(fcm.Provider), new(mailgun.Provider), new(postmark.Provider), new(resend.Provider),
 			new(sendgrid.Provider), new(ses.Provider), new(slack.Provider), new(sns.Provider), new(telegram.Provider),

@@ -189,12 +189,6 @@ func (c *checker) checkWebhook() {
 			"OUTBOX_BROKER_TOPICS, because nothing else publishes the events")
 	}
 
-	publishes := urlGiven || c.given["ENCRYPTION_KEYS"] != ""
-	if publishes && c.settings.WebhooksUseJobBackoff() && c.given["WEBHOOK_JOB_BACKOFF"] == "" {
-		c.warn("webhooks are retried with the jobs' changed backoff, so events can be parked within minutes; " +
-			"set WEBHOOK_JOB_BACKOFF=false to retry them for three days, or true to accept this")
-	}
-
 	if !urlGiven || !c.valid("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS", "BLOCK_CIDRS") {
 		return
 	}

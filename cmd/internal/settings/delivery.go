@@ -35,13 +35,13 @@ type Limits struct {
 // defaultTimeoutOf returns a provider's default timeout. Most providers have no idempotency keys, so retrying too early sends
 // a duplicate.
 func defaultTimeoutOf(provider string) time.Duration {
-	switch {
-	case provider == ProviderSMTP:
+	switch provider {
+	case ProviderSMTP:
 		return 10 * time.Minute // RFC 5321's timeout for the reply to the final dot
-	case vendors.Find(provider) != nil && provider != "chatwebhook": // anybody can connect a webhook that hangs
-		return time.Minute
+	case "chatwebhook":
+		return 10 * time.Second // anybody can connect a webhook that hangs
 	default:
-		return 10 * time.Second
+		return time.Minute
 	}
 }
 

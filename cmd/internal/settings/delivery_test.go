@@ -112,9 +112,9 @@ func TestTimeoutSuitsTheProviderOfTheChannel(t *testing.T) {
 	t.Parallel()
 	mail := []string{databaseEnv, "CHANNELS=EMAIL,SMS", "SMTP_URL=smtp://h", "SMTP_FROM=a@b.example"}
 	for environ, want := range map[string][2]time.Duration{
-		"PROVIDER=smtp PROVIDER_SMS=mock": {10 * time.Minute, 10 * time.Second},
-		"PROVIDER=mock PROVIDER_SMS=twilio TWILIO_ACCOUNT_SID=AC0123456789abcdef0123456789abcdef TWILIO_SECRET=0123456789abcdef TWILIO_FROM=+15550100": {10 * time.Second, time.Minute},
-		"PROVIDER=mock PROVIDER_EMAIL=smtp":                             {10 * time.Minute, 10 * time.Second},
+		"PROVIDER=smtp PROVIDER_SMS=mock": {10 * time.Minute, time.Minute},
+		"PROVIDER=mock PROVIDER_SMS=twilio TWILIO_ACCOUNT_SID=AC0123456789abcdef0123456789abcdef TWILIO_SECRET=0123456789abcdef TWILIO_FROM=+15550100": {time.Minute, time.Minute},
+		"PROVIDER=mock PROVIDER_EMAIL=smtp":                             {10 * time.Minute, time.Minute},
 		"PROVIDER=mock PROVIDER_EMAIL=smtp PROVIDER_TIMEOUT_MS=5000":    {5 * time.Second, 5 * time.Second},
 		"PROVIDER=mock PROVIDER_EMAIL=smtp PROVIDER_SMS_TIMEOUT_MS=100": {10 * time.Minute, 100 * time.Millisecond},
 	} {

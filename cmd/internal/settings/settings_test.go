@@ -35,8 +35,8 @@ func TestDefaultsAreTheContract(t *testing.T) {
 			VisibilityTimeout: 5 * time.Minute, RecoveryInterval: 30 * time.Second,
 			BaseRetryDelay: time.Second, MaxRetryDelay: time.Hour, GiveUpAfter: 24 * time.Hour, RateLimitWindow: time.Hour,
 			MaxUnansweredCalls: 5,
-			Provider:           ProviderMock, ProviderTimeout: 10 * time.Second,
-			WebhookPollInterval: time.Second, WebhookTimeout: 15 * time.Second, WebhookMaxAttempts: 10, WebhookJobBackoff: true,
+			Provider:           ProviderMock, ProviderTimeout: time.Minute,
+			WebhookPollInterval: time.Second, WebhookTimeout: 15 * time.Second, WebhookMaxAttempts: 10,
 		}, s)
 	}
 }
@@ -57,7 +57,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"SMTP_TOKEN_URL=https://h/token", "SMTP_CLIENT_ID=a-b.c", "SMTP_CLIENT_SECRET=0123456789abcde~", "SMTP_TOKEN_SCOPE=https://h/.default x",
 		"SMTP_REFRESH_TOKEN=1//0123456789abc",
 		"WEBHOOK_URL=http://10.1.2.3/w", "WEBHOOK_SECRET=" + secret + "," + other, "WEBHOOK_POLL_INTERVAL_MS=14",
-		"WEBHOOK_TIMEOUT_MS=15", "WEBHOOK_MAX_ATTEMPTS=16", "WEBHOOK_JOB_BACKOFF=false", "WEBHOOK_ALLOW_CIDRS=10.0.0.0/8,fd00::/8", "RETENTION_DAYS=17",
+		"WEBHOOK_TIMEOUT_MS=15", "WEBHOOK_MAX_ATTEMPTS=16", "WEBHOOK_JOB_BACKOFF=true", "WEBHOOK_ALLOW_CIDRS=10.0.0.0/8,fd00::/8", "RETENTION_DAYS=17",
 		"EVENT_RETENTION_DAYS=18", "PARKED_EVENT_RETENTION_DAYS=19", "TENANT_WEBHOOK_RETENTION_DAYS=22", "TENANT_WEBHOOK_ALLOW_CIDRS=192.168.0.0/16",
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)
@@ -79,7 +79,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		SMTPTokenURL: "https://h/token", SMTPClientID: "a-b.c", SMTPClientSecret: "0123456789abcde~", SMTPTokenScope: "https://h/.default x",
 		SMTPRefreshToken: "1//0123456789abc",
 		WebhookURL:       "http://10.1.2.3/w", WebhookSecrets: []string{secret, other}, WebhookPollInterval: 14 * time.Millisecond,
-		WebhookTimeout: 15 * time.Millisecond, WebhookMaxAttempts: 16,
+		WebhookTimeout: 15 * time.Millisecond, WebhookMaxAttempts: 16, WebhookJobBackoff: true,
 		WebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8")},
 		RetentionDays:     17, EventRetentionDays: 18, ParkedEventRetentionDays: 19,
 		TenantWebhookRetentionDays: 22, TenantWebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("192.168.0.0/16")},

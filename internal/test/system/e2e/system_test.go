@@ -50,7 +50,8 @@ func assembleOn(t *testing.T, db *dbtest.DB, workers int, settings ...string) *s
 	s.environ = append([]string{
 		"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "DATABASE_POOL_MAX=4", "PORT=0", "LOG_LEVEL=debug",
 		"API_KEYS=" + apiKeys, "WORKER_POLL_INTERVAL_MS=50", "WEBHOOK_POLL_INTERVAL_MS=50", "RECOVERY_INTERVAL_MS=200",
-		"BASE_RETRY_DELAY_MS=20", "MAX_RETRY_DELAY_MS=100", "WORKER_SHUTDOWN_TIMEOUT_MS=30000", "PROVIDER=mock",
+		"BASE_RETRY_DELAY_MS=20", "MAX_RETRY_DELAY_MS=100", "WEBHOOK_JOB_BACKOFF=true",
+		"WORKER_SHUTDOWN_TIMEOUT_MS=30000", "PROVIDER=mock",
 	}, settings...)
 	t.Cleanup(func() { requireEndOf(t, s.processes) })
 	s.api = s.launch("notifyq-api")
