@@ -133,9 +133,8 @@ func TestCommentsInAListOfSecretsAreSkipped(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{strings.Repeat("t", 20)}, s.Reports.GenericTokens)
 
-	s, err = load("API_KEYS", key+"\n#"+key)
-	require.NoError(t, err)
-	require.Contains(t, strings.Join(s.Warnings, "\n"), "API_KEYS has an entry that starts with #")
+	_, err = load("API_KEYS", key+"\n#"+key)
+	require.ErrorContains(t, err, "API_KEYS: has an entry that starts with #")
 
 	_, err = load("API_KEYS", key+" # support")
 	require.ErrorContains(t, err, commentRule)

@@ -94,7 +94,7 @@ func (c *checker) checkComments() {
 	const text = "has an entry that starts with # and is in use; " + commentRule
 
 	if keys := c.given["API_KEYS"]; c.valid("API_KEYS") && strings.Contains(keys, "\n") && entryLikeComment.MatchString(keys) {
-		c.warn("API_KEYS " + text)
+		c.addProblem("API_KEYS", text) // a revoked key would still work, with the # in front
 	}
 
 	for _, channel := range c.settings.Channels {
