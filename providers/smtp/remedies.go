@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -19,6 +20,8 @@ const (
 	notEncrypted    = "the connection is not encrypted: " + useStartTLS
 	checkLogin      = "check the user name and the password, and percent-encode special characters in the URL"
 	checkRelayRules = "if the address exists, the server refuses this client: check the login and the server's relay rules"
+	checkCiphers    = "the server may have no TLS version or cipher in common with notifyq: enable TLS 1.2 or later with an ECDHE cipher " +
+		"on it, because ciphers with RSA key exchange are not offered (TLSConfig.CipherSuites in Go)"
 )
 
 func withRemedy(err error, remedy string) error {
@@ -108,6 +111,13 @@ func (s *session) removeLogin() string {
 func (s *session) couldStartTLS() bool {
 	greeted := s.stage != stageGreeting && s.stage != stageEHLO
 	return greeted && s.provider.cfg.TLS == TLSNone && s.conn.offers("STARTTLS")
+}
+
+// refusedHandshake reports whether the server ended the TLS handshake. Without a common cipher, some send an alert, and some only
+// close the connection.
+func (s *session) refusedHandshake(err error) bool {
+	inHandshake := s.stage == stageTLS || s.stage == stageSTARTTLS
+	return inHandshake && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // certificateRemedy returns what to do about a certificate that failed verification, or "".

@@ -137,6 +137,33 @@ func TestFollowingARemedySendsTheEmail(t *testing.T) {
 	}
 }
 
+func TestErrorNamesTheCiphersOfAServerWithOnlyRSAKeyExchange(t *testing.T) {
+	t.Parallel()
+	ciphers := []uint16{tls.TLS_RSA_WITH_AES_128_GCM_SHA256}
+	web := httptest.NewTLSServer(nil) // its certificate has an RSA key
+	t.Cleanup(web.Close)
+
+	for _, mode := range []TLSMode{TLSImplicit, TLSStartTLS} {
+		cfg := startServer(t, func(_ *server, srv *gosmtp.Server) {
+			srv.TLSConfig = &tls.Config{Certificates: web.TLS.Certificates, MaxVersion: tls.VersionTLS12, CipherSuites: ciphers} //nolint:gosec // an old server
+			if mode == TLSImplicit {
+				srv.Addr = "implicit"
+			}
+		}).config()
+		cfg.TLS = mode
+		cfg.TLSConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+		cfg.TLSConfig.RootCAs.AddCert(web.Certificate())
+
+		_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
+		require.ErrorContains(t, err, "RSA key exchange", mode)
+		require.NotContains(t, err.Error(), "firewall", mode)
+
+		cfg.TLSConfig.CipherSuites = ciphers
+		_, err = newProvider(t, cfg).Deliver(t.Context(), delivery(t))
+		require.NoError(t, err, mode)
+	}
+}
+
 func TestFollowingTheRemedyForAPrivateCASendsTheEmail(t *testing.T) {
 	t.Parallel()
 	network := startSite(t)

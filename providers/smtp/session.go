@@ -195,6 +195,7 @@ func (s *session) classifyFailure(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = context.Cause(ctx) // rather than "use of closed network connection"
 	}
+	handshakeRefused := ctx.Err() == nil && s.refusedHandshake(err)
 	err = s.describeError(err)
 
 	// After the final dot, the server may have accepted the message even though no reply arrived.
@@ -206,7 +207,9 @@ func (s *session) classifyFailure(ctx context.Context, err error) error {
 	}
 
 	// The server knows nothing about the message yet, so the failure concerns the whole provider.
-	if !s.provider.port.greeted.Load() {
+	if handshakeRefused {
+		err = withRemedy(err, checkCiphers)
+	} else if !s.provider.port.greeted.Load() {
 		err = withRemedy(err, "check the host and the port in the URL, and that no firewall blocks them")
 	}
 	return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider)
