@@ -127,6 +127,7 @@ func memberCases() map[string][]string {
 			"Lee, Ann\u00a0<ann@example.test >", `"a@b \"c\"" <ann@example.test>`, "👩\u200d💻 \uf8ff <ann@example.test>",
 			"ann@\u0646\u200c\u0627.example", "mailto:ann@example.test;", "billing@example,com", "a@example.test, b@example.test",
 			"A <a@example.test>, B <b@example.test>", "ann lee@example.test", "ann@", "a..b@example.test", "a@-b.test", "customer 17",
+			`"a..b"@example.test`, `Ann <"a."@example.test>`, `".a"@example.test`, `"a.b"@example.test`, `"a..b,c"@example.test`, `""@example.test`,
 			"a\nb", " ", strings.Repeat("a", 321), strings.Repeat("a", 65)+"@example.test", "a@"+strings.Repeat("b", 64),
 		),
 		"group":     jsonStrings("", " ", "booking/17 ", `"a\b"`, "é\u00a0👩\u200d💻", "a\n", "a\u202e", strings.Repeat("a", 255), strings.Repeat("é", 128)),

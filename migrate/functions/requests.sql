@@ -220,7 +220,8 @@ begin
             when address ~ '[<> ]' then 'must be an email address, such as ann@example.com or Ann Lee <ann@example.com>'
             when octet_length(address) > 254 or octet_length(local_part) > 64
                 then 'must have an address of at most 254 bytes, with at most 64 before the @'
-            when '.' || local_part || '.' ~ '[]["(),:;\\]|[.][.]' then 'has invalid characters before the @'
+            when '.' || local_part || '.' ~ '[]["(),:;\\]|[.][.]' and local_part !~ '^"(?=[.]|.*[.][."])[^]["(),:;\\]+"$'
+                then 'has invalid characters before the @'
             when '.' || domain_part || '.' ~ '[!-,/:-@[-`{-~]|[-.][.]|[.]-|[^.]{64}' then 'must have a valid domain after the @'
         end;
     end if;

@@ -23,8 +23,9 @@
 // suppress automatic replies.
 //
 // To prevent header injection, control characters and line separators in an address or the subject are rejected
-// before connecting. Addresses may have a display name, but no quoted local part or address literal. Internationalized
-// domains are sent in xn-- form. A non-ASCII local part requires a server that supports SMTPUTF8.
+// before connecting. Addresses may have a display name, but no address literal. Only a local part with misplaced dots may
+// be quoted, as in "first..last"@example.jp. Internationalized domains are sent in xn-- form. A non-ASCII local part
+// requires a server that supports SMTPUTF8.
 //
 // If the server refuses the job's recipient, no copies are sent. If it refuses a cc or bcc address, the other
 // recipients get the email once and the receipt has a warning.

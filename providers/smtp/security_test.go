@@ -238,6 +238,23 @@ func TestAuthLogin(t *testing.T) {
 	require.Contains(t, s.commands(), b64([]byte(testPassword)))
 }
 
+func TestAddressThatNeedsQuotesForItsDotsIsSent(t *testing.T) {
+	t.Parallel()
+	for _, address := range []string{`"first..last"@example.jp`, `"last."@example.jp`, `".first"@example.jp`} {
+		s := (&script{}).start(t)
+		d := delivery(t)
+		d.Recipient = "Aki <" + address + ">"
+		_, err := newProvider(t, s.config()).Deliver(t.Context(), d)
+		require.NoError(t, err)
+		require.Contains(t, s.commands(), "RCPT TO:<"+address+">")
+
+		srv := startServer(t, nil)
+		_, err = newProvider(t, srv.config()).Deliver(t.Context(), d)
+		require.NoError(t, err)
+		require.Contains(t, string(srv.only(t).data), `To: "Aki" <`+address+">")
+	}
+}
+
 func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)
@@ -246,6 +263,7 @@ func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 		"u@example.test\r\nBcc: v@example.test", "u@example.test>\r\nDATA\r\n", "u@example.test\u0085x",
 		"u@example.test\u2028x", "u@example.test\n", "u\r\n@example.test", "u\x00@example.test", "u\u202e@example.test",
 		"u@example.test> ORCPT=x", `"a> ORCPT=x"@example.test`, `"u"@example.test`, `"a b"@example.test`, "<<u@example.test>>",
+		`"a..> ORCPT=x"@example.test`, `"a..\"@example.test`, `"a.."b"@example.test`, `"a..b@example.test`,
 		"Bob\r\nBcc: x <u@example.test>", "v@example.test <u@example.test>",
 		"u@example.test,v@example.test", "u@example.test v@example.test", "u@v@example.test",
 		"u@[127.0.0.1]", "u@example.test (comment)", " u@example.test", "u@example.test ", "u@example..test", "u@.example.test",

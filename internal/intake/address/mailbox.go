@@ -52,7 +52,7 @@ func Email(recipient string) (string, error) {
 		return "", errLength
 	}
 
-	for atom := range strings.SplitSeq(local, ".") {
+	for atom := range strings.SplitSeq(mailsyntax.Unquoted(local), ".") {
 		if !isWord(atom, "!#$%&'*+-/=?^_`{|}~") {
 			return "", errLocal
 		}

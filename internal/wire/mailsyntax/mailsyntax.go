@@ -27,8 +27,8 @@ var (
 	ErrDomain = errors.New("has no valid domain")
 )
 
-// Parse validates a bare address and returns it with the domain that parseDomain returns. It is stricter than RFC 5321: quoted local parts
-// can smuggle ESMTP parameters (CVE-2025-59937), and real mailboxes do not need them.
+// Parse validates a bare address and returns it with the domain that parseDomain returns. It is stricter than RFC 5321,
+// because a quoted local part can smuggle ESMTP parameters (CVE-2025-59937). See [Unquoted] for the quotes that it accepts.
 func Parse(s string, parseDomain func(string) (string, error)) (string, error) {
 	local, domain, found := strings.Cut(s, "@")
 	if !found || local == "" || domain == "" || !utf8.ValidString(s) {
@@ -37,7 +37,7 @@ func Parse(s string, parseDomain func(string) (string, error)) (string, error) {
 	if len(local) > maxLocalBytes || len(s) > maxAddressBytes {
 		return "", errAddressLength
 	}
-	if !isDotAtom(local) {
+	if !isDotAtom(Unquoted(local)) {
 		return "", errAddressLocal
 	}
 
@@ -53,10 +53,28 @@ func Parse(s string, parseDomain func(string) (string, error)) (string, error) {
 	return a, nil
 }
 
+// Unquoted returns the text to validate in place of a local part. For "first..last", which needs its quotes only for a misplaced dot,
+// that is first__last. Japanese mobile carriers issued such addresses. Needless quotes stay, so that an address has one spelling.
+func Unquoted(local string) string {
+	if len(local) < len(`"."`) || local[0] != '"' || local[len(local)-1] != '"' {
+		return local
+	}
+
+	inner := local[1 : len(local)-1]
+	if !hasMisplacedDot(inner) {
+		return local
+	}
+	return strings.ReplaceAll(inner, ".", "_")
+}
+
+func hasMisplacedDot(local string) bool {
+	return local[0] == '.' || local[len(local)-1] == '.' || strings.Contains(local, "..")
+}
+
 // isDotAtom reports whether local is an RFC 5322 dot-atom, extended by RFC 6532 to non-ASCII letters, marks, digits and
 // symbols. It excludes invisible characters and U+FFFD, which indicates a decoding error.
 func isDotAtom(local string) bool {
-	if local[0] == '.' || local[len(local)-1] == '.' || strings.Contains(local, "..") {
+	if hasMisplacedDot(local) {
 		return false
 	}
 

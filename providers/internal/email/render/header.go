@@ -59,7 +59,8 @@ func Address(a message.Address) string {
 		return encodeName(a.Name) + " <" + a.Email + ">"
 	}
 
-	s := (&mail.Address{Name: a.Name, Address: a.Email}).String()
+	// It adds the quotes that a local part needs.
+	s := (&mail.Address{Name: a.Name, Address: strings.ReplaceAll(a.Email, `"`, "")}).String()
 	if strings.Contains(s, "?= =?") {
 		return encodeName(a.Name) + " <" + a.Email + ">"
 	}
