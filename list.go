@@ -29,7 +29,7 @@ import (
 // lists all jobs visible to the client.
 type ListParams struct {
 	Status    Status
-	Recipient string // matched by its RecipientKey; Search also matches other spellings
+	Recipient string // matched by its RecipientKey, in any case on email channels; Search also matches other spellings
 	Channel   Channel
 	Tenant    string
 	Limit     int    // default 50, 1 to 1,000

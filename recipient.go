@@ -43,20 +43,49 @@ func (c *Client) recipientKeys(
 	}
 
 	// Find stored keys with the same letters, and keep those whose recipient normalizes to the same key.
-	forms, err := c.store.Forms(ctx, server, tenant, c.searchTerms(found, channels, recipient), address.Dropped(), c.hasCustomKeys, steps)
+	anyCase := c.hasCustomKeys || strings.Contains(recipient, "@")
+	forms, err := c.store.Forms(ctx, server, tenant, c.searchTerms(found, channels, recipient), address.Dropped(), anyCase, steps)
 	if err != nil {
 		return nil, err
 	}
 
+	if channel == "" {
+		emailChannels, err := c.emailChannelsOf(ctx, server, forms, found)
+		if err != nil {
+			return nil, err
+		}
+		channels = append(channels, emailChannels...)
+	}
+
 	for _, ch := range channels {
-		normal := c.recipientKey(ch, recipient)
+		normal := store.FoldKey(string(ch), c.recipientKey(ch, recipient))
 		for _, form := range forms {
-			if isRecipientKey(normal) && c.recipientKey(ch, form.Recipient) == normal {
+			if isRecipientKey(normal) && store.FoldKey(string(ch), c.recipientKey(ch, form.Recipient)) == normal {
 				found.add(ch, form.Key)
 			}
 		}
 	}
 	return found, nil
+}
+
+// emailChannelsOf returns the email channels of the forms that are not found on every channel yet. The client may not know a
+// subchannel such as EMAIL.news, on which another case of an address matches too.
+func (c *Client) emailChannelsOf(ctx context.Context, server *pgxpool.Pool, forms []store.Form, found recipientKeys) ([]Channel, error) {
+	var keys []string
+	for _, form := range forms {
+		if strings.Contains(form.Key, "@") && !slices.Contains(found, store.RecipientKey{Key: form.Key}) {
+			keys = append(keys, form.Key)
+		}
+	}
+	if keys == nil {
+		return nil, nil
+	}
+
+	names, err := c.store.EmailChannels(ctx, server, keys)
+	if err != nil {
+		return nil, err
+	}
+	return fromRows(names, func(name *string) Channel { return Channel(*name) }), nil
 }
 
 // recipientKey normalizes the recipient and returns its key.

@@ -109,7 +109,7 @@ func TestKeysAndRecipientsAreComparedExactly(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	for i, pair := range [][2]string{
-		{"\u00e9", "e\u0301"}, {"c12", " c12"}, {"V@Example.Test", "v@example.test"}, {"a＠b", "a@b"}, {"x", "x "},
+		{"\u00e9", "e\u0301"}, {"c12", " c12"}, {"V-Example", "v-example"}, {"a＠b", "a@b"}, {"x", "x "},
 	} {
 		for j, text := range pair {
 			s.schedule(t, body("idempotencyKey", strconv.Quote(text)))

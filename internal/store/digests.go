@@ -76,10 +76,15 @@ select q.id
   from unnest($1::uuid[], $2::uuid[]) as m(id, token)
   join @notification_queue q on q.id = any(array[m.id]) and q.claim_token = m.token`)
 
-// LockName is the same for all buckets that can have an item in common. It must not change, because workers of the
-// previous release take the lock too.
-func (b *DigestBucket) LockName() string {
-	return strings.Join([]string{b.Tenant, b.Channel, b.RecipientKey, b.Category, b.Key}, "\n")
+// FoldedKey returns the bucket's recipient key for comparisons.
+func (b *DigestBucket) FoldedKey() string { return FoldKey(b.Channel, b.RecipientKey) }
+
+// LockName is the same for all buckets that can have an item in common.
+func (b *DigestBucket) LockName() string { return b.lockNameFor(b.FoldedKey()) }
+
+// lockNameFor must not change, because workers of the previous release take the lock too.
+func (b *DigestBucket) lockNameFor(recipientKey string) string {
+	return strings.Join([]string{b.Tenant, b.Channel, recipientKey, b.Category, b.Key}, "\n")
 }
 
 // LockDigests serializes the builders of the buckets until tx ends, and returns the claims that are still held. Other items
@@ -94,10 +99,16 @@ func (s *Store) LockDigests(ctx context.Context, tx pgx.Tx, buckets []DigestBuck
 }
 
 func (s *Store) queueDigestLocks(b *pgx.Batch, buckets []DigestBucket) {
-	names := make([]string, len(buckets))
+	prefix := "notifyq digest\n" + s.schema + "\n"
+	names := make([]string, 0, len(buckets))
 	for i := range buckets {
-		names[i] = "notifyq digest\n" + s.schema + "\n" + buckets[i].LockName()
+		bucket := &buckets[i]
+		names = append(names, prefix+bucket.LockName())
+		if bucket.RecipientKey != bucket.FoldedKey() { // workers of 0.9.0 lock the key as it is stored
+			names = append(names, prefix+bucket.lockNameFor(bucket.RecipientKey))
+		}
 	}
+
 	b.Queue(digestTimeoutsSQL)
 	b.Queue(s.sql(lockDigestsSQL), names)
 }
@@ -137,10 +148,10 @@ const endpointSQL = `coalesce(case when strpos(n.payload::text, '"subscription"'
                     then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, '')`
 
 // digestAddress ignores the display name and case of an email address. The recipient key is not enough, because it may
-// identify a person with several addresses.
+// identify a person with several addresses. ASCII letters are lowered first, because a Turkish collation has its own rule for I.
 func digestAddress(recipient string) string {
-	return strings.ReplaceAll(`case when b.channel = 'EMAIL' and strpos({r}, chr(64)) > 0
-                    then lower(coalesce(substring({r} from '<([^<>]+)>$'), {r})) else {r} end`, "{r}", recipient)
+	return strings.ReplaceAll(`case when `+isEmailSQL("b.channel", "{r}")+`
+                    then lower(lower(coalesce(substring({r} from '<([^<>]+)>$'), {r}) collate "C") collate "default") else {r} end`, "{r}", recipient)
 }
 
 var digestBucketColumns = columns[DigestBucket]{
@@ -154,6 +165,9 @@ var digestBucketColumns = columns[DigestBucket]{
 	{"item", "uuid", perItem(func(b *DigestBucket) pgtype.UUID { return pgUUID(b.Item) })},
 }
 
+// isOpenItemSQL is the predicate of the index notifications_digest_items.
+const isOpenItemSQL = `n.digest_window_us is not null and n.digest_id is null`
+
 // The statement includes items that other workers have claimed, which is safe because an item never reaches a provider.
 // An item that is held belongs to the digest however long it still waits. Only SendNow makes an item due before
 // scheduled_at, and a hold then keeps that time in refunded_until. The nested loop returns the buckets in order.
@@ -161,12 +175,15 @@ var findDigestItemsSQL = register(`
 select b.position - 1, x.id, x.bytes
   from unnest({arrays}) with ordinality as b({columns}, position)
  cross join lateral (
-     select n.id, octet_length(n.payload::text) as bytes
+   select x.id, x.bytes
+     from `+spellingsSQL("b.recipient_key", isEmailSQL("b.channel", "b.recipient_key"), isOpenItemSQL)+` s
+    cross join lateral (
+     select n.id, n.scheduled_at, octet_length(n.payload::text) as bytes
        from @notifications n
       cross join lateral (
           select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from @notification_queue q where q.id = n.id offset 0) q
-      where n.digest_window_us is not null and n.digest_id is null and coalesce(n.id) >= $2::uuid
-        and n.recipient_key = b.recipient_key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
+      where `+isOpenItemSQL+` and coalesce(n.id) >= $2::uuid
+        and n.recipient_key = s.key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
         and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or {address} = {wanted_address})
         and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
         and case when q.cancel_reason is null
@@ -177,6 +194,8 @@ select b.position - 1, x.id, x.bytes
                            and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
       order by n.scheduled_at, n.id
       limit $1) x
+    order by x.scheduled_at, x.id
+    limit $1) x
  limit $1`, append(digestBucketColumns.placeholders(3),
 	"{address}", digestAddress("n.recipient"), "{wanted_address}", digestAddress("b.recipient"), "{endpoint}", endpointSQL)...)
 

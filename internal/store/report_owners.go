@@ -25,7 +25,8 @@ type SentMessage struct {
 var findMessagesSQL = register(`
 select o.id, coalesce(o.provider_id, ''), coalesce(o.provider, ''), n.tenant, n.channel, n.recipient, o.in_flight
   from (select o.id, o.provider_id, o.provider, o.in_flight
-          from unnest($2::text[]) k (key)
+          from unnest($2::text[]) given (key)
+         cross join lateral ` + spellingsSQL("given.key", "strpos(given.key, chr(64)) > 0", "n.recipient_key <> ''") + ` k
          cross join lateral (select x.id from ` + recipientScan(nil, "", "k.key").latest("x") + ` limit 100) x
          cross join lateral (select o.id, o.provider_id, o.provider, false as in_flight from @notification_outcomes o where o.id = x.id
                              union all

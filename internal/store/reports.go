@@ -190,11 +190,13 @@ func (s *Store) ReportsAbout(ctx context.Context, q Querier, addresses, kinds []
 }
 
 var recipientReportsSQL = register(`
-select ` + reportFieldsSQL + ` from unnest($1::text[]) k (key)
+select ` + reportFieldsSQL + ` from unnest($1::text[]) given (key)
+ cross join lateral ` + spellingsSQL("given.key", isEmailSQL("$3::text", "given.key"), "n.recipient_key <> ''") + ` k
  cross join lateral (select x.id from ` + recipientScan(nil, "", "k.key").latest("x") + ` limit 100) x
  cross join lateral (select n.tenant, n.channel, n.recipient from @notifications n where n.id = x.id offset 0) n
  cross join lateral (select * from @delivery_reports r where r.job_id = x.id offset 0) r
- where n.tenant = $2 and n.channel = $3 and n.recipient = $4 and r.address is null`)
+ where n.tenant = $2 and n.channel = $3 and r.address is null
+   and (n.recipient = $4::text or ` + isEmailSQL("$3", "$4") + ` and lower(n.recipient collate "C") = lower($4 collate "C"))`)
 
 // RecipientReports returns the reports on the latest jobs that have the same tenant, channel and recipient as job.
 func (s *Store) RecipientReports(ctx context.Context, q Querier, job *ReportedJob) ([]Report, error) {

@@ -144,6 +144,7 @@ func bucketOf(item *store.WaitingItem) store.DigestBucket {
 	bucket := item.DigestBucket
 	bucket.Item = uuid.Nil
 	bucket.Recipient = item.Address
+	bucket.RecipientKey = bucket.FoldedKey()
 	return bucket
 }
 

@@ -259,7 +259,7 @@ func (r rule) counts(channel string) bool {
 	return r.channel == "" || store.Covers(r.channel, channel)
 }
 
-// Key hashes a tenant and recipient key into a short reservation key that contains no readable address.
+// Key hashes a tenant and a result of store.FoldKey into a short reservation key that contains no readable address.
 func (l *Limits) Key(tenant, recipientKey string) uuid.UUID {
 	h := sha256.New()
 	var size [8]byte

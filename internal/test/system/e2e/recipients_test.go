@@ -17,7 +17,7 @@ func TestSystemRecipientNormalizationAppliesToNewJobs(t *testing.T) {
 	apart, together := s.as(shop), newCaller(t, s.start("notifyq-api", "RECIPIENT_FORMS=together", "RECIPIENT_COUNTRY=DE").base())
 	together.key = shop
 	for channel, forms := range map[string][4]string{
-		"EMAIL": {"Ann@Example.test", "ann@example.test", "ANN@example.test", "aNN@Example.Test"},
+		"EMAIL": {"jÖrg@Example.test", "jörg@example.test", "JÖRG@example.test", "jöRG@Example.Test"},
 		"SMS":   {"0171 1234567", "+49 171 1234567", "0049 171 1234567", "(0171) 123-4567"},
 	} {
 		in := `"channel":"` + channel + `"`

@@ -183,11 +183,20 @@ func TestRecipientsAreKeptAsGiven(t *testing.T) {
 		n.Recipient = recipient
 		b.scheduled(n)
 	}
-	for _, recipient := range recipients {
+	for i, recipient := range recipients {
 		page, err := b.client.List(t.Context(), notifyq.ListParams{Recipient: recipient})
 		require.NoError(t, err)
-		require.Len(t, page.Jobs, 1, "%q", recipient)
-		require.Equal(t, recipient, page.Jobs[0].Recipient)
+
+		want := recipients[i : i+1]
+		if strings.EqualFold(recipient, "u@example.test") {
+			want = recipients[2:4]
+		}
+
+		var got []string
+		for _, job := range page.Jobs {
+			got = append(got, job.Recipient)
+		}
+		require.ElementsMatch(t, want, got, "%q", recipient)
 	}
 }
 

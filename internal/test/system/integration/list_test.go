@@ -339,7 +339,7 @@ func TestListMatchesRecipientsLiterally(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.scheduled(email("k"))
-	for _, recipient := range []string{"%", "u@example.tes_", "u@%", "U@EXAMPLE.TEST", ".*", "u@example.test'--"} {
+	for _, recipient := range []string{"%", "u@example.tes_", "u@%", ".*", "u@example.test'--"} {
 		page, err := b.client.List(t.Context(), notifyq.ListParams{Recipient: recipient})
 		require.NoError(t, err)
 		require.Empty(t, page.Jobs)

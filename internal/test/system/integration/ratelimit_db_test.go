@@ -329,7 +329,7 @@ func TestRateLimitIsPerTenantRecipientAndChannel(t *testing.T) {
 		schedule(r.client, fmt.Sprint("a", i), "", "u@example.test", "EMAIL")
 		schedule(r.client, fmt.Sprint("b", i), "t1", "u@example.test", "EMAIL")
 		schedule(r.client, fmt.Sprint("c", i), "t2", "u@example.test", "EMAIL")
-		schedule(r.client, fmt.Sprint("d", i), "", "U@example.test", "EMAIL")
+		schedule(r.client, fmt.Sprint("d", i), "", "w@example.test", "EMAIL")
 		schedule(folded, fmt.Sprint("e", i), "t3", []string{"V@example.test", "v@EXAMPLE.test"}[i], "EMAIL")
 		schedule(r.client, fmt.Sprint("f", i), "", "u@example.test", "SMS") // not limited
 	}
