@@ -74,8 +74,8 @@ type CategoryLimit struct {
 	// Window is a whole number of seconds, from 1 s to 31 days.
 	Window time.Duration
 
-	// Channel limits one channel; empty counts all channels together. For a job with a user, PUSH also limits each of its
-	// subchannels, such as PUSH.ios.
+	// Channel limits one channel; empty counts all channels together. PUSH also limits each of its subchannels, such
+	// as PUSH.ios, separately.
 	Channel Channel
 
 	// Drop cancels a job over the limit with [ReasonCategoryLimit]. By default, the job waits.
@@ -95,8 +95,8 @@ type QuietHours struct {
 	// Days lists the days on which the period starts. Empty means every day.
 	Days []time.Weekday
 
-	// Channel restricts the period to one channel. Empty means all channels. For a job with a user, PUSH also covers its
-	// subchannels, such as PUSH.ios.
+	// Channel restricts the period to one channel. Empty means all channels. PUSH also covers its subchannels, such as
+	// PUSH.ios.
 	Channel Channel
 }
 

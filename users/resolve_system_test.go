@@ -288,8 +288,8 @@ func TestSystemAPolicyCoversAUsersSubchannels(t *testing.T) {
 		IdempotencyKey: "plain", Category: "news", Channel: "PUSH.web", Recipient: "other", Payload: []byte(`{"body":"plain"}`),
 	})
 	require.NoError(t, err)
-	require.Equal(t, []string{"other plain"}, a.run(0), "without a user, the channel must match exactly")
-	require.Equal(t, []string{"browser [a]"}, a.run(2*time.Hour))
+	require.Empty(t, a.run(0))
+	require.ElementsMatch(t, []string{"browser [a]", "other plain"}, a.run(2*time.Hour))
 	require.Equal(t, []string{"browser [b]"}, a.run(2*time.Hour))
 }
 

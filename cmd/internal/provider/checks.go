@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -46,7 +47,7 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 		hasEmailProvider := isEmail != nil && isEmail(n.Tenant)
 
 		// A stored list also applies with a gateway, or if only the workers name the provider.
-		hasStoredList := stored != nil && n.Channel == notifyq.ChannelEmail
+		hasStoredList := stored != nil && store.Covers(string(notifyq.ChannelEmail), string(n.Channel))
 		if !hasStoredList && !hasEmailProvider {
 			return nil
 		}

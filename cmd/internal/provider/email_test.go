@@ -53,7 +53,7 @@ func TestStoredSendersApplyWithAGateway(t *testing.T) {
 	defer gateway.Close()
 	senders, err := message.NewSenders(map[string][]string{"acme": {"old.test"}})
 	require.NoError(t, err)
-	withoutProvider := settings.Settings{Channels: []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS}, EmailSenders: senders}
+	withoutProvider := settings.Settings{Channels: []notifyq.Channel{"EMAIL", "EMAIL.news", "SMS"}, EmailSenders: senders}
 	s := withoutProvider
 	s.Provider, s.ProviderURL = settings.ProviderHTTP, gateway.URL
 	set, err := New(s, nil, nil)
@@ -73,6 +73,8 @@ func TestStoredSendersApplyWithAGateway(t *testing.T) {
 		{"EMAIL", `["from", 1]`, []string{}, false},
 		{"EMAIL", `"from"`, []string{}, false},
 		{"EMAIL", `1`, []string{}, false},
+		{"EMAIL.news", unlisted, []string{"new.test"}, true},
+		{"EMAIL.news", `{"from":"a@new.test"}`, []string{"new.test"}, false},
 		{"SMS", `{"from":"Acme"}`, []string{}, false},
 	} {
 		n := notifyq.Notification{Tenant: "acme", Channel: c.channel, Recipient: "a@x.test", Payload: []byte(c.payload)}

@@ -74,7 +74,6 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 	for _, j := range jobs {
 		found := policies[Key(j.Tenant, j.Category)]
 		addWarning(j, found.warning)
-		addWarning(j, found.policy.skippedRules(j.Claimed))
 
 		kind := kindOf(j)
 		policy := found.policy
@@ -96,7 +95,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 		// Spread the jobs that wait for the same opening, unless the extra delay could make one expire.
 		outlivesJitter := j.ExpiresIn == 0 || j.ExpiresIn > verdict.Delay+2*MaxJitter
 		if !verdict.Until.IsZero() && outlivesJitter {
-			verdict.Until = verdict.Until.Add(jitter(j.RecipientKey))
+			verdict.Until = verdict.Until.Add(jitter(j.FoldedKey()))
 			verdict.Delay = verdict.Until.Sub(now)
 		}
 
@@ -122,7 +121,6 @@ type jobKind struct {
 	channel   string
 	zone      string
 	needsLink bool
-	hasUser   bool
 	quiet     presend.QuietHours
 }
 
@@ -133,7 +131,6 @@ func kindOf(j *presend.Job) jobKind {
 		channel:   j.Channel,
 		zone:      j.TimeZone,
 		needsLink: needsLink(j),
-		hasUser:   j.User != "",
 		quiet:     usersQuietHours(j),
 	}
 }

@@ -44,7 +44,7 @@ type Policy struct {
 
 // HasQuietHours reports whether p, which may be nil, has quiet hours for a job.
 func (p *Policy) HasQuietHours(j *store.Claimed) bool {
-	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return ruleApplies(q.Channel, j) })
+	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return q.covers(j.Channel) })
 }
 
 // Decode decodes a row.
@@ -65,41 +65,21 @@ func Covers(general, channel string) bool {
 	return store.Covers(general, channel)
 }
 
-// ruleApplies reports whether a rule for a channel applies to a job. A user's category and preferences cover subchannels,
-// so its policy does too. Other jobs need the exact name, as in 0.3.0.
-func ruleApplies(channel string, j *store.Claimed) bool {
-	return channel == "" || channel == j.Channel || (j.User != "" && Covers(channel, j.Channel))
+// ruleApplies reports whether a rule covers a job's channel. A rule without a channel applies to all.
+func ruleApplies(ruleChannel, channel string) bool {
+	return ruleChannel == "" || Covers(ruleChannel, channel)
 }
 
-// skippedRules returns a warning if p has quiet hours or limits for j's parent channel, but none of that kind for j.
-func (p *Policy) skippedRules(j *store.Claimed) string {
-	if p == nil || p.Essential || j.User != "" || !strings.Contains(j.Channel, ".") {
-		return ""
-	}
-
-	parentHasPeriods := slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) })
-	parentHasLimits := slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool {
-		return Covers(l.Channel, j.Channel)
-	})
-
-	periods, limits := p.rulesFor(j)
-	if (parentHasPeriods && periods == nil) || (parentHasLimits && limits == nil) {
-		return "the policy's rules for the parent channel did not apply, because the job has no user: add them for " + j.Channel
-	}
-	return ""
-}
-
-// rulesFor returns the rules that apply to a job, narrowed to its subchannel.
+// rulesFor returns the rules that apply to a job. Its limits count only the job's own subchannel.
 func (p *Policy) rulesFor(j *store.Claimed) (periods []Period, limits []ratelimit.QuotaLimit) {
 	for _, q := range p.QuietHours {
-		if ruleApplies(q.Channel, j) {
-			q.Channel = j.Channel
+		if q.covers(j.Channel) {
 			periods = append(periods, q)
 		}
 	}
 
 	for _, l := range p.Limits {
-		if !ruleApplies(l.Channel, j) {
+		if !ruleApplies(l.Channel, j.Channel) {
 			continue
 		}
 

@@ -57,7 +57,7 @@ func (p Period) String() string {
 	return text
 }
 
-func (p *Period) covers(channel string) bool { return p.Channel == "" || p.Channel == channel }
+func (p *Period) covers(channel string) bool { return ruleApplies(p.Channel, channel) }
 
 func (p *Period) startsOn(d time.Weekday) bool {
 	return len(p.Days) == 0 || slices.Contains(p.Days, d)

@@ -1,6 +1,8 @@
 package digest
 
 import (
+	"encoding/json"
+	"slices"
 	"testing"
 	"time"
 
@@ -50,4 +52,16 @@ func TestBatchSplitsOnlyItsFirstWindow(t *testing.T) {
 		items, windows := fitTransaction(found, len(c.sizes))
 		require.Equal(t, []int{c.items, c.windows}, []int{len(items), windows}, name)
 	}
+}
+
+func TestSummaryOnAnEmailSubchannelListsAllItems(t *testing.T) {
+	t.Parallel()
+	payloads := slices.Repeat([]json.RawMessage{[]byte(`{"text":"Ann commented on your post."}`)}, 50)
+	summaryOn := func(channel string) string {
+		_, text := summaryTexts(channel, payloads, english{})
+		return text
+	}
+
+	require.Equal(t, summaryOn("EMAIL"), summaryOn("EMAIL.news"))
+	require.Less(t, len(summaryOn("EMAILER")), len(summaryOn("EMAIL")))
 }

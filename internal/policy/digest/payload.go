@@ -189,7 +189,7 @@ func Translations(channel string, payloads []json.RawMessage, words Words) map[s
 func summaryTexts(channel string, payloads []json.RawMessage, words Words) (title, text string) {
 	title = words.Count("digest.title", len(payloads))
 	limit := shortLimits
-	if channel == "EMAIL" {
+	if store.Covers("EMAIL", channel) {
 		limit = emailLimits
 	}
 	return title, cmp.Or(summary(payloads, limit, words), title)

@@ -18,7 +18,7 @@ type Policy struct {
 type CategoryLimit struct {
 	Max           int    `json:"max" decode:"count,library" minimum:"1" maximum:"10000" doc:"The number of notifications allowed in any window"`
 	WindowSeconds int    `json:"windowSeconds" decode:"count,library" minimum:"1" maximum:"2678400" doc:"The length of the sliding window"`
-	Channel       string `json:"channel,omitempty" decode:"nonempty,ruleChannel" doc:"Limit only this channel. By default, all channels count together"`
+	Channel       string `json:"channel,omitempty" decode:"nonempty,ruleChannel" doc:"Limit only this channel and each of its subchannels. By default, all channels count together"`
 	Drop          bool   `json:"drop,omitempty" doc:"Cancel a job over the limit. By default, it waits"`
 }
 
@@ -27,7 +27,7 @@ type QuietHours struct {
 	From    string   `json:"from" decode:"library" example:"21:00" doc:"The start, from 00:00 to 23:59"`
 	Until   string   `json:"until" decode:"library" example:"08:00" doc:"The end, up to 24:00. A time before the start is on the next day"`
 	Days    []string `json:"days,omitempty" decode:"days" minItems:"1" maxItems:"7" doc:"The days on which the period starts, such as monday or mon. Defaults to every day"`
-	Channel string   `json:"channel,omitempty" decode:"nonempty,ruleChannel" doc:"Apply only to this channel"`
+	Channel string   `json:"channel,omitempty" decode:"nonempty,ruleChannel" doc:"Apply only to this channel and its subchannels"`
 }
 
 // StoredPolicy is a category's default policy or a tenant's override.
