@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/intake/channelcase"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -56,6 +57,9 @@ type ClientConfig struct {
 	// without a channel calls the function for every known channel and for the empty channel. Lookups also call it with
 	// the unnormalized recipient, to find jobs stored by older releases.
 	//
+	// On EMAIL and its subchannels, a key with an @ is compared without the case of its ASCII letters. Return such a key in
+	// lower case if other channels share it.
+	//
 	// A job whose recipient differs from its key takes one more index entry. Setting the function on an existing queue
 	// does not affect delivery or idempotency. Searches find the earlier jobs regardless of case or number format, but
 	// aliases and internationalized domains match only as they were written. After you remove or change the function,
@@ -64,6 +68,10 @@ type ClientConfig struct {
 
 	// Channels lists the custom channels for which RecipientKey returns channel-specific keys. Lookups find an unlisted
 	// channel only if it occurs in the latest 5,000 jobs, was ever paused, or ever had an open circuit.
+	//
+	// Scheduling refuses a channel such as "email" if workers serve it only in another case, and none has recently sent on it. That
+	// check covers the built-in channels, their subchannels, and other spellings of the channels listed here. A listed
+	// channel itself is never refused.
 	Channels []Channel
 
 	// Payloads holds an optional validator for each channel, such as ses.Check. Without one, an invalid payload fails
@@ -178,6 +186,9 @@ type Client struct {
 	background  *dbpool.Background // for work on pool that no caller waits for
 	hasPoolHook bool               // a pool has a PrepareConn or BeforeAcquire hook
 
+	channelCase      *channelcase.Checker
+	intendedChannels map[Channel]string // by misspelled channel; set only by withChannels
+
 	senderCache *sender.Cache
 	senders     map[string][]string // stored lists by tenant; set only by withSenders
 
@@ -282,6 +293,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if cfg.TenantWebhooks != nil {
 		c.webhookTopics = slices.Clone(cfg.TenantWebhooks.Topics)
 	}
+	c.channelCase = channelcase.New(c.store, cfg.channelNames())
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hasPoolHook}
 
 	c.jobWakers = c.newWakers(store.KindJobs)

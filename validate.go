@@ -2,6 +2,7 @@ package notifyq
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -77,6 +78,9 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		Replace:         n.Replace,
 	}
 
+	if intended := c.intendedChannels[n.Channel]; intended != "" {
+		return job, invalid("Channel", fmt.Sprintf("must be spelled %q, as the workers serve it; names are case-sensitive", intended))
+	}
 	if brokenRule != "" {
 		return job, invalid("Recipient", brokenRule)
 	}
@@ -100,6 +104,60 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 
 	err = c.validateAndPack(&job, n)
 	return job, err
+}
+
+// withChannels returns a client whose newJob refuses the channels of ns that are certainly in the wrong case.
+func (c *Client) withChannels(ctx context.Context, q store.Querier, ns []Notification) (*Client, error) {
+	// A forwarded request and a notice from SQL are already stored, and their caller has gone.
+	notice := c.options.Notice
+	if c.options.Forwarded != nil || (notice != nil && !notice.WrittenAt.IsZero()) {
+		return c, nil
+	}
+
+	var misspelled map[Channel]string
+	for i := range ns {
+		for _, channel := range ns[i].channels() {
+			// A notice's subchannels come from devices, and one user's device must not stop it for everybody.
+			if notice != nil && strings.Contains(string(channel), ".") {
+				continue
+			}
+
+			intended, err := c.channelCase.Intended(ctx, q, string(channel))
+			if err != nil {
+				return nil, databaseError("schedule", err)
+			}
+			if intended == "" {
+				continue
+			}
+
+			if misspelled == nil {
+				misspelled = map[Channel]string{}
+			}
+			misspelled[channel] = intended
+		}
+	}
+
+	if len(misspelled) == 0 {
+		return c, nil
+	}
+
+	clone := *c
+	clone.intendedChannels = misspelled
+	return &clone, nil
+}
+
+// channels returns the channels of n and its fallback. The second is empty if there is no fallback.
+func (n *Notification) channels() [2]Channel {
+	if n.Fallback == nil {
+		return [2]Channel{n.Channel}
+	}
+	return [2]Channel{n.Channel, n.Fallback.Channel}
+}
+
+// channelNames returns the channels that a client knows without the database.
+func (cfg *ClientConfig) channelNames() []string {
+	channels := slices.Concat([]Channel{ChannelEmail, ChannelSMS, ChannelPush}, cfg.Channels)
+	return fromRows(channels, func(channel *Channel) string { return string(*channel) })
 }
 
 // wholeMicros rounds t up to PostgreSQL's precision, so that returned and stored times match. Rounding down could

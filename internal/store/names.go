@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -117,6 +118,57 @@ select distinct c.name from (select w.channels from @workers w order by w.id lim
 // ServedChannels returns the channels of the registered workers, including offline ones.
 func (s *Store) ServedChannels(ctx context.Context, q Querier) ([]string, error) {
 	return s.readNames(ctx, q, servedChannelsSQL, 10*MaxWorkers)
+}
+
+// ChannelUse lists the channels that are known to be real.
+type ChannelUse struct {
+	Served []string // see ServedChannels
+	SentOn []string
+}
+
+// Has reports whether a worker serves the channel, or has sent on it.
+func (u *ChannelUse) Has(channel string) bool {
+	return slices.Contains(u.Served, channel) || slices.Contains(u.SentOn, channel)
+}
+
+var deniedTablesSQL = register(`
+select t.name from unnest($1::text[]) t (name) where not has_table_privilege(t.name, 'select')`)
+
+// The workers' statistics cover eight days. They lack the last seconds, which the latest outcomes have.
+var channelsSentOnSQL = register(`
+select m.channel from (select m.channel, m.outcome from @outcome_minutes m order by m.minute desc limit $1) m where m.outcome = {sent}
+union
+select n.channel
+  from (select o.id, o.status from @notification_outcomes o where o.id < ` + lastID + ` order by o.id desc limit $2) o
+ cross join lateral (select n.channel from @notifications n where n.id = o.id offset 0) n
+ where o.status = {sent}`)
+
+// ChannelUse returns nothing for a role that may only schedule, because a denied read would abort its transaction.
+func (s *Store) ChannelUse(ctx context.Context, q Querier) (ChannelUse, error) {
+	var tables []string
+	for _, table := range []string{"workers", "outcome_minutes", "notification_outcomes", "notifications"} {
+		tables = append(tables, pgx.Identifier{s.schema, table}.Sanitize())
+	}
+
+	denied, err := s.readNames(ctx, q, deniedTablesSQL, tables)
+	if err != nil {
+		return ChannelUse{}, err
+	}
+	if len(denied) > 0 {
+		return ChannelUse{}, nil
+	}
+
+	served, err := s.ServedChannels(ctx, q)
+	if err != nil {
+		return ChannelUse{}, err
+	}
+
+	const statisticsRows = 1_000_000
+	sentOn, err := s.readNames(ctx, q, channelsSentOnSQL, statisticsRows, readCap)
+	if err != nil {
+		return ChannelUse{}, err
+	}
+	return ChannelUse{Served: served, SentOn: sentOn}, nil
 }
 
 func (s *Store) readNames(ctx context.Context, q Querier, st statement, args ...any) ([]string, error) {

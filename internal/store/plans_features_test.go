@@ -52,7 +52,8 @@ func (p *planTables) digestPlans() map[string]planned {
 	return map[string]planned{
 		"held": {sql: p.store.sql(heldClaimsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey"}},
 		"items": {
-			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "ann", Channel: "EMAIL"}}, planBatch, pgUUID(uuid.Nil)),
+			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "Ann@example.com", Channel: "EMAIL"}}, planBatch, pgUUID(uuid.Nil)),
+			sorts: 1, // merges the items of the key's spellings
 			reads: []string{policyByKey, policyExpiry, "notifications_digest_items", "notifications_pkey", "notification_queue_pkey", "groups_pkey"},
 		},
 		"addresses": {
@@ -202,6 +203,8 @@ func (p *planTables) reportPlans() map[string]planned {
 		"state":        plan(setDeliveryStatesSQL, deliveryStateColumns.args([]ReportedJob{{ID: anID}}), job),
 		"find":         plan(findMessagesSQL, []any{texts, texts, planBatch}, job, live, ended, "notifications_recipient_key"),
 		"history":      plan(recipientReportsSQL, []any{texts, "t", "SMS", "a"}, job, byJob, "notifications_recipient_key"),
+		"channels":     plan(emailChannelsSQL, []any{texts, planBatch}, "notifications_recipient_key"),
+		"sent on":      plan(channelsSentOnSQL, []any{10, 10}, "outcome_minutes_pkey", ended, job),
 		"owners":       plan(ownersSQL, []any{ids}, "job_owners_pkey"),
 		"prune owners": plan(pruneOwnersSQL, []any{pgUUID(anID), 1, planBatch}, "job_owners_pkey"),
 		"unsettled":    plan(unsettledSQL, []any{ids}, live, ended, attempt),

@@ -1253,6 +1253,14 @@ union all
 union all
 select c.channel from "notifyq".channel_states c;
 
+-- name: store.channelsSentOnSQL
+select m.channel from (select m.channel, m.outcome from "notifyq".outcome_minutes m order by m.minute desc limit $1) m where m.outcome = 2
+union
+select n.channel
+  from (select o.id, o.status from "notifyq".notification_outcomes o where o.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by o.id desc limit $2) o
+ cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
+ where o.status = 2;
+
 -- name: store.claimByIDSQL
 with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
@@ -2776,6 +2784,9 @@ select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parke
      order by e.created_at desc, e.event_id desc limit $6) d
  order by d.created_at desc, d.event_id desc limit $6;
 
+-- name: store.deniedTablesSQL
+select t.name from unnest($1::text[]) t (name) where not has_table_privilege(t.name, 'select');
+
 -- name: store.denseGroupProgressSQL
 select count(*), count(*) filter (where j.status = 0), count(*) filter (where j.status = 1),
        count(*) filter (where j.status = 2), count(*) filter (where j.status = 3),
@@ -3124,6 +3135,12 @@ select u.job_id, split_part(u.channel, ' ', 1), split_part(u.channel, ' ', 2)::s
  where u.limit_key = '00000000-0000-0000-0000-000000000000' and u.used_at <= statement_timestamp()
  order by u.limit_key, u.used_at
  limit $1;
+
+-- name: store.emailChannelsSQL
+select distinct x.channel
+  from unnest($1::text[]) k (key)
+ cross join lateral (select x.channel from "notifyq".notifications x where (x.recipient_key, x.id) < (k.key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.recipient_key >= k.key and x.recipient_key <> '' order by x.recipient_key desc, x.id desc limit $2) x
+ where (starts_with(x.channel || '.', 'EMAIL' || '.') and strpos(k.key, chr(64)) > 0);
 
 -- name: store.emptyTenantProvidersSQL
 select j.provider
@@ -4263,15 +4280,40 @@ select (select count(*) from page), (select min(id::text)::uuid from page), arra
 select b.position - 1, x.id, x.bytes
   from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::uuid[]) with ordinality as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item, position)
  cross join lateral (
-     select n.id, octet_length(n.payload::text) as bytes
+   select x.id, x.bytes
+     from (
+    with recursive capitalized (part, rest) as (
+        select c.part, c.rest
+          from (select lower(b.recipient_key collate "C") as key where (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(b.recipient_key, chr(64)) > 0)) k
+         cross join generate_series(1, length(k.key)) i
+         cross join lateral (select left(k.key, i - 1) || upper(substr(k.key, i, 1)), substr(k.key, i + 1)
+                              where substr(k.key, i, 1) between 'a' and 'z') c (part, rest)
+         cross join lateral (select from "notifyq".notifications n
+                              where n.recipient_key between c.part || upper(c.rest) and c.part || c.rest and n.digest_window_us is not null and n.digest_id is null
+                              order by n.recipient_key limit 1) begins
+        union all
+        select c.part, c.rest
+          from capitalized s
+         cross join lateral (select s.part || left(s.rest, 1), substr(s.rest, 2) where s.rest <> ''
+                             union all
+                             select s.part || upper(left(s.rest, 1)), substr(s.rest, 2) where left(s.rest, 1) between 'a' and 'z') c (part, rest)
+         cross join lateral (select from "notifyq".notifications n
+                              where n.recipient_key between c.part || upper(c.rest) and c.part || c.rest and n.digest_window_us is not null and n.digest_id is null
+                              order by n.recipient_key limit 1) begins
+    )
+    select case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(b.recipient_key, chr(64)) > 0) then lower(b.recipient_key collate "C") else b.recipient_key collate "C" end as key
+    union all
+    select c.part from capitalized c where c.rest = '') s
+    cross join lateral (
+     select n.id, n.scheduled_at, octet_length(n.payload::text) as bytes
        from "notifyq".notifications n
       cross join lateral (
           select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from "notifyq".notification_queue q where q.id = n.id offset 0) q
       where n.digest_window_us is not null and n.digest_id is null and coalesce(n.id) >= $2::uuid
-        and n.recipient_key = b.recipient_key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
-        and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
-                    then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end = case when b.channel = 'EMAIL' and strpos(b.recipient, chr(64)) > 0
-                    then lower(coalesce(substring(b.recipient from '<([^<>]+)>$'), b.recipient)) else b.recipient end)
+        and n.recipient_key = s.key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
+        and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(n.recipient, chr(64)) > 0)
+                    then lower(lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient) collate "C") collate "default") else n.recipient end = case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(b.recipient, chr(64)) > 0)
+                    then lower(lower(coalesce(substring(b.recipient from '<([^<>]+)>$'), b.recipient) collate "C") collate "default") else b.recipient end)
         and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
         and case when q.cancel_reason is null
                  then n.id = b.item or coalesce(case when strpos(n.payload::text, '"subscription"') > 0
@@ -4289,6 +4331,8 @@ select b.position - 1, x.id, x.bytes
                            and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
       order by n.scheduled_at, n.id
       limit $1) x
+    order by x.scheduled_at, x.id
+    limit $1) x
  limit $1;
 
 -- name: store.findDiscardSQL
@@ -4358,7 +4402,30 @@ select (select count(*) from page), (select max(id::text)::uuid from page), coal
 -- name: store.findMessagesSQL
 select o.id, coalesce(o.provider_id, ''), coalesce(o.provider, ''), n.tenant, n.channel, n.recipient, o.in_flight
   from (select o.id, o.provider_id, o.provider, o.in_flight
-          from unnest($2::text[]) k (key)
+          from unnest($2::text[]) given (key)
+         cross join lateral (
+    with recursive capitalized (part, rest) as (
+        select c.part, c.rest
+          from (select lower(given.key collate "C") as key where strpos(given.key, chr(64)) > 0) k
+         cross join generate_series(1, length(k.key)) i
+         cross join lateral (select left(k.key, i - 1) || upper(substr(k.key, i, 1)), substr(k.key, i + 1)
+                              where substr(k.key, i, 1) between 'a' and 'z') c (part, rest)
+         cross join lateral (select from "notifyq".notifications n
+                              where n.recipient_key between c.part || upper(c.rest) and c.part || c.rest and n.recipient_key <> ''
+                              order by n.recipient_key limit 1) begins
+        union all
+        select c.part, c.rest
+          from capitalized s
+         cross join lateral (select s.part || left(s.rest, 1), substr(s.rest, 2) where s.rest <> ''
+                             union all
+                             select s.part || upper(left(s.rest, 1)), substr(s.rest, 2) where left(s.rest, 1) between 'a' and 'z') c (part, rest)
+         cross join lateral (select from "notifyq".notifications n
+                              where n.recipient_key between c.part || upper(c.rest) and c.part || c.rest and n.recipient_key <> ''
+                              order by n.recipient_key limit 1) begins
+    )
+    select case when strpos(given.key, chr(64)) > 0 then lower(given.key collate "C") else given.key collate "C" end as key
+    union all
+    select c.part from capitalized c where c.rest = '') k
          cross join lateral (select x.id from "notifyq".notifications x where (x.recipient_key, x.id) < (k.key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.recipient_key >= k.key and x.recipient_key <> '' order by x.recipient_key desc, x.id desc limit 100) x
          cross join lateral (select o.id, o.provider_id, o.provider, false as in_flight from "notifyq".notification_outcomes o where o.id = x.id
                              union all
@@ -8101,11 +8168,35 @@ update "notifyq".notification_queue q set next_attempt_at = statement_timestamp(
 select r.job_id, r.key, r.occurred_at, r.received_at, coalesce(r.suppress_for_us, 0), r.authenticated, r.events,
        r.kind, r.provider, coalesce(r.provider_id, ''), coalesce(r.address, ''), coalesce(r.code, ''), coalesce(r.detail, ''),
        r.tenant, coalesce(r.channel, ''), coalesce(r.recipient_key, ''), r.may_be_opt_out is true,
-       coalesce(r.list, ''), r.likely_tenants from unnest($1::text[]) k (key)
+       coalesce(r.list, ''), r.likely_tenants from unnest($1::text[]) given (key)
+ cross join lateral (
+    with recursive capitalized (part, rest) as (
+        select c.part, c.rest
+          from (select lower(given.key collate "C") as key where (starts_with($3::text || '.', 'EMAIL' || '.') and strpos(given.key, chr(64)) > 0)) k
+         cross join generate_series(1, length(k.key)) i
+         cross join lateral (select left(k.key, i - 1) || upper(substr(k.key, i, 1)), substr(k.key, i + 1)
+                              where substr(k.key, i, 1) between 'a' and 'z') c (part, rest)
+         cross join lateral (select from "notifyq".notifications n
+                              where n.recipient_key between c.part || upper(c.rest) and c.part || c.rest and n.recipient_key <> ''
+                              order by n.recipient_key limit 1) begins
+        union all
+        select c.part, c.rest
+          from capitalized s
+         cross join lateral (select s.part || left(s.rest, 1), substr(s.rest, 2) where s.rest <> ''
+                             union all
+                             select s.part || upper(left(s.rest, 1)), substr(s.rest, 2) where left(s.rest, 1) between 'a' and 'z') c (part, rest)
+         cross join lateral (select from "notifyq".notifications n
+                              where n.recipient_key between c.part || upper(c.rest) and c.part || c.rest and n.recipient_key <> ''
+                              order by n.recipient_key limit 1) begins
+    )
+    select case when (starts_with($3::text || '.', 'EMAIL' || '.') and strpos(given.key, chr(64)) > 0) then lower(given.key collate "C") else given.key collate "C" end as key
+    union all
+    select c.part from capitalized c where c.rest = '') k
  cross join lateral (select x.id from "notifyq".notifications x where (x.recipient_key, x.id) < (k.key, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.recipient_key >= k.key and x.recipient_key <> '' order by x.recipient_key desc, x.id desc limit 100) x
  cross join lateral (select n.tenant, n.channel, n.recipient from "notifyq".notifications n where n.id = x.id offset 0) n
  cross join lateral (select * from "notifyq".delivery_reports r where r.job_id = x.id offset 0) r
- where n.tenant = $2 and n.channel = $3 and n.recipient = $4 and r.address is null;
+ where n.tenant = $2 and n.channel = $3 and r.address is null
+   and (n.recipient = $4::text or (starts_with($3 || '.', 'EMAIL' || '.') and strpos($4, chr(64)) > 0) and lower(n.recipient collate "C") = lower($4 collate "C"));
 
 -- name: store.recordErasureSQL
 select "notifyq".record_erasure($1::text[], $2::text, $3::text, $4::text, $5::integer);
@@ -11358,8 +11449,8 @@ select coalesce(array_agg(id) filter (where waiting), '{}'), coalesce(array_agg(
 
 -- name: store.waitingItemsAmongSQL
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
-       case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
-                    then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+       case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(n.recipient, chr(64)) > 0)
+                    then lower(lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient) collate "C") collate "default") else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
                     then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
@@ -11374,8 +11465,8 @@ select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coal
 
 -- name: store.waitingItemsSQL
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
-       case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
-                    then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+       case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(n.recipient, chr(64)) > 0)
+                    then lower(lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient) collate "C") collate "default") else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
                     then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
