@@ -280,14 +280,11 @@ func (c *Client) checkUnscoped(why string) error {
 //   - A cancellation whose Until is over 15 minutes ago and matches jobs that are scheduled for the future, unless it
 //     has Since, ScheduledUntil or a group.
 //   - An erasure that leaves stored users. The warning names up to 20 whom the caller may list, and the log names none.
-//   - A new suppression of an email address on SMS, or of a phone number on EMAIL.
-//   - An import of suppressions whose rows have no type, and become manual. An import is checked for its first 100
-//     tenants and channels.
-//   - A removal of suppressions by address that has no type and removed opt-outs, even in a caller's transaction.
 //   - Setting default limits while one of the newest 1,000 jobs has no tenant, so that only a budget can limit it.
 //   - Scheduling a batch of which some items were refused. This is logged at most once a minute.
 //
-// Dry runs of redrives, erasures and imports get these warnings too.
+// Dry runs of redrives, erasures and imports get these warnings too. An import is checked for its first 100 tenants and
+// channels.
 //
 // [docs/reference/jobs.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md
 // [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md

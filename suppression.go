@@ -38,6 +38,9 @@ type Suppression struct {
 
 	// Address is an email address, phone number, device token, Web Push endpoint or other recipient. It is normalized, so
 	// all of its spellings match. It is empty after [Client.Erase].
+	//
+	// Adding a domain or a pattern, such as *@example.com, causes [ErrInvalid]. So does a phone number on an email channel,
+	// or an email address on an SMS channel. An entry with a JobID is exempt, because that job had the recipient.
 	Address string
 
 	// AddressHash is a keyed hash that is set only if Address is empty. It can replace Address when the entry is added
@@ -227,14 +230,6 @@ func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, entry *s
 func (ss Suppressions) addTarget(target *diagnose.Target, s *Suppression) {
 	if s.Tenant == "" && !s.AllTenants && ss.client.tenant == nil {
 		target.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
-	}
-
-	isEmail := strings.Contains(s.Address, "@")
-	switch {
-	case s.Channel == ChannelSMS && isEmail:
-		target.Evident = "An email address was suppressed on SMS, which blocks no email."
-	case s.Channel == ChannelEmail && !isEmail && strings.HasPrefix(s.Address, "+"):
-		target.Evident = "A phone number was suppressed on EMAIL, which blocks no SMS."
 	}
 
 	add := func(names *[]string, name string) {
@@ -452,6 +447,12 @@ func (ss Suppressions) toEntry(s *Suppression) (store.Suppression, error) {
 		return entry, err
 	}
 
+	// The recipient of a job or a user may be a gateway's ID that looks like a domain, such as ann.lee.
+	isKnownRecipient := s.JobID != uuid.Nil || s.Provider == store.FromPreference
+	if blockRule := address.BlockRule(entry.Channel, clean); blockRule != "" && !isKnownRecipient {
+		return entry, invalid("Address", blockRule)
+	}
+
 	entry.Address = ss.client.suppressionAddress(s.Channel, clean)
 	if s.Channel == ChannelEmail && strings.Count(entry.Address, "@") > 1 {
 		return entry, invalid("Address", "must be a single email address")
@@ -611,8 +612,11 @@ func (ss Suppressions) List(
 }
 
 // Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
+//
+// Without an ID or a Reason, it removes only [SuppressionBounce] and [SuppressionInvalid] entries. If only other entries
+// match, it returns an [InvalidError] that names their reasons.
+//
 // Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved] event, and resets a stored user's preference.
-// To clear a bounce and keep the opt-outs, set Reason.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
 	return ss.remove(ctx, ownTx, &f, op)
 }
@@ -638,13 +642,11 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 		return 0, invalid("Address", "is required, except to remove one type of entry since a given time")
 	}
 
-	var optOuts int
-	removed, err := perform(ctx, ss.client, tx, action[int]{
+	return perform(ctx, ss.client, tx, action[int]{
 		name: "remove suppressions",
 		op:   op,
-		run: func(q store.Querier) (removed int, err error) {
-			removed, optOuts, err = ss.removeMatching(ctx, q, filter, op)
-			return removed, err
+		run: func(q store.Querier) (int, error) {
+			return ss.removeMatching(ctx, q, filter, op)
 		},
 		onCommit: func(removed int) {
 			if removed == 0 { // removing the entry of a misspelled tenant is no mistake
@@ -652,52 +654,76 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			}
 		},
 	})
-	if err != nil {
-		return 0, err
-	}
-
-	onlyByAddress := f.ID == uuid.Nil && f.Reason == "" && f.Category == ""
-	if optOuts > 0 && onlyByAddress {
-		warning := fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
-			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts)
-		core.Warn(ctx, ss.client.log, "remove suppressions", warning)
-	}
-	return removed, nil
 }
 
-// removeMatching removes stored entries and users' opt-outs. It returns their number, and how many of them were opt-outs.
-func (ss Suppressions) removeMatching(
-	ctx context.Context, q store.Querier, filter store.SuppressionFilter, op Operation,
-) (removed, optOuts int, err error) {
+// removeMatching removes stored entries and users' opt-outs, and returns their number.
+func (ss Suppressions) removeMatching(ctx context.Context, q store.Querier, filter store.SuppressionFilter, op Operation) (int, error) {
 	if filter.Tenant != nil {
 		if err := ss.client.store.CheckNotMoved(ctx, q, *filter.Tenant); err != nil {
-			return 0, 0, err
+			return 0, err
 		}
 	}
 
-	removal := store.Removal{SuppressionFilter: filter, Event: ss.client.cfg.ReportEvents, OptOuts: &optOuts}
+	removal := store.Removal{SuppressionFilter: filter, Event: ss.client.cfg.ReportEvents}
 	channel := cmp.Or(filter.Channel, string(ChannelSMS))
 	for _, number := range filter.Addresses {
 		removal.Nationals = append(removal.Nationals, address.Nationals(channel, number)...)
 	}
 
+	remove := ss.removeNamed
+	if filter.ID == uuid.Nil && filter.Reason == "" {
+		remove = ss.removeUndeliverable
+	}
+
+	removed, err := remove(ctx, q, removal)
+	if err != nil {
+		return 0, err
+	}
+	if removed == 0 {
+		return 0, nil
+	}
+
+	return removed, ss.client.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
+}
+
+// removeNamed is for a removal that has an ID or a type.
+func (ss Suppressions) removeNamed(ctx context.Context, q store.Querier, removal store.Removal) (int, error) {
 	entries, err := ss.client.store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 
 	preferences, err := ss.client.store.RemoveUserOptOuts(ctx, q, removal)
-	if err != nil {
-		return 0, 0, err
+	return entries + preferences, err
+}
+
+// removeUndeliverable is for a removal without an ID or a type. It keeps manual entries too, because imported opt-outs can have
+// that type.
+func (ss Suppressions) removeUndeliverable(ctx context.Context, q store.Querier, removal store.Removal) (int, error) {
+	removed := 0
+	for _, reason := range []SuppressionReason{SuppressionBounce, SuppressionInvalid} {
+		typed := removal
+		typed.Reason = string(reason)
+
+		count, err := ss.client.store.RemoveSuppressions(ctx, q, typed)
+		if err != nil {
+			return 0, err
+		}
+		removed += count
+	}
+	if removed > 0 {
+		return removed, nil
 	}
 
-	removed = entries + preferences
-	if removed > 0 {
-		if err := ss.client.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed); err != nil {
-			return 0, 0, err
-		}
+	remaining, err := ss.client.store.RemovableTypes(ctx, q, removal)
+	if err != nil {
+		return 0, err
 	}
-	return removed, optOuts + preferences, nil
+	if len(remaining) > 0 {
+		rule := "is required, because the address has only entries that may be opt-outs: " + strings.Join(remaining, ", ")
+		return 0, &core.TypeError{Err: invalid("Reason", rule), Rule: rule}
+	}
+	return 0, nil
 }
 
 // Subscription is the subject of an unsubscribe link: one recipient's notifications of a category.

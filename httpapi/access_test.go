@@ -298,7 +298,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		}
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "other").Replace(e.Path)
 		required := map[string]string{
-			"/suppressions":                    `"channel":"EMAIL","address":"r",`,
+			"/suppressions":                    `"channel":"EMAIL","address":"r","allTenants":true,`,
 			"/limits/defaults":                 `"weight":2,`,
 			"/tenants/{tenant}/limits":         `"weight":2,`,
 			"/tenants/{tenant}/keys":           `"name":"x","scopes":["read"],`,
@@ -308,7 +308,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 			"/webhook-endpoints/{name}":        `"events":[],`,
 			"/webhook-endpoints/{name}/replay": `"state":"parked",`,
 			"/events/discard":                  `"topic":"t","confirmation":"` + nobodysID + `",`,
-			"/suppressions/remove":             `"address":"r",`,
+			"/suppressions/remove":             `"address":"r","type":"manual",`,
 			"/policies/{category}":             `"limits":[],`,
 			"/notifications/cancel-by-key":     `"idempotencyKey":"k",`,
 			"/recipients/erase":                `"recipient":"r",`, "/notifications/cancel": `"until":"2020-01-01T00:00:00Z",`,
@@ -317,6 +317,9 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 			query, text := "", `{`+required+`"reason":"`+reason+`"}`
 			if !e.HasBody {
 				query, text = "?reason="+url.QueryEscape(reason), ""
+			}
+			if e.Path == "/webhook-endpoints" || strings.HasPrefix(e.Path, "/groups/") {
+				query = "?tenant=acme"
 			}
 			if e.Path == "/replay" { // its body is a file
 				query, text = "?vendorLog=true&reason="+url.QueryEscape(reason), nobodysID

@@ -103,7 +103,7 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 		_, err = client.RecordReports(ctx, []notifyq.Report{{Provider: "ses", Kind: kind, JobID: send(string(kind)), Code: "5.1.1"}})
 		require.NoError(t, err)
 	}
-	_, err = client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Tenant: "acme", Address: "unsubscribed@example.test"}, notifyq.Operation{})
+	_, err = client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Tenant: "acme", Address: "unsubscribed@example.test", Reason: "unsubscribe"}, notifyq.Operation{})
 	require.NoError(t, err)
 	send("invalid")
 	send("down")
@@ -170,7 +170,7 @@ func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
-	s := serve(t, manyKeys(t))
+	s := serve(t, withoutTenantKeys(t))
 	command := regexp.MustCompile(`(?m)^curl "\$NOTIFYQ_URL(?:\\\n|'[^']*'|[^'\n])*`)
 	for guide := range strings.FieldsSeq("schedule email campaigns limits digests login-codes investigate personal-data") {
 		text, err := os.ReadFile("../docs/guides/" + guide + ".md")

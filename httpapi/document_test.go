@@ -144,7 +144,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 
 func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	t.Parallel()
-	s, key := serve(t, keys(t, allSystem+":*"+allScopes+"+tenants")), bearer(allSystem)
+	s, key := serve(t, withoutTenantKeys(t)), bearer(allSystem)
 	_, err := s.db.Pool.Exec(t.Context(), "insert into "+s.db.Schema+".webhook_endpoints (name, target) values ('x', '')")
 	require.NoError(t, err)
 	s.schedule(t, body("idempotencyKey", `"reminder-17"`), key...)
@@ -164,7 +164,11 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 					require.NoError(t, err)
 				}
 				target := strings.NewReplacer("{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}/keys", "acme/keys", "{tenant}/purge", "gone/purge").Replace(path)
-				a := s.do(t, strings.ToUpper(method), target, string(content.Example), key...)
+				caller := key
+				if path == "/suppressions" || path == "/webhook-endpoints" || strings.HasPrefix(path, "/groups/") {
+					caller = bearer(noTenant) // these examples name no tenant
+				}
+				a := s.do(t, strings.ToUpper(method), target, string(content.Example), caller...)
 				require.Less(t, a.status, 300, path+a.body)
 				if path == "/notifications/batch" {
 					require.NotContains(t, a.body, "error")

@@ -88,7 +88,7 @@ func (a *apiHandler) serveRoute(w http.ResponseWriter, r *http.Request, rt *rout
 }
 
 func (a *apiHandler) newCall(rt *route.Route, r *http.Request) *route.Call {
-	call := &route.Call{Request: r}
+	call := &route.Call{Request: r, TenantKeys: a.tenantKeys}
 	call.Limit = func() (int, error) { return readLimit(call.Query) }
 	call.Bool = func(name string) (bool, error) { return readBool(call.Query, name) }
 	call.Decode = func(into any, channels ...notifyq.Channel) error {

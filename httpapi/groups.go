@@ -25,29 +25,34 @@ func ownerClient(call *route.Call) *notifyq.Client {
 }
 
 func groupQuery() []route.Parameter {
-	return append(ownerQuery(), route.Boolean("allTenants", "Address the group in every tenant. Requires access to all tenants"))
+	all := route.Boolean("allTenants", "Address the group in every tenant. Requires access to all tenants")
+	return append(ownerQuery(), all, route.NoTenant())
 }
 
 // selectedGroup returns the group that the path and groupQuery select.
-func selectedGroup(call *route.Call) (notifyq.Group, error) {
+func selectedGroup(call *route.Call) (notifyq.Group, route.TenantChoice, error) {
 	group := call.Client.Group(call.Request.PathValue("group"))
-	all, err := call.Bool("allTenants")
+	choice, err := call.TenantsInQuery()
 	if err != nil {
-		return group, err
+		return group, choice, err
+	}
+	if _, err := call.NamesTenants(choice); err != nil {
+		return group, choice, err
 	}
 
+	choice.OffersAll = true
 	switch {
-	case all && !call.AllTenants:
-		return group, forbidden(codeTenantKey, "allTenants requires access to all tenants, but your credentials are restricted to one.")
-	case all && call.Query.Has("tenant"):
-		return group, invalidRequest("allTenants", "must not be combined with tenant")
-	case all:
-		return group.InAllTenants(), nil
-	case call.Query.Has("tenant"):
-		return group.InTenant(call.Query.Get("tenant")), nil
+	case choice.AllTenants && !call.AllTenants:
+		return group, choice, forbidden(codeTenantKey, "allTenants requires access to all tenants, but your credentials are restricted to one.")
+	case choice.AllTenants && choice.Tenant != "":
+		return group, choice, invalidRequest("allTenants", "must not be combined with tenant")
+	case choice.AllTenants:
+		return group.InAllTenants(), choice, nil
+	case choice.Tenant != "", choice.NoTenant:
+		return group.InTenant(choice.Tenant), choice, nil
 	}
 
-	return group, nil
+	return group, choice, nil
 }
 
 func groupRoutes() []route.Route {
@@ -124,7 +129,7 @@ func listGroups(ctx context.Context, call *route.Call) (route.Reply, error) {
 }
 
 func getGroup(ctx context.Context, call *route.Call) (route.Reply, error) {
-	g, err := selectedGroup(call)
+	g, _, err := selectedGroup(call)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -203,8 +208,11 @@ func groupActionRoute[Body any](action, summary, description string, act groupAc
 				return route.Reply{}, err
 			}
 
-			g, err := selectedGroup(call)
+			g, choice, err := selectedGroup(call)
 			if err != nil {
+				return route.Reply{}, err
+			}
+			if err := call.RequireTenant(ctx, choice); err != nil {
 				return route.Reply{}, err
 			}
 

@@ -17,7 +17,7 @@ func TestOnlyOperatorsReachGroupsInAllTenants(t *testing.T) {
 	s.schedule(t, body("group", `"news"`), bearer(otherAll)...)
 
 	for _, action := range []string{"pause", "resume", "cancel"} {
-		require.Regexp(t, `^Nothing matched.*"other".*allTenants=true`, s.post(t, "/groups/news/"+action, "", system...).object(t)["warning"])
+		require.Regexp(t, `^Nothing matched.*"other".*allTenants=true`, s.post(t, "/groups/news/"+action+"?noTenant=true", "", system...).object(t)["warning"])
 		require.Regexp(t, `^Nothing matched[^"]*$`, s.post(t, "/groups/news/"+action, "", acme...).object(t)["warning"])
 		s.post(t, "/groups/news/"+action+"?allTenants=true", "", acme...).requireProblem(t, http.StatusForbidden, "tenant_key")
 	}

@@ -87,6 +87,7 @@ type apiHandler struct {
 	probe       probe.Shared
 
 	keysChanged func(ctx context.Context) // may be nil
+	tenantKeys  bool                      // see route.Call.TenantKeys
 
 	problemSchema *huma.Schema // shared like headerSchema
 }
@@ -186,6 +187,9 @@ func (a *apiHandler) OpenAPI() *huma.OpenAPI { return a.huma.OpenAPI() }
 
 // OnKeysChanged sets a function to call after a request has changed an API key, before the response. Call it before serving.
 func (a *apiHandler) OnKeysChanged(reload func(ctx context.Context)) { a.keysChanged = reload }
+
+// NoteTenantKey tells the API that a tenant has a key that is not stored in the database.
+func (a *apiHandler) NoteTenantKey() { a.tenantKeys = true }
 
 // Patterns returns the http.ServeMux patterns of the registered routes.
 func (a *apiHandler) Patterns() []string { return a.patterns }

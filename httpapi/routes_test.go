@@ -235,7 +235,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 		"/replay?vendorLog=true":       nobodysID,
 		"/suppressions":                `{"channel":"EMAIL","address":"gone"}`,
 		"/suppressions/search":         `{}`,
-		"/suppressions/remove":         `{"address":"gone"}`,
+		"/suppressions/remove":         `{"address":"gone","type":"manual"}`,
 		"/policies/{category}":         `{}`,
 		"/policies/{category}/dry-run": `{}`,
 		"/limits/defaults":             `{}`,
@@ -261,12 +261,21 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 	}
 	headers := []string{"X-Request-ID", "same"}
 	if c.route == "/suppressions/import" {
-		text, headers = "email\n", append(headers, "Content-Type", "text/csv")
+		text, headers = "email,tenant\n", append(headers, "Content-Type", "text/csv")
 	}
 	if key := keyNamed[c.key].key; key != "" {
 		headers = append(headers, bearer(key)...)
 	}
-	a := s.do(t, c.method, c.names.Replace(c.route), c.names.Replace(text), headers...)
+	target := c.names.Replace(c.route)
+	if c.key == "system" && c.method == http.MethodPost { // it must name a tenant
+		switch {
+		case c.route == "/suppressions":
+			text = `{"noTenant":true,` + text[1:]
+		case c.route == "/webhook-endpoints", strings.HasPrefix(c.route, "/groups/"):
+			target += "?noTenant=true"
+		}
+	}
+	a := s.do(t, c.method, target, c.names.Replace(text), headers...)
 	a.header.Del("Date")
 	return a
 }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -79,7 +80,8 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 			Path:        "/suppressions/remove",
 			Summary:     "Remove suppressions by filter",
 			Tags:        tags,
-			Description: "Removes the entries that match all filters. It requires address, or both since and type.",
+			Description: "Removes the entries that match all filters. It requires address, or both since and type. Without type, " +
+				"it removes only bounce and invalid entries, and fails if the address has only other types.",
 		},
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[removeSuppressionsBody](suppressionExample),
@@ -113,11 +115,12 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Scope:    auth.ScopeOperate,
 		Transfer: true,
 		Query: []route.Parameter{
-			route.Text("tenant", "Import for this tenant. Defaults to the key's tenant, if it has one"),
+			route.Text("tenant", "Import for this tenant. A key for all tenants must name the tenant of every row, here or in the file"),
 			route.Boolean("allTenants", "Apply rows without a tenant to every tenant"),
+			route.Boolean("noTenant", "Apply rows without a tenant only to the default tenant"),
 			route.Text("channel", "The channel of rows without one. Defaults to EMAIL for email addresses and SMS for phone numbers"),
 			route.Text("category", "The category of rows without one"),
-			route.Text("type", "The type of rows without a known one: bounce, invalid, complaint, unsubscribe, stop or manual"),
+			route.Text("type", "Required for rows without a known type: bounce, invalid, complaint, unsubscribe, stop or manual"),
 			route.Text("country", "The ISO 3166 code, such as GB, of phone numbers without a country code"),
 			route.Boolean("dryRun", "Validate the file without storing it"),
 			reasonParameter(),
@@ -217,7 +220,17 @@ func (a *apiHandler) addSuppression(ctx context.Context, call *route.Call) (rout
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
-	stored, err := call.Client.Suppressions().Add(ctx, notifyq.Suppression{
+	choice := route.TenantChoice{Tenant: req.Tenant, AllTenants: req.AllTenants, NoTenant: req.NoTenant, OffersAll: true}
+	if err := call.RequireTenant(ctx, choice); err != nil {
+		return route.Reply{}, err
+	}
+
+	client := call.Client
+	if req.NoTenant {
+		client = client.ForTenant("")
+	}
+
+	stored, err := client.Suppressions().Add(ctx, notifyq.Suppression{
 		Tenant:     req.Tenant,
 		AllTenants: req.AllTenants,
 		Channel:    channel,
@@ -242,6 +255,9 @@ func (a *apiHandler) removeSuppressions(ctx context.Context, call *route.Call) (
 	filter := a.suppressionFilter(&req.SuppressionFilter)
 	filter.Reason = suppressionType(req.Type, req.Reason)
 	removed, err := call.Client.Suppressions().Remove(ctx, filter, call.Operation(req.Reason))
+	if refusal, ok := errors.AsType[*core.TypeError](err); ok {
+		return route.Reply{}, invalidRequest("type", refusal.Rule)
+	}
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -277,11 +293,12 @@ var suppressionTypes = []notifyq.SuppressionReason{
 
 type addSuppressionBody struct {
 	Channel    string    `json:"channel" decode:"nonempty,requiredLast" minLength:"1"`
-	Address    string    `json:"address" decode:"nonempty,requiredLast" minLength:"1" maxLength:"2048" doc:"An email address, phone number, device token, Web Push endpoint or other recipient"`
+	Address    string    `json:"address" decode:"nonempty,requiredLast" minLength:"1" maxLength:"2048" doc:"An email address, phone number, device token, Web Push endpoint or other recipient. A domain or a pattern is refused"`
 	Type       string    `json:"type,omitempty" decode:"nonempty,either" enum:"bounce,invalid,complaint,unsubscribe,stop,manual" doc:"Defaults to manual. Only stop and manual block all essential categories"`
 	Category   string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Suppress only this category"`
-	Tenant     string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Defaults to the key's tenant, or else to jobs without a tenant"`
+	Tenant     string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Defaults to the key's tenant. Once tenants exist, a key for all tenants must set tenant, allTenants or noTenant"`
 	AllTenants bool      `json:"allTenants,omitempty" doc:"Suppress the address for every tenant"`
+	NoTenant   bool      `json:"noTenant,omitempty" doc:"Suppress the address only for the default tenant"`
 	ExpiresAt  time.Time `json:"expiresAt,omitempty" doc:"By default, the entry does not expire"`
 	Reason     string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name. If it is the name of a type, it is also the default of type"`
 }
@@ -329,10 +346,19 @@ func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (
 		return route.Reply{}, err
 	}
 
-	opts.AllTenants, err = call.Bool("allTenants")
+	choice, err := call.TenantsInQuery()
 	if err != nil {
 		return route.Reply{}, err
 	}
+
+	named, err := call.NamesTenants(choice)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	// A list is usually imported before the first tenant exists, so this does not wait for one.
+	opts.RequireTenant = !named
+	opts.AllTenants = choice.AllTenants
 
 	opts.DryRun, err = call.Bool("dryRun")
 	if err != nil {

@@ -67,3 +67,65 @@ func TestSuppressionCSVStaysWithinTheTenant(t *testing.T) {
 	s.get(t, "/suppressions/export?tenant=acme", bearer(otherAll)...).requireFault(t, "tenant")
 	s.get(t, "/suppressions/export?since=x", bearer(acmeAll)...).requireFault(t, "since")
 }
+
+func (s *server) importCSV(t *testing.T, key, query, file string) testResponse {
+	t.Helper()
+	return s.post(t, "/suppressions/import?"+query, file, append(bearer(key), "Content-Type", "text/csv")...)
+}
+
+func TestImportMustNameAType(t *testing.T) {
+	t.Parallel()
+	s := serve(t, manyKeys(t))
+
+	const partlyTyped = "email,type\nann@example.com,unsubscribe\nbob@example.com,\n"
+	for _, query := range []string{"", "dryRun=true"} {
+		s.importCSV(t, acmeAll, query, "ann@example.com\n").requireFault(t, "line 1")
+		s.importCSV(t, acmeAll, query, "email,suppressed\nann@example.com,yes\n").requireFault(t, "line 2")
+		s.importCSV(t, acmeAll, query, partlyTyped).requireFault(t, "line 3")
+	}
+	require.Empty(t, s.get(t, "/suppressions", bearer(acmeAll)...).object(t)["items"])
+
+	const typed = "email,type,expires_at\ncy@example.com,manual,\ndi@example.com,,2001-01-01T00:00:00Z\n"
+	require.JSONEq(t, `{"rows":2,"added":1,"skipped":1,"undated":0}`, s.importCSV(t, acmeAll, "", typed).body)
+	require.JSONEq(t, `{"rows":2,"added":2,"skipped":0,"undated":0}`, s.importCSV(t, acmeAll, "type=unsubscribe", partlyTyped).body)
+}
+
+func TestRemovalWithoutATypeKeepsOptOuts(t *testing.T) {
+	t.Parallel()
+	s := serve(t, manyKeys(t))
+	acme := bearer(acmeAll)
+	const ann = `{"channel":"EMAIL","address":"ann@example.com"`
+	for _, kind := range []string{"bounce", "invalid", "unsubscribe", "manual"} {
+		require.Equal(t, http.StatusOK, s.post(t, "/suppressions", ann+`,"type":"`+kind+`"}`, acme...).status)
+	}
+	s.post(t, "/suppressions", ann+`,"type":"complaint"}`, bearer(otherAll)...)
+
+	require.JSONEq(t, `{"removed":2}`, s.post(t, "/suppressions/remove", ann+"}", acme...).body)
+
+	refused := s.post(t, "/suppressions/remove", ann+"}", acme...)
+	refused.requireFault(t, "type")
+	require.Contains(t, refused.body, `: manual, unsubscribe"`, "another tenant's complaint must not show")
+	require.Len(t, s.get(t, "/suppressions", acme...).object(t)["items"], 2)
+
+	for _, kind := range []string{"unsubscribe", "manual"} {
+		require.JSONEq(t, `{"removed":1}`, s.post(t, "/suppressions/remove", ann+`,"type":"`+kind+`"}`, acme...).body)
+	}
+	require.EqualValues(t, 0, s.post(t, "/suppressions/remove", ann+"}", acme...).object(t)["removed"])
+}
+
+func TestBlockOfADomainIsRefused(t *testing.T) {
+	t.Parallel()
+	s := serve(t, manyKeys(t))
+	acme := bearer(acmeAll)
+
+	for _, address := range []string{"example.com", "*@example.com", "@example.com"} {
+		added := s.post(t, "/suppressions", `{"channel":"EMAIL","address":"`+address+`"}`, acme...)
+		added.requireFault(t, "address")
+		require.Contains(t, added.body, "a domain or a pattern")
+
+		imported := s.importCSV(t, acmeAll, "type=manual", "ann@example.com\n"+address)
+		imported.requireFault(t, "line 2")
+		require.Contains(t, imported.body, "a domain or a pattern")
+	}
+	require.Empty(t, s.get(t, "/suppressions", acme...).object(t)["items"])
+}

@@ -106,7 +106,7 @@ func TestResourcesAcceptTheirOwnResponse(t *testing.T) {
 	s.do(t, http.MethodPut, "/policies/news", `{"limits":[{"max":1,"windowSeconds":60}]}`)
 	s.do(t, http.MethodPut, "/policies/news?tenant=acme", `{"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC"}`)
 	s.post(t, hooksPath+"?tenant=acme", crmHook)
-	s.post(t, hooksPath, crmHook)
+	s.post(t, hooksPath+"?noTenant=true", crmHook)
 	for _, c := range []struct{ method, path, other, field string }{
 		{http.MethodPut, "/tenants/acme/limits", "/tenants/bolt/limits", "tenant"},
 		{http.MethodPatch, "/tenants/acme/limits", "/limits/defaults", "tenant"},

@@ -36,9 +36,12 @@ func (r row) address(opts *Options) (notifyq.Channel, string, error) {
 	}
 	if channel == "" {
 		channel = notifyq.ChannelSMS
-		if strings.Contains(text, "@") || r.has(colEmail) {
+		if strings.Contains(text, "@") || r.has(colEmail) || address.IsDomain(text) {
 			channel = notifyq.ChannelEmail
 		}
+	}
+	if rule := address.BlockRule(string(channel), text); rule != "" {
+		return "", "", invalid("Address", rule)
 	}
 
 	addr, err := parseAddress(text, channel, opts.Country)

@@ -115,7 +115,7 @@ func TestOptionsForContactExports(t *testing.T) {
 		{"Email,Unsubscribe reason\nout@x.test,", Options{Reason: notifyq.SuppressionUnsubscribe}, unsubscribed, ""},
 		{"email,first_name,status,Category\na@x.test,Ann,unsubscribed,Retail", Options{}, "", `"Category"`},
 		{"email,first_name,status,Channel\na@x.test,Ann,unsubscribed,Organic", Options{}, "", "channel"},
-		{"email,first name,last name\na@x.test,Ann,Lee", Options{}, "a@x.test manual", ""},
+		{"email,first name,last name\na@x.test,Ann,Lee", Options{}, "", "type is required"},
 		{"email,reason,Account status\na@x.test,spam,Gold", Options{}, "a@x.test complaint", ""},
 		{"email,status,reason\na@x.test,active,bounce", Options{}, "a@x.test bounce", ""},
 		{"Email,Type,BouncedAt,Inactive\na@x.test,HardBounce,2021-01-02,false\nb@x.test,HardBounce,2021-01-02,true", Options{}, "b@x.test bounce", ""},
@@ -170,9 +170,7 @@ func TestABounceIsJudgedByItsDiagnostic(t *testing.T) {
 		{"email,reason\na@x.test,blocked by support", "a@x.test manual"},
 		{"email,unsubscribed,type,error\nout@x.test,true,bounce,552 Mailbox full", unsubscribed},
 	} {
-		got, err := summarize(c[0], Options{})
-		assert.NoError(t, err, c[0])
-		assert.Equal(t, c[1], got, c[0])
+		assertImports(t, c[0], c[1])
 	}
 }
 
@@ -243,9 +241,7 @@ func TestListsOfBlocksKeepEveryRow(t *testing.T) {
 		{"email,source,State\na@x.test,opt-in,CA\nb@x.test,manual,NY", "a@x.test manual b@x.test manual"},
 		{"email,reason,vip\na@x.test,legal request,yes\nb@x.test,spam,no", "a@x.test manual b@x.test complaint"},
 	} {
-		got, err := summarize(c[0], Options{})
-		assert.NoError(t, err, c[0])
-		assert.Equal(t, c[1], got, c[0])
+		assertImports(t, c[0], c[1])
 	}
 }
 

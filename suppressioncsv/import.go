@@ -15,8 +15,8 @@
 //     subscribed.
 //   - "unsubscribed", "Do Not Email" or "UNSUB_TIME" with yes or a date is an unsubscribe.
 //   - "bounced" or "CLEAN_TIME" with yes or a date is a bounce.
-//   - "EMAIL_BLACKLISTED" or "suppressed" with yes gets Options.Reason. The default is unsubscribe for contacts, and
-//     otherwise manual.
+//   - "EMAIL_BLACKLISTED" or "suppressed" with yes gets Options.Reason. The default is unsubscribe for contacts. Other
+//     files need Options.Reason.
 //   - "status" or "Email Marketing Consent" names the reason, such as unsubscribed, cancelled, bounced or junk.
 //
 // Subscribed, pending and never-subscribed contacts are skipped, and so are empty consent cells and Mailchimp's file of
@@ -68,11 +68,15 @@ type Options struct {
 	Category string
 
 	// Reason applies to rows that name no known reason. If it is empty, a row's SMTP status decides, and a row without one
-	// is notifyq.SuppressionManual. It never applies to a contact who did not opt out, or to an unreadable consent or status.
+	// is an error. It never applies to a contact who did not opt out, or to an unreadable consent or status.
 	Reason notifyq.SuppressionReason
 
 	// AllTenants applies rows without a tenant to every tenant. By default they cover only jobs without a tenant.
 	AllTenants bool
+
+	// RequireTenant makes a row without a tenant an error, unless it applies to all tenants. In the output of [Export], an
+	// empty cell counts as naming the default tenant.
+	RequireTenant bool
 
 	// Country is the ISO 3166 code, such as "GB", of phone numbers that have no country code.
 	Country string
@@ -115,6 +119,10 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 		return Result{}, atLine(0, err)
 	}
 
+	if f.needsTenant() && !f.has(colTenant) && !f.has(colAllTenants) {
+		return Result{}, invalid("Tenant", core.TenantRule)
+	}
+
 	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)
 	if errors.Is(err, errDryRun) {
 		err = nil
@@ -123,14 +131,6 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 		return Result{}, atLine(f.rows.Line, err)
 	}
 	f.result.Added = added
-
-	if f.untypedRows > 0 {
-		warning := fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
-			"which also blocks essential messages such as login codes. "+
-			"Set a type for the import, such as bounce or unsubscribe.", f.untypedRows)
-		core.Warn(ctx, core.InterfaceOf(client).Log(), "import suppressions", warning)
-	}
-
 	return f.result, err // nil or ErrCapReached
 }
 
@@ -145,13 +145,18 @@ func (o *Options) check() error {
 // file is an import in progress.
 type file struct {
 	layout
-	options     Options
-	rows        *spreadsheet.Reader
-	result      Result
-	untypedRows int // rows that became manual because they have no reason
+	options Options
+	rows    *spreadsheet.Reader
+	result  Result
 
 	activeLine int  // the first row that was skipped because its status is "active"
 	otherState bool // a row's status was something else
+}
+
+// needsTenant reports whether each row must name its tenants.
+func (f *file) needsTenant() bool {
+	exportedWithTenants := f.has(colHash) && f.has(colTenant)
+	return f.options.RequireTenant && !f.options.AllTenants && !exportedWithTenants
 }
 
 // noteStatus collects the evidence for checkActive.

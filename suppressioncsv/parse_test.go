@@ -52,10 +52,21 @@ var validFiles = [][2]string{
 
 func TestLayouts(t *testing.T) {
 	for _, c := range validFiles {
-		got, err := summarize(c[0], Options{})
-		assert.NoError(t, err, c[0])
-		assert.Equal(t, c[1], got, c[0])
+		assertImports(t, c[0], c[1])
 	}
+}
+
+// assertImports expects that a row is manual only if the import names that type, and that the file is otherwise refused.
+func assertImports(t *testing.T, file, want string) {
+	t.Helper()
+	got, err := summarize(file, Options{})
+	if strings.Contains(want, "manual") {
+		assert.ErrorContains(t, err, "type is required", file)
+		got, err = summarize(file, Options{Reason: notifyq.SuppressionManual})
+	}
+
+	assert.NoError(t, err, file)
+	assert.Equal(t, want, got, file)
 }
 
 func TestOnlyAnInvalidAddressIsImportedAsABounce(t *testing.T) {
@@ -99,7 +110,7 @@ func TestErrorsNameTheLineButNotTheAddress(t *testing.T) {
 		{"PK\x03\x04", "save the workbook as CSV"},
 		{"name,contact\nAnn,a@x.test", "line 1.*needs a header"},
 		{"email,note\r\na@x.test,\"open\r\nb@x.test,\"closed\"", "line 2.*quoted cell"},
-		{"email,note\na@x.test,\"two\nlines\"\nb@x.test,\"open", "line 4.*quoted cell"},
+		{"email,note,type\na@x.test,\"two\nlines\",spam\nb@x.test,\"open", "line 4.*quoted cell"},
 		{"email\na@x.test,b@x.test", "line 2.*more cells"},
 		{"email\na@x.test;b@x.test", "line 2.*single email"},
 		{"email,type\n,bounce", "line 2.*required"},

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 )
 
@@ -57,8 +58,16 @@ func (f *file) parseRow(cells []string) (notifyq.Suppression, error) {
 	if err != nil {
 		return notifyq.Suppression{}, err
 	}
-	if evidence.untyped && reason == notifyq.SuppressionManual && !isExpired(&suppression) {
-		f.untypedRows++
+	if isExpired(&suppression) {
+		return suppression, nil
+	}
+
+	// The type manual would also stop login codes, which a list of opt-outs must not do.
+	if evidence.untyped && reason == notifyq.SuppressionManual {
+		return notifyq.Suppression{}, invalid("type", "is required; set a type for the import, such as unsubscribe or bounce, or add a type column")
+	}
+	if f.needsTenant() && suppression.Tenant == "" && !suppression.AllTenants {
+		return notifyq.Suppression{}, invalid("Tenant", core.TenantRule)
 	}
 
 	date := evidence.blockDate

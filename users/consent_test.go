@@ -260,9 +260,12 @@ func TestOperatorsFindAndRemoveUsersOptOuts(t *testing.T) {
 		require.NoError(t, err)
 		return n
 	}
-	require.Zero(t, remove(notifyq.SuppressionFilter{Address: "token"}))
+	require.Zero(t, remove(notifyq.SuppressionFilter{Address: "token", Reason: notifyq.SuppressionUnsubscribe}))
 	require.Equal(t, 1, remove(notifyq.SuppressionFilter{ID: a.listed(notifyq.SuppressionFilter{Channel: "PUSH.web"})[0].ID}))
-	require.Equal(t, 1, remove(notifyq.SuppressionFilter{Address: "HOME@example.com"}))
+	_, untyped := a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: home}, op)
+	require.ErrorIs(t, untyped, notifyq.ErrInvalid)
+	require.ErrorContains(t, untyped, ": unsubscribe")
+	require.Equal(t, 1, remove(notifyq.SuppressionFilter{Address: "HOME@example.com", Reason: notifyq.SuppressionUnsubscribe}))
 	list, err := a.Preferences(t.Context(), "ann")
 	require.NoError(t, err)
 	require.Equal(t, []bool{true, false, true}, []bool{list[0].Enabled, list[1].Enabled, list[2].Enabled})

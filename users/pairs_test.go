@@ -193,7 +193,7 @@ func writesOfTheQueue() []joinedWrite {
 			return errorOf(c.queue.Suppressions().AddTx(c.ctx, c.tx, entry, byTest))
 		}},
 		{"Suppressions.RemoveTx", func(c *caller) error {
-			return errorOf(c.queue.Suppressions().RemoveTx(c.ctx, c.tx, notifyq.SuppressionFilter{Address: annsPhone}, byTest))
+			return errorOf(c.queue.Suppressions().RemoveTx(c.ctx, c.tx, notifyq.SuppressionFilter{Address: annsPhone, Reason: "unsubscribe"}, byTest))
 		}},
 	}
 }

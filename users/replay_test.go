@@ -256,7 +256,7 @@ func TestReplayKeepsTheLatestChoice(t *testing.T) {
 		}
 		a.prefer("new", push, false)
 		a.prefer("in", email, true)
-		_, err := a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: "back@x.test"}, op)
+		_, err := a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: "back@x.test", Reason: "unsubscribe"}, op)
 		require.NoError(t, err)
 		_, err = a.SetPreferences(t.Context(), "all", users.Preference{Category: users.AllCategories, Channel: email})
 		require.NoError(t, err)

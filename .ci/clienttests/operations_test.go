@@ -251,7 +251,7 @@ func (c *caller) users() {
 
 func (c *caller) settings() {
 	c.path["Name"] = "acme-app"
-	c.call("import-suppressions", "address,type,channel\ngone@example.com,bounce,EMAIL\n", "200")
+	c.call("import-suppressions", "address,type,channel,all_tenants\ngone@example.com,bounce,EMAIL,yes\n", "200")
 	c.run(`set-policy update-policy get-policy dry-run-policy set-budget set-default-limits update-default-limits set-limits update-limits get-limits
 		set-tenant-senders get-tenant-senders create-tenant-key rotate-tenant-key list-tenant-keys`)
 	c.run(lists)

@@ -315,5 +315,5 @@ func TestTenantSeesWhichDigestHasItsJob(t *testing.T) {
 func TestCommandQuotesItsName(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, "notifyq group resume -tenant 'a b' -- -sale", resumeGroup("a b", "-sale").Command)
-	require.Equal(t, "notifyq group resume 'spring sale'", resumeGroup("", "spring sale").Command)
+	require.Equal(t, "notifyq group resume -no-tenant 'spring sale'", resumeGroup("", "spring sale").Command)
 }

@@ -121,8 +121,16 @@ func resumeTenant(tenant string) Advice {
 	}
 }
 
+// tenantFlag names one tenant. A command that changes a group may be refused without it.
+func tenantFlag(tenant string) []string {
+	if tenant == "" {
+		return []string{"-no-tenant"}
+	}
+	return optionalFlag("tenant", tenant)
+}
+
 func resumeGroup(tenant, group string) Advice {
-	words := append([]string{"group", "resume"}, optionalFlag("tenant", tenant)...)
+	words := append([]string{"group", "resume"}, tenantFlag(tenant)...)
 	return Advice{
 		Do:      "Resume or cancel the group.",
 		Command: pathCommand(group, words...),

@@ -184,7 +184,7 @@ func (r *reputationRule) describe(problem Problem, scope *store.Reputation, perc
 // advice suggests pausing the problem's group. If there is none, or no command can name it, it suggests listing the jobs.
 func (r *reputationRule) advice(problem *Problem, since time.Time) Advice {
 	if problem.Group != "" {
-		words := append([]string{"group", "pause"}, optionalFlag("tenant", problem.Tenant)...)
+		words := append([]string{"group", "pause"}, tenantFlag(problem.Tenant)...)
 		if pause := pathCommand(problem.Group, words...); pause != "" {
 			return Advice{Do: "Pause the group, and " + r.fix + ".", Command: pause}
 		}

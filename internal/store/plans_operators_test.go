@@ -340,8 +340,12 @@ func (p *planTables) healthPlans() map[string]planned {
 			"tenant_usage_pkey", "tenant_usage_log_pkey", "tenant_purges_pkey", "users_pkey", "notice_requests_key",
 		}},
 		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
-		"served channels":     {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},
-		"sent channels":       {sql: p.store.sql(sentChannelsSQL), args: []any{10}, reads: []string{"outcome_minutes_pkey"}},
+		"may have tenants": {
+			sql: p.store.sql(mayHaveTenantsSQL), free: true, most: 1,
+			reads: []string{"notifications_tenant", "users_pkey", "tenant_limits_pkey", "api_keys_tenant"},
+		},
+		"served channels": {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},
+		"sent channels":   {sql: p.store.sql(sentChannelsSQL), args: []any{10}, reads: []string{"outcome_minutes_pkey"}},
 		"unblocked": {
 			sql: p.store.sql(unblockedSQL), args: []any{uuids(p.ids()), time.Unix(0, 0), 10}, reads: append(partition, "notifications_pkey"), walks: true,
 		},

@@ -6544,6 +6544,26 @@ select has_table_privilege('"notifyq".suppression_secret', 'select') and has_tab
 -- name: store.mayGrantKeysSQL
 select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regprocedure;
 
+-- name: store.mayHaveTenantsSQL
+select coalesce((select true from "notifyq".notifications x where x.tenant <> '' order by x.tenant, x.id limit 1),
+                (select true from "notifyq".users x where x.tenant > '' order by x.tenant limit 1),
+                (select true from "notifyq".tenant_limits l where l.tenant > chr(10) and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0
+        or l.options is not null) and l.moved_at is null order by l.tenant limit 1),
+                (select true from "notifyq".api_keys x
+                  where x.tenant > '' and x.tenant <> '*' and x.revoked_at is null
+                    and coalesce(x.expires_at, 'infinity') > statement_timestamp() order by x.tenant limit 1),
+                (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".users')
+                     or row_security_active('"notifyq".tenant_limits') or row_security_active('"notifyq".api_keys')));
+
+-- name: store.mayHaveTenantsWithoutKeysSQL
+select coalesce((select true from "notifyq".notifications x where x.tenant <> '' order by x.tenant, x.id limit 1),
+                (select true from "notifyq".users x where x.tenant > '' order by x.tenant limit 1),
+                (select true from "notifyq".tenant_limits l where l.tenant > chr(10) and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0
+        or l.options is not null) and l.moved_at is null order by l.tenant limit 1),
+                
+                (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".users')
+                     or row_security_active('"notifyq".tenant_limits') or row_security_active('"notifyq".api_keys')));
+
 -- name: store.mayReadMovesSQL
 select has_column_privilege('"notifyq".tenant_limits', 'tenant', 'select') and has_column_privilege('"notifyq".tenant_limits', 'moved_at', 'select');
 
@@ -10939,6 +10959,10 @@ returning 1;
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
        s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from "notifyq".suppressions s where s.id = $1::uuid;
+
+-- name: store.suppressionTypesSQL
+-- builder: each combination of filters has its own conditions
+select distinct s.reason from {source} where $1::text is null or s.source = $1;
 
 -- name: store.suppressionsOfSQL
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,

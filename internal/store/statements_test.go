@@ -47,6 +47,7 @@ func builders(s *Store) map[string]builder {
 		"store.listSQL":                {s.expand(listSQL), filters},
 		"store.listSuppressionsSQL":    {s.expand(listSuppressionsSQL, "@suppressions s", "{source}"), filters},
 		"store.removeSuppressionsSQL":  {s.expand(removeSuppressionsSQL), filters},
+		"store.suppressionTypesSQL":    {s.expand(suppressionTypesSQL), filters},
 		"store.findWithdrawableSQL":    {s.expand(findWithdrawableSQL), erasure},
 		"store.lockFinishedSQL":        {s.expand(lockFinishedSQL), erasure},
 		"store.unerasedSQL":            {s.expand(unerasedSQL), erasure},

@@ -560,15 +560,6 @@ type Removal struct {
 
 	// Silent writes no event at all, because the address stays unsubscribed.
 	Silent bool
-
-	// OptOuts, if set, counts the opt-outs that were removed by ID or address.
-	OptOuts *int
-}
-
-func (r *Removal) countOptOuts(n int) {
-	if r.OptOuts != nil {
-		*r.OptOuts += n
-	}
 }
 
 func (r *Removal) eventTime() time.Time { return cmp.Or(r.At, time.Now()) }
@@ -637,8 +628,6 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, removal Remov
 		return 0, err
 	}
 
-	optOuts := removal.optOutEvents(removed)
-	removal.countOptOuts(len(optOuts))
 	if removal.Silent {
 		return len(removed), nil
 	}
@@ -646,6 +635,8 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, removal Remov
 	if err := s.writeSuppressionChanges(ctx, q, removed, true); err != nil {
 		return len(removed), err
 	}
+
+	optOuts := removal.optOutEvents(removed)
 	if len(optOuts) == 0 {
 		return len(removed), nil
 	}
@@ -654,6 +645,46 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, removal Remov
 		return 0, err
 	}
 	return len(removed), s.writeSuppressionEvents(ctx, q, TopicSuppressionRemoved, optOuts)
+}
+
+const suppressionTypesSQL = `select distinct s.reason from {source} where $1::text is null or s.source = $1`
+
+// RemovableTypes returns the sorted types of what RemoveSuppressions and RemoveUserOptOuts would remove by address.
+func (s *Store) RemovableTypes(ctx context.Context, q Querier, removal Removal) ([]string, error) {
+	types, err := s.suppressionTypes(ctx, q, removal.SuppressionFilter, "")
+	if err != nil {
+		return nil, err
+	}
+
+	if len(removal.Nationals) > 0 {
+		filter := removal.SuppressionFilter
+		filter.Addresses = removal.Nationals
+
+		national, err := s.suppressionTypes(ctx, q, filter, SourceNational)
+		if err != nil {
+			return nil, err
+		}
+		types = append(types, national...)
+	}
+
+	optOuts, err := s.UserOptOuts(ctx, q, removal.SuppressionFilter)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(optOuts, func(entry Suppression) bool { return !entry.isDevice }) {
+		types = append(types, SuppressUnsubscribe)
+	}
+
+	slices.Sort(types)
+	return slices.Compact(types), nil
+}
+
+func (s *Store) suppressionTypes(ctx context.Context, q Querier, filter SuppressionFilter, madeBy string) ([]string, error) {
+	source, args, err := s.suppressionSource(ctx, q, &filter, optionalText(madeBy))
+	if err != nil {
+		return nil, err
+	}
+	return collect(ctx, q, s.expand(suppressionTypesSQL, "{source}", source), args, pgx.RowTo[string])
 }
 
 // optOutEvents returns the opt-outs among the removed entries, prepared for their events.

@@ -54,6 +54,20 @@ func TestItemsAreSelectedAndRetracted(t *testing.T) {
 	require.Equal(t, "idempotencyKey", s.refused(acme, "POST /notices/retract", `{}`, http.StatusBadRequest, "invalid_request").Errors[0].Field)
 }
 
+func TestRetractionMustNameATenantOnceTenantsExist(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := serve(t)
+	s.ok(acme, "POST /notices", `{"idempotencyKey": "k", "category": "mention", "group": "g", "data": {"issue": "x"}, "to": ["`+ann+`"]}`)
+
+	const backend = "*:schedule+tenants"
+	const group = `{"group": "g"}`
+	require.Equal(t, "tenant", s.refused(backend, "POST /notices/retract", group, http.StatusBadRequest, "invalid_request").Errors[0].Field)
+	require.Contains(t, s.ok(backend, "POST /notices/retract?noTenant=true", group), `"notices":0`)
+	require.Contains(t, s.ok("*:schedule", "POST /notices/retract", group), `"notices":0`, "this key cannot name another tenant")
+	require.Contains(t, s.ok(backend, "POST /notices/retract?tenant=acme", group), `"notices":1`)
+}
+
 func TestNoticesAreRetractedForOneUser(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

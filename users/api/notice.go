@@ -37,6 +37,7 @@ func (s server) noticeRoutes() []route.Route {
 			"Removes the inbox items, cancels the jobs and takes them out of unsent digests. Later requests with their idempotency keys "+
 				"store nothing. Give either idempotencyKey or group. If nothing is found, the response has a warning."),
 		Scope:     auth.ScopeSchedule,
+		Query:     []route.Parameter{route.NoTenant()},
 		Serve:     s.retract,
 		Slow:      true,
 		Body:      route.JSON[retraction](`{"idempotencyKey": "comment-17"}`),
@@ -200,6 +201,18 @@ func (s server) retract(ctx context.Context, call *route.Call) (route.Reply, err
 	var body retraction
 	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
+	}
+
+	choice, err := call.TenantsInQuery()
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	// Without the tenants scope, a key for all tenants notifies only the default tenant's users, so it can mean no others.
+	if call.ActsForTenants || choice.NoTenant {
+		if err := call.RequireTenant(ctx, choice); err != nil {
+			return route.Reply{}, err
+		}
 	}
 
 	ctx = core.WithActor(ctx, call.Actor)

@@ -286,7 +286,8 @@ func eraseCommand() command {
 		prepare: func(flags *flag.FlagSet) runFunc {
 			var req api.Erase
 			flags.StringVar(&req.Tenant, "tenant", "",
-				"erase only the jobs of this `tenant`; by default, of all that the key can access, but a user has no tenant")
+				"erase only the jobs of this `tenant`; by default, an address is erased in all that the key can access")
+			flags.BoolVar(&req.NoTenant, "no-tenant", false, "erase only the jobs of the default tenant")
 			flags.StringVar(&req.User, "user", "", "erase the jobs of one of the tenant's users, by `ID`")
 			flags.BoolVar(&req.DryRun, "dry-run", false, "count the matching jobs without erasing them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
@@ -324,7 +325,8 @@ func (s *session) erase(ctx context.Context, req api.Erase, reason *string, yes 
 
 	// Count the jobs first, so that the prompt can say how many there are.
 	if !req.DryRun && !yes {
-		dryRun := api.Erase{Recipient: req.Recipient, User: req.User, Tenant: req.Tenant, DryRun: true}
+		dryRun := req
+		dryRun.DryRun = true
 		_, err := s.post(ctx, "/recipients/erase", dryRun, &result)
 		if isTenantMoved(err) {
 			s.warn("The tenant has moved. This erases only what remains here, such as late delivery reports.")

@@ -18,13 +18,14 @@ func groupCommand() command {
 		args:    "list [PREFIX] | show|pause|resume|cancel NAME",
 		summary: "list groups, show a group's progress, or pause, resume or cancel it",
 		details: "Pausing or cancelling stops new sends within two seconds. Cancelled jobs cannot be redriven.\n" +
-			"With a key for all tenants, list covers every tenant. The other actions cover only the default tenant,\n" +
-			"unless you pass -tenant or -all-tenants.",
+			"With a key for all tenants, list covers every tenant. Once tenants exist, pause, resume and cancel need\n" +
+			"-tenant, -all-tenants or -no-tenant.",
 		example: "notifyq group show news-12",
 		access:  "the scope read, or operate for changes",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			tenant := flags.String("tenant", "", "the group's `tenant`, if the API key has access to all tenants")
 			all := flags.Bool("all-tenants", false, "address the group in every tenant; requires a key for all tenants")
+			none := flags.Bool("no-tenant", false, "address the group in the default tenant")
 			limit := flags.Int("limit", 50, "with list, the `number` of groups to show, up to 1,000")
 			cursor := flags.String("cursor", "", "with list, continue at this `position`")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
@@ -38,6 +39,10 @@ func groupCommand() command {
 				switch {
 				case *all && *tenant != "":
 					return usageError("-all-tenants cannot be combined with -tenant")
+				case *none && (*all || *tenant != ""):
+					return usageError("-no-tenant cannot be combined with -tenant or -all-tenants")
+				case *none && len(args) > 0 && args[0] == "list":
+					return usageError("-no-tenant does not apply to list")
 				case len(args) > 0 && len(args) <= 2 && args[0] == "list":
 					return s.listGroups(ctx, map[string]string{
 						"tenant": *tenant,
@@ -49,7 +54,7 @@ func groupCommand() command {
 					return usageError("expected an action and a group name")
 				}
 
-				group := groupRef{tenant: *tenant, name: args[1], allTenants: *all}
+				group := groupRef{tenant: *tenant, name: args[1], allTenants: *all, noTenant: *none}
 				switch action := args[0]; action {
 				case "show":
 					return s.showGroup(ctx, group)
@@ -75,12 +80,16 @@ type groupRef struct {
 	tenant     string
 	name       string
 	allTenants bool
+	noTenant   bool
 }
 
 func (g groupRef) path(suffix string) string {
 	query := ownerQuery(g.tenant)
 	if g.allTenants {
 		query = "?allTenants=true"
+	}
+	if g.noTenant {
+		query = "?noTenant=true"
 	}
 	return "/groups/" + url.PathEscape(g.name) + suffix + query
 }

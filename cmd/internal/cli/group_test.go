@@ -50,7 +50,7 @@ func TestGroupCommandsReachAllTenants(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for action, code := range map[string]int{"show": exitNotFound, "resume": exitDone, "cancel": exitDone} {
-		missed := l.run(t, "group", action, "news", "-yes", "-reason", "r")
+		missed := l.run(t, "group", action, "news", "-no-tenant", "-yes", "-reason", "r")
 		require.Equal(t, code, missed.code)
 		require.Regexp(t, `Nothing matched.*"acme", "bolt".*-all-tenants`, missed.err)
 	}

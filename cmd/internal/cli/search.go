@@ -41,7 +41,7 @@ var filterFlags = []string{
 func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
 	flags.StringVar(&f.Tenant, "tenant", "",
-		"filter by `tenant`; the default is all, but the empty tenant for -user, -group and cancel -key")
+		"filter by `tenant`; the default is all, but -user, -group and cancel -key apply to one tenant")
 	flags.StringVar(&f.User, "user", "", "filter by one of the tenant's users, by `ID`")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
 	flags.StringVar(&f.Category, "category", "", "filter by `category`")

@@ -26,6 +26,7 @@ type suppressionRequest struct {
 	Channel    string       `json:"channel,omitempty"`
 	Tenant     string       `json:"tenant,omitempty"`
 	AllTenants bool         `json:"allTenants,omitempty"`
+	NoTenant   bool         `json:"noTenant,omitempty"`
 	Category   string       `json:"category,omitempty"`
 	Type       string       `json:"type,omitempty"`
 	Since      api.TimeText `json:"since,omitempty"`
@@ -39,9 +40,9 @@ type suppressionRequest struct {
 
 func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 	flags.StringVar(&r.Channel, "channel", "", "the `channel`; required by add")
-	flags.StringVar(&r.Tenant, "tenant", "",
-		"only this `tenant`; without it, add and import use the empty tenant, and other actions cover all tenants")
+	flags.StringVar(&r.Tenant, "tenant", "", "only this `tenant`; without it, list, remove and export cover all tenants")
 	flags.BoolVar(&r.AllTenants, "all-tenants", false, "with add and import, suppress the address for every tenant")
+	flags.BoolVar(&r.NoTenant, "no-tenant", false, "with add and import, suppress the address only for the default tenant")
 	flags.StringVar(&r.Category, "category", "", "only this `category`")
 	flags.StringVar(&r.Type, "type", "", "the `type`: bounce, invalid, complaint, unsubscribe, stop or manual")
 	bindTime(flags, &r.Since, "since", "only entries created since this `time`: 2h, or 2026-01-02T03:00:00Z")
@@ -58,6 +59,8 @@ func suppressionsCommand() command {
 		args:    "[list|add|remove|import|export] [ADDRESS|FILE]",
 		summary: "list or change the addresses that get no notifications",
 		details: "remove needs an address, or -since and -type to undo a wave of false bounces.\n" +
+			"Without -type, it removes only bounce and invalid entries.\n" +
+			"With a key for all tenants, import needs -tenant, -all-tenants or -no-tenant. So does add, once tenants exist.\n" +
 			"import reads CSV from a file or -, and the flags supply missing values. export writes CSV to a file or standard output.",
 		example: "notifyq suppressions list ann@example.com",
 		access:  "the scope read, or operate for changes",
@@ -110,6 +113,7 @@ func (r *suppressionRequest) checkFlags(action string) error {
 		hint    string
 	}{
 		{"all-tenants", r.AllTenants, []string{"add", "import"}, "; without -tenant, the other actions cover all tenants"},
+		{"no-tenant", r.NoTenant, []string{"add", "import"}, ""},
 		{"since", r.Since != "", []string{"list", "remove", "export"}, ""},
 		{"until", r.Until != "", []string{"list", "remove", "export"}, ""},
 		{"expires", r.ExpiresAt != "", []string{"add"}, ""},
@@ -248,6 +252,9 @@ func (r *suppressionRequest) query() string {
 
 	if r.AllTenants {
 		query.Set("allTenants", "true")
+	}
+	if r.NoTenant {
+		query.Set("noTenant", "true")
 	}
 	if r.DryRun {
 		query.Set("dryRun", "true")

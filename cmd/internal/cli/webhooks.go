@@ -29,6 +29,7 @@ func webhooksCommand() command {
 		prepare: func(flags *flag.FlagSet) runFunc {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
+			flags.BoolVar(&c.noTenant, "no-tenant", false, "create: the default tenant owns the endpoint")
 			flags.BoolVar(&c.all, "all", false, "list the endpoints of all tenants")
 			flags.StringVar(&c.to, "to", "", "create, update: the `URL` that receives events")
 			flags.StringVar(&c.topics, "events", "", "create, update: comma-separated `topics` to send, such as invoice.*")
@@ -51,20 +52,21 @@ func webhooksCommand() command {
 // webhookCall is one invocation of the webhooks command.
 type webhookCall struct {
 	*session
-	name    string
-	tenant  string
-	to      string
-	topics  string
-	event   string
-	state   string
-	since   api.TimeText
-	until   api.TimeText
-	overlap time.Duration
-	limit   int
-	all     bool
-	yes     bool
-	reason  *string
-	query   url.Values
+	name     string
+	tenant   string
+	to       string
+	topics   string
+	event    string
+	state    string
+	since    api.TimeText
+	until    api.TimeText
+	overlap  time.Duration
+	limit    int
+	all      bool
+	noTenant bool
+	yes      bool
+	reason   *string
+	query    url.Values
 }
 
 func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []string) error {
@@ -137,15 +139,16 @@ func checkWebhookFlags(flags *flag.FlagSet, action string) error {
 	)
 
 	usedBy := map[string]string{
-		"all":     "list",
-		"to":      settings,
-		"events":  settings,
-		"overlap": "rotate",
-		"limit":   "deliveries",
-		"event":   filter,
-		"state":   filter,
-		"since":   filter,
-		"until":   filter,
+		"all":       "list",
+		"no-tenant": "create",
+		"to":        settings,
+		"events":    settings,
+		"overlap":   "rotate",
+		"limit":     "deliveries",
+		"event":     filter,
+		"state":     filter,
+		"since":     filter,
+		"until":     filter,
 	}
 
 	var err error
@@ -255,6 +258,10 @@ const storeSecret = "Store this signing secret now, because it is not shown agai
 func (c *webhookCall) create(ctx context.Context) error {
 	if c.to == "" {
 		return usageError("create needs -to, the URL that receives events")
+	}
+
+	if c.noTenant {
+		c.query.Set("noTenant", "true")
 	}
 
 	var endpoint webhookEndpoint

@@ -122,8 +122,8 @@ budgets |
 budgets delete | SMS -reason r
 suppressions add | eve@example.com -channel EMAIL -reason r
 suppressions list |
-suppressions remove | eve@example.com -reason r
-suppressions import | - -reason r
+suppressions remove | eve@example.com -type manual -reason r
+suppressions import | - -type manual -tenant Acme -reason r
 replay | - -vendor-log -yes -reason r
 copy release | -yes -reason r
 webhooks create | crm -tenant acme -to https://example.com/a -reason r

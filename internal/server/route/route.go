@@ -220,6 +220,9 @@ type Call struct {
 	// AllTenants means that the caller is not restricted to a tenant.
 	AllTenants bool
 
+	// TenantKeys means that the server's settings have the key of a tenant, which the database does not know of.
+	TenantKeys bool
+
 	// ActsForTenants means that the caller has the tenants scope.
 	ActsForTenants bool
 

@@ -68,6 +68,7 @@ type extensible interface {
 	http.Handler
 	route.Table
 	OnKeysChanged(reload func(ctx context.Context))
+	NoteTenantKey()
 	OpenAPI() *huma.OpenAPI
 	Patterns() []string
 	ServePage(w http.ResponseWriter, r *http.Request, actor string, next http.Handler) error
@@ -90,6 +91,12 @@ func New(cfg Config) (*Handler, error) {
 
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
 	h.OnKeysChanged(cfg.Stored.Reload)
+	for _, key := range cfg.Keys {
+		if tenant := key.Tenant(); tenant != nil && *tenant != "" {
+			h.NoteTenantKey()
+		}
+	}
+
 	h.addMountedRoutes()
 	h.addUnsubscribe()
 

@@ -39,6 +39,7 @@ type Erase struct {
 	Recipient string `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Matches the same spellings as a search, but never an idempotency key. Required unless user is given"`
 	User      string `json:"user,omitempty" minLength:"1" maxLength:"255" doc:"Erases the jobs of one of the tenant's users instead, whatever their recipients"`
 	Tenant    string `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Limits the erasure to one tenant"`
+	NoTenant  bool   `json:"noTenant,omitempty" doc:"Limits the erasure to the default tenant"`
 	Reason    string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 	DryRun    bool   `json:"dryRun,omitempty" doc:"Count the matching jobs without erasing them"`
 }

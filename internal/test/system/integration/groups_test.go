@@ -53,7 +53,7 @@ func TestPausedGroupWaitsUntilItIsResumed(t *testing.T) {
 	b.awaitPaused(len(ids))
 	codes, cause := b.causes(ids[0], notifyq.CauseGroupPaused)
 	require.NotContains(t, codes, notifyq.CauseNotDue)
-	require.Equal(t, "notifyq group resume g", cause.Command)
+	require.Equal(t, "notifyq group resume -no-tenant g", cause.Command)
 	require.Zero(t, b.groupProgress("g").EstimatedEnd)
 	channels, err := b.client.ChannelStates(t.Context())
 	require.NoError(t, err)

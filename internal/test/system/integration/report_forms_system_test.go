@@ -95,7 +95,7 @@ func TestSystemStopWithoutAnAddressConvertsANationalJob(t *testing.T) {
 	s.recordReports(reportOf(job, notifyq.ReportStopped))
 	s.request(asSMS)
 	s.expectCalls(0)
-	s.ok(errorOf(s.client.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Channel: "SMS", Address: annPhone}, operator)))
+	s.ok(errorOf(s.client.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Channel: "SMS", Address: annPhone, Reason: "stop"}, operator)))
 	s.expectEntries()
 }
 

@@ -132,7 +132,7 @@ func TestReportOfAMalformedAddressSuppressesNothing(t *testing.T) {
 
 func TestSuppressionImportChecksTheChannelColumn(t *testing.T) {
 	t.Parallel()
-	b, options := newBundle(t), suppressioncsv.Options{Channels: []notifyq.Channel{"EMAIL", "CHAT"}}
+	b, options := newBundle(t), suppressioncsv.Options{Reason: "manual", Channels: []notifyq.Channel{"EMAIL", "CHAT"}}
 	const file = "address,channel\nann@example.test,E-Mail\nU1,chat\n"
 	_, err := suppressioncsv.Import(t.Context(), b.client, strings.NewReader(file+"bob@example.test,email2\n"), options)
 	requireInvalid(t, err, "line 4")

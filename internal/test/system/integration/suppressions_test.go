@@ -51,7 +51,7 @@ func TestFirstSuppressionAppliesToTheNextJob(t *testing.T) {
 	require.Zero(t, job.AttemptCount)
 	require.Equal(t, []notifyq.Suppression{entry}, b.findSuppressions(notifyq.SuppressionFilter{}))
 
-	removed, err := b.client.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: "ann@EXAMPLE.test"}, operator)
+	removed, err := b.client.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: "ann@EXAMPLE.test", Reason: "manual"}, operator)
 	require.NoError(t, err)
 	require.Equal(t, 1, removed)
 	send("after", notifyq.StatusSent)
@@ -288,7 +288,7 @@ func TestSuppressionFollowsTheCallersTransaction(t *testing.T) {
 		_, err = list.AddSQLTx(t.Context(), tx, notifyq.Suppression{Channel: "SMS", Address: number}, operator)
 		require.NoError(t, err)
 	}
-	removed, err := list.RemoveSQLTx(t.Context(), tx, notifyq.SuppressionFilter{Address: "0044 7700-900123"}, operator)
+	removed, err := list.RemoveSQLTx(t.Context(), tx, notifyq.SuppressionFilter{Address: "0044 7700-900123", Reason: "manual"}, operator)
 	require.NoError(t, err)
 	require.Equal(t, 1, removed)
 	require.Zero(t, b.count("@suppressions"))

@@ -131,7 +131,7 @@ func TestSystemOptOutsCoverCategoriesInAnyCase(t *testing.T) {
 	blocked := s.request(inCategoryNamed("News"))
 	s.expectCalls(0)
 	s.expectJob(blocked, "CANCELLED suppressed")
-	removed, err := list.Remove(t.Context(), notifyq.SuppressionFilter{Address: annMail, Category: "NEWS"}, operator)
+	removed, err := list.Remove(t.Context(), notifyq.SuppressionFilter{Address: annMail, Category: "NEWS", Reason: "unsubscribe"}, operator)
 	s.ok(err)
 	require.Equal(t, 1, removed)
 
@@ -245,39 +245,6 @@ func TestSystemBulkRedriveWarnsOfDuplicates(t *testing.T) {
 	s.ok(err)
 	require.Equal(t, 3, done.Retried)
 	require.Contains(t, warnings(), want)
-}
-
-func TestSystemRemovalWithoutATypeWarnsOfOptOuts(t *testing.T) {
-	t.Parallel()
-	s := newStage(t)
-	remove := func(reason notifyq.SuppressionReason, entries ...notifyq.SuppressionReason) string {
-		for _, entry := range entries {
-			s.suppress("EMAIL", annMail, entry)
-		}
-		ctx, warnings := s.client.WithWarnings(t.Context())
-		removed, err := s.client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Address: annMail, Reason: reason}, operator)
-		s.ok(err)
-		require.Equal(t, len(entries), removed)
-		return warnings()
-	}
-	require.Empty(t, remove("", notifyq.SuppressionBounce, notifyq.SuppressionManual))
-	require.Empty(t, remove(notifyq.SuppressionUnsubscribe, notifyq.SuppressionUnsubscribe))
-	require.Contains(t, remove("", notifyq.SuppressionBounce, notifyq.SuppressionUnsubscribe), "also removed 1 of the recipient's opt-outs")
-}
-
-func TestSystemImportWarnsOfRowsWithoutAType(t *testing.T) {
-	t.Parallel()
-	s := newStage(t)
-	imported := func(o suppressioncsv.Options) string {
-		ctx, warnings := s.client.WithWarnings(t.Context())
-		file := "address,type,expires_at\na@x.test,,\nb@x.test,,\nc@x.test,manual,\nd@x.test,bounce,\ne@x.test,,2001-01-01T00:00:00Z\n"
-		s.ok(errorOf(suppressioncsv.Import(ctx, s.client, strings.NewReader(file), o)))
-		return warnings()
-	}
-	for _, dryRun := range []bool{true, false} {
-		require.Contains(t, imported(suppressioncsv.Options{DryRun: dryRun}), "No type was given for 2 of the rows.")
-	}
-	require.Empty(t, imported(suppressioncsv.Options{Reason: notifyq.SuppressionManual}))
 }
 
 func TestSystemReplayOfAWithdrawnReminderWarns(t *testing.T) {
