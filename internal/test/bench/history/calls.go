@@ -156,7 +156,8 @@ func (d *database) operatorCalls(ctx context.Context) []call {
 		row("Suppressions.Add", suppress),
 		row("Suppressions.List", listSuppressions),
 		rowAfter(suppress, "Suppressions.Remove", func() error {
-			return errorOf(q.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Address: d.key() + "@example.test"}, operation))
+			filter := notifyq.SuppressionFilter{Address: d.key() + "@example.test", Reason: notifyq.SuppressionManual}
+			return errorOf(q.Suppressions().Remove(ctx, filter, operation))
 		}),
 		row("a worker's first round of maintenance", func() error { return d.runWorker(ctx, afterSeconds(3)) }),
 	}
