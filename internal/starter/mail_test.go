@@ -77,6 +77,23 @@ Enter this code to sign in. It expires in 10 minutes.
 Never share this code. If you did not ask for it, you can ignore this email.`, code.Text)
 }
 
+func TestUneditedFilesShowNoInventedBrand(t *testing.T) {
+	t.Parallel()
+	unedited, err := fs.ReadFile(starter.FS, "notifyq-brand.json")
+	require.NoError(t, err)
+	welcome := func(brand string) message.Email {
+		return render(t, withBrand(t, brand), notifyq.Delivery{Payload: samplePayload(t, "welcome")})
+	}
+
+	const placeholder = `"footer": "Example Inc., 1 Main Street, Springfield"`
+	for _, brand := range []string{string(unedited), `{"name": "Example", "url": "", "color": "#1a56db", ` + placeholder + `}`} {
+		require.Equal(t, welcome(`{}`), welcome(brand), brand)
+	}
+
+	require.Equal(t, welcome(`{"name": "Orbit"}`), welcome(`{"name": "Orbit", `+placeholder+`}`))
+	require.Equal(t, "Welcome to Example", welcome(`{"name": "Example"}`).Subject, "somebody has chosen that name")
+}
+
 func TestMailsShowTheBrand(t *testing.T) {
 	t.Parallel()
 	set := withBrand(t, `{"name": "A & B", "url": "https://ab.example", "logoUrl": "https://ab.example/logo.png", "color": "#ffdd00"}`)

@@ -240,7 +240,7 @@ func TestSamplesLeaveOtherRequestsAlone(t *testing.T) {
 	require.Contains(t, v.message(v.click("mention")), "View the comment")
 
 	preferences := v.find(`href="`+regexp.QuoteMeta(v.base)+`/([^"]+)">Open her preference page`, v.must("GET", "", ""))
-	require.Contains(t, v.must("GET", preferences, ""), "Example Inc.", "the page has the brand of the sample's mail")
+	require.Contains(t, v.must("GET", preferences, ""), "#1a56db", "the page has the brand of the sample's mail")
 
 	for _, r := range v.plan("mention") {
 		status, response := v.call(r.Method, r.Path, r.Body, func(req *http.Request) { req.ContentLength = -1 })

@@ -81,7 +81,21 @@ func Parse(source []byte) (f File, problems []string) {
 	if p.lostTenants { // they would get the application's brand
 		return File{}, p.problems
 	}
-	return File{own: own, tenants: p.tenants}, p.problems
+	return File{own: withoutPlaceholders(own), tenants: p.tenants}, p.problems
+}
+
+// withoutPlaceholders removes the invented company that "notifyq templates init" of 0.9.0 wrote. Applications own that file, so
+// no upgrade changes it. The name alone may be a real one.
+func withoutPlaceholders(b Brand) Brand {
+	if b.Footer != "Example Inc., 1 Main Street, Springfield" {
+		return b
+	}
+
+	b.Footer = ""
+	if b.Name == "Example" {
+		b.Name = ""
+	}
+	return b
 }
 
 type parser struct {
