@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -40,7 +41,7 @@ func TestComponentUsesThePagesLanguageAndThenTheUsers(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
-	require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: "de"}))
+	require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: "de", Addresses: map[notifyq.Channel]string{}}))
 	for query, want := range map[string]string{
 		"lang=es-MX":                      `"title":"Notificaciones"`,
 		"lang=ja":                         `"lang":"de"`,
@@ -119,7 +120,7 @@ func TestAChannelThatWaitsIsNotLabelledImmediately(t *testing.T) {
 	} {
 		via := Via{Channel: email, OfferDigestAt: "08:00", Digest: c.digest, Delay: c.delay}
 		require.NoError(t, s.all.SetCategory(s.ctx, "news", Category{Via: []Via{via}}))
-		require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: c.locale}))
+		require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: c.locale, Addresses: map[notifyq.Channel]string{}}))
 
 		require.Contains(t, s.do("GET "+s.link(), "").Body.String(), `immediately" selected>`+c.label+"<")
 		require.Contains(t, s.call(s.token("ann"), "GET /me/inbox/view?preferences=true", "").Body.String(), `"label":"`+c.label+`"`)

@@ -163,7 +163,7 @@ func TestALastMailThatIsNeverSentLeavesNothing(t *testing.T) {
 			require.False(d.t, d.round(), "it will be retried")
 			d.run(25 * time.Hour)
 		},
-		"she has no address": func(d deletion) { d.put(users.User{ID: leaverID}) },
+		"she has no address": func(d deletion) { d.put(person(leaverID)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -104,11 +104,8 @@ func newAppOn(t *testing.T, db *dbtest.DB, pool *pgxpool.Pool, via ...users.Via)
 
 // person returns a user with an email address, or a phone number if the address starts with a plus.
 func person(id string, addresses ...string) users.User {
-	u := users.User{ID: id, Name: strings.ToUpper(id)}
+	u := users.User{ID: id, Name: strings.ToUpper(id), Addresses: map[notifyq.Channel]string{}}
 	for _, address := range addresses {
-		if u.Addresses == nil {
-			u.Addresses = map[notifyq.Channel]string{}
-		}
 		if address[0] == '+' {
 			u.Addresses[sms] = address
 		} else {

@@ -618,7 +618,7 @@ func TestJobOfAUserWhoSignsUpLaterShowsTheOthersItems(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a, _, root := newRestorableTenants(t, byMail...)
-	a.put(users.User{ID: "bob"})
+	a.put(person("bob"))
 	a.request("welcome", "ann", inShop, newAnn)
 	a.request("hello", "ann,bob", inShop, `"group": "g"`)
 	restore := a.backUp()

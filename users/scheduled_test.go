@@ -64,7 +64,7 @@ func TestTheStreamFollowsScheduledAndRetractedItems(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
-	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu"})) // ten hours behind UTC
+	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu", Addresses: map[notifyq.Channel]string{}})) // ten hours behind UTC
 	n := headlineFor("a", "ann")
 	n.SendAt, n.Local = time.Now().UTC(), true
 	s.send(n)
@@ -385,7 +385,7 @@ func TestItemsExpireByPolicyAndInLocalTime(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox, Expire: true})
-	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu"})) // ten hours behind UTC
+	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu", Addresses: map[notifyq.Channel]string{}})) // ten hours behind UTC
 	s.policy(notifyq.Policy{ExpireAfter: time.Hour})
 	s.tell("default")
 	require.NoError(t, s.queue.Policies().Set(s.ctx, "news", notifyq.Policy{ExpireAfter: 3 * time.Hour}, byTest))

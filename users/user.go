@@ -44,7 +44,7 @@ type User struct {
 	TimeZone string
 
 	// Addresses has at most one address for each of up to 16 channels. An empty one is ignored.
-	// To remove all, give an empty map, because nil causes a warning. Devices are added by [Client.AddDevice].
+	// To remove all, give an empty map. [Client.Put] refuses nil if the user has any. Devices are added by [Client.AddDevice].
 	Addresses map[notifyq.Channel]string
 
 	// Preferences are imported by [Client.Put], and follow the rules of [Client.SetPreferences]. An opt-out always applies, and
@@ -176,13 +176,7 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		return err
 	}
 
-	if slices.ContainsFunc(rows, func(row *userRow) bool { return row.emptied }) {
-		c.warn(ctx, "put users",
-			"A user was stored without Addresses, so their addresses were removed and the jobs that wait for them will be cancelled. "+
-				"Always give the whole user. To remove all addresses on purpose, give an empty Addresses.")
-	}
 	c.warnOfRemovedFields(ctx, rows)
-
 	return nil
 }
 
@@ -241,7 +235,6 @@ type userRow struct {
 	choices   []Preference // those that change something
 	removed   []string     // the names of the stored fields that it omits
 	unchanged bool
-	emptied   bool // Addresses is nil, and the stored user has some
 	err       error
 
 	stored       bool
@@ -250,6 +243,14 @@ type userRow struct {
 
 func (r *userRow) erasingError() error {
 	return invalid(r.field+"ID", "must not name a user who is being erased; repeat the erasure to finish it")
+}
+
+// checkOmission refuses to guess whether a caller who leaves out the addresses wants to keep or to remove the stored ones.
+func (r *userRow) checkOmission(stored []contact) error {
+	if r.Addresses == nil && len(stored) > 0 {
+		return invalid(r.field+"Addresses", "is required, because the user has some; repeat them to keep them, or give {} to remove them")
+	}
+	return nil
 }
 
 // noteRemoved records the stored fields that r omits.
@@ -264,7 +265,7 @@ func (r *userRow) noteRemoved(old *User, addresses []contact) {
 		r.removed = append(r.removed, "timeZone")
 	}
 
-	if len(r.addresses) == 0 { // removing all of them is deliberate, or has its own warning
+	if len(r.addresses) == 0 { // removing all of them is deliberate
 		return
 	}
 
@@ -378,7 +379,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 
 		row.choices = slices.DeleteFunc(row.choices, parseChoices(chosen).unchangedBy)
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
-		row.emptied = row.Addresses == nil && len(stored) > 0
+		row.err = cmp.Or(row.err, row.checkOmission(stored))
 		row.stored = true
 		row.hasAddresses = row.isAmong(stored)
 		row.noteRemoved(&storedUser, stored)
@@ -439,17 +440,15 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	}
 
 	refs := make([]string, len(rows))
-	addresses := make([][]contact, len(rows))
 	for i, row := range rows {
 		// putUsersSQL returns no row for a user whose erasure has begun.
 		if refByID[row.ID] == "" {
 			return row.erasingError()
 		}
 		refs[i] = refByID[row.ID]
-		addresses[i] = row.addresses
 	}
 
-	if err := c.setAddresses(ctx, q, refs, addresses, newRefs); err != nil {
+	if err := c.setAddresses(ctx, q, rows, refs, newRefs); err != nil {
 		return err
 	}
 	if err := c.importPreferences(ctx, q, rows, refs); err != nil {
@@ -544,8 +543,8 @@ delete from @user_contacts c using old
    and c.canonical = any(array[old.canonical]) and c.removed_at is not null`
 )
 
-// setAddresses makes wanted[i] the addresses of the locked user refs[i].
-func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []string, wanted [][]contact, isNew map[string]bool) error {
+// setAddresses stores the addresses of rows[i] for the locked user refs[i].
+func (c *Client) setAddresses(ctx context.Context, q store.Querier, rows []*userRow, refs []string, isNew map[string]bool) error {
 	var position int // the user's position, from 1
 	var row contact
 	targets := []any{&position, &row.channel, &row.address, &row.canonical}
@@ -562,7 +561,12 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 	var added, removed columns
 	var changes []contactChange
 	for i, ref := range refs {
-		for _, a := range wanted[i] {
+		// A concurrent call may have added an address since compareUsers.
+		if err := rows[i].checkOmission(current[i]); err != nil {
+			return err
+		}
+
+		for _, a := range rows[i].addresses {
 			if slices.Contains(current[i], a) {
 				continue
 			}
@@ -576,7 +580,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 		}
 
 		for _, a := range current[i] {
-			kept := slices.ContainsFunc(wanted[i], func(w contact) bool {
+			kept := slices.ContainsFunc(rows[i].addresses, func(w contact) bool {
 				return w.channel == a.channel && w.canonical == a.canonical
 			})
 			if kept {

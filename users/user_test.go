@@ -26,6 +26,9 @@ func TestPutReplacesAUser(t *testing.T) {
 		a.addDevice(u.ID, "phone")
 		got, err := a.Get(ctx, u.ID)
 		require.NoError(t, err)
+		if len(u.Addresses) == 0 {
+			u.Addresses = nil
+		}
 		require.Equal(t, u, got)
 		devices, err := a.Devices(ctx, u.ID)
 		require.NoError(t, err)
@@ -38,21 +41,40 @@ func TestPutReplacesAUser(t *testing.T) {
 	require.Equal(t, 1, a.count("users"))
 }
 
-func TestPutWarnsIfOmittedAddressesAreRemoved(t *testing.T) {
-	level.Slow(t)
+func TestOmittedAddressesAreNotRemoved(t *testing.T) {
 	t.Parallel()
-	a := newApp(t)
-	put := func(u users.User) string {
-		ctx, warnings := a.queue.WithWarnings(t.Context())
-		require.NoError(t, a.Put(ctx, u))
-		return warnings()
+	a, ctx := newApp(t), t.Context()
+	a.put(person("ann"), person("ben"))
+	a.addDevice("ben", "token")
+	a.put(person("ann", home), users.User{ID: "ben", Name: "A device is no address"})
+
+	requireInvalid(t, "Addresses", a.Put(ctx, users.User{ID: "ann"}))
+	requireInvalid(t, "Users[1].Addresses", a.Put(ctx, person("cy"), users.User{ID: "ann"}))
+	require.Equal(t, 2, a.count("users"))
+	require.Equal(t, 1, a.count("user_contacts where not device and removed_at is null"))
+
+	a.put(users.User{ID: "ann", Addresses: map[notifyq.Channel]string{}})
+	require.Zero(t, a.count("user_contacts where not device and removed_at is null"))
+	a.put(users.User{ID: "ann"})
+}
+
+func TestOmittedAddressesSpareAConcurrentWrite(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t), t.Context()
+	a.put(person("stored"))
+
+	for _, id := range []string{"stored", "new"} {
+		tx, done := a.begin(), make(chan error, 1)
+		require.NoError(t, a.In(tx).Put(ctx, person(id, id+"@example.com")))
+		go func() { done <- a.Put(ctx, users.User{ID: id, Name: "Renamed"}) }()
+		a.awaitLocks(1)
+		require.NoError(t, tx.Commit(ctx))
+
+		requireInvalid(t, "Addresses", <-done)
+		got, err := a.Get(ctx, id)
+		require.NoError(t, err)
+		require.Equal(t, person(id, id+"@example.com"), got)
 	}
-	ann, onlyName := person("ann", "ann@example.com"), users.User{ID: "ann", Name: "Ann"}
-	ann.Name = onlyName.Name
-	for _, u := range []users.User{onlyName, ann, {ID: "ann", Name: "Ann", Addresses: map[notifyq.Channel]string{}}, onlyName, ann} {
-		require.Empty(t, put(u))
-	}
-	require.Contains(t, put(onlyName), "their addresses were removed")
 }
 
 func TestWritesJoinTheCallersTransaction(t *testing.T) {

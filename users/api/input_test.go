@@ -226,3 +226,18 @@ func TestALargeInboxItemDoesNotRefuseTheMail(t *testing.T) {
 	require.Regexp(t, `^INBOX: .* within 16384 bytes`, result.Warning)
 	require.JSONEq(t, `{"jobs": [], "replayed": ["`+ann+`"], "unreached": []}`, s.ok(acme, "POST /notices", notice+`}`))
 }
+
+func TestOmittedAddressesAreRefused(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	for _, body := range []string{`{"name": "Ann"}`, `{"addresses": null}`} {
+		p := s.refused(acme, "PUT /users/"+ann, body, http.StatusBadRequest, "invalid_request")
+		require.Equal(t, "addresses", p.Errors[0].Field)
+	}
+	p := s.refused(acme, "POST /users/batch", `{"users": [{"id": "`+ann+`"}]}`, http.StatusBadRequest, "invalid_request")
+	require.Equal(t, "users[0].addresses", p.Errors[0].Field)
+	require.Contains(t, s.ok(acme, "GET /users/"+ann, ""), "ann@example.com")
+
+	require.NotContains(t, s.ok(acme, "PUT /users/"+ann, `{"addresses": {}}`), "ann@example.com")
+	s.ok(acme, "PUT /users/"+ann, `{"name": "Ann"}`)
+}

@@ -28,7 +28,7 @@ var (
 func (s server) userRoutes() []route.Route {
 	return []route.Route{{
 		Op: newOperation("put-user", http.MethodPut, userPath, "Create or replace a user",
-			"Waiting jobs follow a changed address. An address that is left out is removed. Devices and preferences are kept."),
+			"Waiting jobs follow a changed address. A channel that addresses leaves out loses its address. Devices and preferences are kept."),
 		Scope:     auth.ScopeUsers,
 		Warns:     true,
 		Serve:     s.putUser,
@@ -92,7 +92,7 @@ type user struct {
 	Name      string                     `json:"name,omitempty" maxLength:"255" doc:"Passed to templates"`
 	Locale    string                     `json:"locale,omitempty" doc:"A language tag, which selects templates"`
 	TimeZone  string                     `json:"timeZone,omitempty" doc:"An IANA time zone, for quiet hours and local times"`
-	Addresses map[notifyq.Channel]string `json:"addresses,omitempty" maxProperties:"16" doc:"One address for each channel"`
+	Addresses map[notifyq.Channel]string `json:"addresses,omitempty" maxProperties:"16" doc:"One address for each channel. Required if the user has any. An empty object removes them"`
 
 	Preferences []preferenceChange `json:"preferences,omitempty" maxItems:"3200" doc:"Choices to import. An opt-in applies only if the user has made no choice"`
 }
