@@ -38,6 +38,13 @@ type Category struct {
 
 	// Via has 1 to 8 channels.
 	Via []Via
+
+	// Priority applies to the notices that set none. It defaults to normal. Like Sensitive, it does not apply to a
+	// [notifyq.Notification] in this category.
+	Priority notifyq.Priority `json:",omitzero"`
+
+	// Sensitive makes every notice sensitive; see [Notice]. The category then cannot have [Inbox] or a digest.
+	Sensitive bool `json:",omitzero"`
 }
 
 // Via is one channel of a [Category].
@@ -110,7 +117,8 @@ func (cat *Category) channelNames() []notifyq.Channel {
 }
 
 func (cat *Category) equal(other Category) bool {
-	return cat.Title == other.Title && cat.Description == other.Description && slices.Equal(cat.Via, other.Via)
+	return cat.Title == other.Title && cat.Description == other.Description && slices.Equal(cat.Via, other.Via) &&
+		cat.Priority == other.Priority && cat.Sensitive == other.Sensitive
 }
 
 // overlaps reports whether channel covers one of others, or is covered by one.
@@ -128,6 +136,8 @@ func categoryErrors(name string, cat *Category) []error {
 		checkCategoryName("Name", name),
 		checkText("Title", cat.Title, maxTitleBytes),
 		checkText("Description", cat.Description, maxDescriptionBytes),
+		checkPriority(cat.Priority),
+		cat.checkSensitive(),
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
 		return append(errs, invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia)))
@@ -143,6 +153,23 @@ func categoryErrors(name string, cat *Category) []error {
 	}
 
 	return errs
+}
+
+// checkPriority accepts zero, which stands for the default.
+func checkPriority(p notifyq.Priority) error {
+	if p != 0 && (p < notifyq.PriorityLow || p > notifyq.PriorityHigh) {
+		return invalid("Priority", "must be low (1), normal (2) or high (3)")
+	}
+	return nil
+}
+
+// checkSensitive refuses the options that no notice of a sensitive category would use.
+func (cat *Category) checkSensitive() error {
+	keepsContent := func(via Via) bool { return via.Channel == Inbox || via.Digest != 0 || via.OfferDigestAt != "" }
+	if cat.Sensitive && slices.ContainsFunc(cat.Via, keepsContent) {
+		return invalid("Sensitive", "cannot be combined with INBOX or a digest, because those keep a notice's content")
+	}
+	return nil
 }
 
 // checkOverlap compares an entry with the channels and fallbacks of those before it.

@@ -8,7 +8,6 @@
 // Calls warn of these probable mistakes:
 //   - A Via, address or device names a channel other than EMAIL, SMS and PUSH that no registered worker serves. Without workers,
 //     it names one of those three in the wrong case.
-//   - A user without Addresses replaces one who had some.
 //   - No channel of the category uses an entry of Notice.Extra, or a category with PUSH misses a device on a channel such as IOS.
 //   - Config.URL ends in /me.
 //   - A category's notices can expire before the digests that it offers.
@@ -58,7 +57,7 @@ type Config struct {
 	Templates *templates.Set
 
 	// Retention is how long inbox items are kept, and repeated notices are recognized, after their last job is due. It is
-	// from one day to ten years, and defaults to 90 days.
+	// from one day to ten years, and defaults to 90 days. A repeat is also recognized while one of the user's jobs for it is stored.
 	Retention time.Duration
 
 	// Origins lists up to 100 other sites, such as "https://app.example.com", whose scripts may call [Client.Handler]. "*" allows all.

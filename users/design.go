@@ -21,7 +21,7 @@ package users
 //     Suppressions, reports, limits and search thus work unchanged. A job that later created other jobs would be counted
 //     twice in usage and group progress, and its children would escape a group's cancellation.
 //   - A repeated notice is recognized by key and user, through a row in user_notices. A job's fingerprint would differ
-//     after a change of address.
+//     after a change of address. The row therefore outlives its item while one of its jobs is stored.
 //   - Notify reads once and writes once. Like every write of package users, it runs in a store.Unit, which forces the plans
 //     once and sends the savepoint with the first query. For up to 20 users, those rows and the jobs share a round trip.
 //     If a concurrent call stored one of the rows first, Notify rolls back and tries again, with the rows ahead of the

@@ -1,11 +1,8 @@
 package users
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
@@ -30,14 +27,17 @@ import (
 // A fanOut is one transaction of Notify. Its number of statements does not depend on the number of users, until the jobs
 // exceed one batch.
 type fanOut struct {
-	client       *Client
-	unit         *store.Unit
-	notice       *Notice
-	fingerprint  []byte
-	sensitiveSum []byte      // an unkeyed hash of sensitive contents, which must not be stored
-	contended    bool        // an earlier attempt ended with errRaced
-	fullCaps     []store.Cap // the caps that refused earlier attempts
-	origin       origin
+	client    *Client
+	unit      *store.Unit
+	given     *Notice     // as the caller gave it
+	notice    *Notice     // see applyCategory
+	contended bool        // an earlier attempt ended with errRaced
+	fullCaps  []store.Cap // the caps that refused earlier attempts
+	origin    origin
+
+	fingerprint       []byte
+	formerFingerprint []byte // see differsFrom
+	contentSum        []byte // an unkeyed hash of sensitive contents, which must not be stored
 
 	now        time.Time // by the database clock
 	category   Category
@@ -47,7 +47,6 @@ type fanOut struct {
 	knownUsers map[string]*addressee
 	toNotify   []*addressee // those who have not had the notice, in the order of their IDs
 	blocked    []string     // the users for whom its key was retracted before they had it; they are not in knownUsers
-	keyReused  bool         // somebody had a different notice with the key
 	replaces   bool         // it is the first call of a notice with Replace
 	outdated   skipReason   // its group was replaced or cancelled after it
 	retracted  bool         // cannot change until the transaction ends; see sharedLock
@@ -80,8 +79,9 @@ type addressee struct {
 	ref              uuid.UUID
 	contacts         []contact // newest first
 	replayed         bool
-	hasPastAddresses bool   // has past addresses
-	hash             []byte // see sensitiveHash
+	hasPastAddresses bool // has past addresses
+	secret           []byte
+	earlier          record // if replayed
 
 	noticeID  uuid.UUID
 	sendAt    time.Time
@@ -365,11 +365,6 @@ func (f *fanOut) loadCategory(ctx context.Context) error {
 	})
 }
 
-// differsFromRecord compares the notice with a user's record. Releases before 0.5.0 stored no hash of sensitive contents.
-func (f *fanOut) differsFromRecord(user *addressee, fingerprint, hash []byte) bool {
-	return !bytes.Equal(fingerprint, f.fingerprint) || (len(hash) > 0 && !bytes.Equal(hash, user.hash))
-}
-
 // loadAudience reads the category and locks the users. Its snapshot is taken after sharedLock.
 func (f *fanOut) loadAudience(ctx context.Context) error {
 	f.knownUsers = make(map[string]*addressee, len(f.notice.To))
@@ -379,7 +374,6 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	var purging, hasTombstone bool
 	var definition string
 	var contacts, preferences []string
-	var secret, earlier, hash []byte
 
 	targets := []any{
 		&f.now,
@@ -396,9 +390,9 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 		&row.Name,
 		&row.Locale,
 		&row.TimeZone,
-		&secret,
-		&earlier,
-		&hash,
+		&row.secret,
+		&row.earlier.fingerprint,
+		&row.earlier.hash,
 		&contacts,
 		&preferences,
 		&row.hasPastAddresses,
@@ -417,7 +411,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 		}
 
 		// Counting this user as a repeat would keep a notice with Replace from replacing anything for the others.
-		if hasTombstone && earlier == nil {
+		if hasTombstone && row.earlier.fingerprint == nil {
 			f.blocked = append(f.blocked, row.ID)
 			return nil
 		}
@@ -425,14 +419,11 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 		user := row
 		f.chosen[user.ref] = parseChoices(preferences)
 		user.contacts = parseContacts(contacts)
-		user.replayed = earlier != nil
+		user.replayed = user.earlier.fingerprint != nil
 		f.knownUsers[user.ID] = &user
 
-		user.hash = f.sensitiveHash(secret)
 		if !user.replayed {
 			f.toNotify = append(f.toNotify, &user)
-		} else if f.differsFromRecord(&user, earlier, hash) {
-			f.keyReused = true
 		}
 		return nil
 	})
@@ -447,13 +438,30 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 		}
 	}
 
-	switch {
-	case purging:
+	if purging {
 		return store.ErrTenantPurging
-	case f.keyReused:
-		return notifyq.ErrKeyReused
+	}
+	return f.useDefinition(definition)
+}
+
+// useDefinition applies the stored category, which is empty if there is none, and compares the notice with the users' records.
+func (f *fanOut) useDefinition(definition string) error {
+	if definition != "" {
+		if err := json.Unmarshal([]byte(definition), &f.category); err != nil {
+			return err
+		}
+	}
+	f.applyCategory()
+
+	for _, user := range f.knownUsers {
+		if user.replayed && f.differsFrom(user, user.earlier) {
+			return notifyq.ErrKeyReused
+		}
+	}
+
+	switch {
 	case definition != "":
-		return json.Unmarshal([]byte(definition), &f.category)
+		return nil
 	case len(f.toNotify) == len(f.knownUsers):
 		return invalid("Category", "must be declared before it is used")
 	}
@@ -706,7 +714,9 @@ func (f *fanOut) addRecord(rows *columns, user *addressee) {
 	} else {
 		key = f.notice.Key
 		group = f.notice.Group
-		hash = hex.EncodeToString(user.hash)
+		if f.notice.Sensitive {
+			hash = hex.EncodeToString(f.sensitiveHash(user))
+		}
 	}
 
 	rows.add(
@@ -742,11 +752,12 @@ func (f *fanOut) storeRecords(ctx context.Context) error {
 
 	// The concurrent call may have used the key for a different notice.
 	var ref string
-	var earlier, hash []byte
+	var earlier record
+	var keyReused bool
 	args := []any{f.client.tenant, slices.Collect(maps.Keys(lost)), f.notice.Key}
-	err := f.client.query(ctx, f.unit, earlierNoticesSQL, args, []any{&ref, &earlier, &hash}, func() error {
-		if f.differsFromRecord(lost[ref], earlier, hash) {
-			f.keyReused = true
+	err := f.client.query(ctx, f.unit, earlierNoticesSQL, args, []any{&ref, &earlier.fingerprint, &earlier.hash}, func() error {
+		if f.differsFrom(lost[ref], earlier) {
+			keyReused = true
 		}
 		return nil
 	})
@@ -754,7 +765,7 @@ func (f *fanOut) storeRecords(ctx context.Context) error {
 		return err
 	}
 
-	if f.keyReused {
+	if keyReused {
 		return notifyq.ErrKeyReused
 	}
 	return nil
@@ -839,17 +850,4 @@ func (f *fanOut) prepareRetry(err error) bool {
 
 	f.fullCaps = append(f.fullCaps, reached.Cap)
 	return true
-}
-
-// sensitiveHash covers the contents that the fingerprint omits, and is nil unless the notice is sensitive. Its key is the user's
-// secret, which changes only at erasure.
-func (f *fanOut) sensitiveHash(secret []byte) []byte {
-	if f.sensitiveSum == nil {
-		return nil
-	}
-
-	mac := hmac.New(sha256.New, secret)
-	mac.Write([]byte("sensitive notice\n" + f.notice.Key + "\n"))
-	mac.Write(f.sensitiveSum)
-	return mac.Sum(nil)[:16]
 }

@@ -3,7 +3,6 @@ package users
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -16,12 +15,10 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/content"
-	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -74,13 +71,14 @@ type Notice struct {
 	// ExpiresAt is when unsent jobs expire. The inbox item stays, unless [Via].Expire is set.
 	ExpiresAt time.Time
 
-	// Priority is the priority of the jobs.
+	// Priority is the priority of the jobs. It defaults to the category's.
 	Priority notifyq.Priority
 
 	// Group is the group of the jobs and the inbox item.
 	Group string
 
-	// Sensitive marks the jobs as sensitive. The notice then creates no inbox item, and joins no digest.
+	// Sensitive marks the jobs as sensitive. The notice then creates no inbox item, and joins no digest. Every notice of a
+	// sensitive category is sensitive.
 	Sensitive bool
 
 	// Replace cancels the group's other jobs, and removes its scheduled and paused inbox items. It applies only to the first
@@ -112,8 +110,9 @@ type Result struct {
 // Notify stores a notice's jobs and inbox items, all or none. Each user gets a job for each address and device that the
 // category's channels cover, unless they have turned the channel off.
 //
-// The call is safe to repeat within Config.Retention, whatever has changed since. It returns [notifyq.ErrKeyReused] if one of
-// the users got a different notice with the same key. It also returns the refusals of [notifyq.Client.Schedule].
+// The call is safe to repeat within Config.Retention, and for as long as the user's jobs are stored, whatever has changed since.
+// It returns [notifyq.ErrKeyReused] if one of the users got a different notice with the same key. It also returns the refusals
+// of [notifyq.Client.Schedule].
 //
 // An inbox item that is too large is left out with a warning, and so is a long payload in Extra that a validator refuses. If
 // the notice then reaches nobody, it is refused. A repeat does not add that channel for a user who got another one.
@@ -135,7 +134,7 @@ type Result struct {
 //     Pass smtp.Check itself, not a function that calls it, and check recipients in ValidateRecipient.
 //   - The notice is sensitive, its Data has a $contentRef, or the job is for a browser or a chat's webhook.
 //
-// A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays for Config.Retention.
+// A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays as long as the key.
 // Both are in the database, so a person who can read it can still find a short code by trying every value.
 func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if c.setupErr != nil {
@@ -189,14 +188,6 @@ type origin struct {
 
 // storeNotice stores a valid notice, and returns the attempt that succeeded.
 func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (*fanOut, error) {
-	fingerprint := notice.fingerprint()
-
-	var secrets []byte
-	if notice.Sensitive {
-		sum := sha256.Sum256(notice.appendContents(nil))
-		secrets = sum[:]
-	}
-
 	// Each attempt starts afresh, and keeps only the role's privilege and the reasons why earlier ones failed.
 	f := &fanOut{}
 	attempt := func(unit *store.Unit) error {
@@ -204,8 +195,7 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 			client:       c,
 			unit:         unit,
 			notice:       notice,
-			fingerprint:  fingerprint,
-			sensitiveSum: secrets,
+			given:        notice,
 			contended:    f.contended,
 			fullCaps:     f.fullCaps,
 			seesRequests: f.seesRequests,
@@ -236,7 +226,6 @@ func (c *Client) checkNotice(notice *Notice) error {
 	const needsTemplates = "requires templates; set TEMPLATES_DIR or Config.Templates, or give each channel's whole payload as extra"
 
 	notice.Template = cmp.Or(notice.Template, notice.Category)
-	notice.Priority = cmp.Or(notice.Priority, notifyq.PriorityNormal)
 	if len(notice.Data) == 0 || string(notice.Data) == "null" {
 		notice.Data = json.RawMessage(`{}`)
 	}
@@ -251,6 +240,7 @@ func (c *Client) checkNotice(notice *Notice) error {
 		c.checkExtra(notice),
 		notice.checkChannels(),
 		notice.checkTimes(),
+		checkPriority(notice.Priority),
 	)
 	if err != nil {
 		return err
@@ -266,8 +256,6 @@ func (c *Client) checkNotice(notice *Notice) error {
 	switch {
 	case len(notice.To) > maxUsers:
 		return tooMany("To", maxUsers)
-	case notice.Priority < notifyq.PriorityLow || notice.Priority > notifyq.PriorityHigh:
-		return invalid("Priority", "must be low (1), normal (2) or high (3)")
 	case notice.Replace && notice.Group == "":
 		return invalid("Replace", "requires a group")
 	case isPlain && string(notice.Data) != `{}`:
@@ -392,31 +380,6 @@ func onClockOf(zone *time.Location, t time.Time) time.Time {
 		return withNew
 	}
 	return withOld
-}
-
-// fingerprint identifies a valid notice apart from its audience. It omits sensitive contents, because a short code could be
-// recovered from a hash. It is stored, so its input must not change between releases.
-func (n *Notice) fingerprint() []byte {
-	sendAt, expiresAt := n.timesIn("UTC")
-	text := unicode15.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
-		sendAt.UnixMicro(), expiresAt.UnixMicro(), int(n.Priority), n.Local, n.Sensitive, n.Replace)
-	if n.Channels != nil {
-		text = fmt.Appendf(text, " %s ", distinct(n.Channels))
-	}
-	if !n.Sensitive {
-		text = n.appendContents(text)
-	}
-
-	sum := sha256.Sum256(text)
-	return sum[:16]
-}
-
-func (n *Notice) appendContents(text []byte) []byte {
-	text = strictjson.AppendCanonical(text, n.Data)
-	for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
-		text = strictjson.AppendCanonical(append(text, channel...), n.Extra[channel])
-	}
-	return text
 }
 
 // jobKey returns the idempotency key of a notice's job for one user. notice is user_notices.id.

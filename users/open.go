@@ -51,6 +51,8 @@ type Declaration struct {
 	Title       string
 	Description string
 	Via         []Via
+	Priority    notifyq.Priority
+	Sensitive   bool
 
 	// Policy is required, because it decides what an unsubscribe stops. Set Essential for messages such as password resets,
 	// or Unsubscribe to add a link. An empty policy does neither.
@@ -61,7 +63,7 @@ type Declaration struct {
 }
 
 func (d *Declaration) category() Category {
-	return Category{Title: d.Title, Description: d.Description, Via: d.Via}
+	return Category{Title: d.Title, Description: d.Description, Via: d.Via, Priority: d.Priority, Sensitive: d.Sensitive}
 }
 
 // App is the result of [Open]. It is safe for concurrent use, and need not be closed.

@@ -106,7 +106,8 @@ func TestSystemRetentionKeepsTheOrderOfReplacements(t *testing.T) {
 	require.Equal(t, v1.To, a.notify(v1).Unreached)
 	require.Len(t, a.notify(replacement("v2", "ben")).Jobs, 1)
 	pruneAfter(101 * day)
-	require.Zero(t, a.count("user_notices"))
+	require.Zero(t, a.count("user_notices where category = ''"), "the versions")
+	require.Equal(t, a.count("notifications"), a.count("user_notices"), "only the keys of stored jobs remain")
 }
 
 func TestSystemARefusedReplacementCancelsNothing(t *testing.T) {

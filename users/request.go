@@ -400,6 +400,7 @@ type requestOptions struct {
 	Local     bool                       `json:"local"`
 
 	ErasedCopies []string `json:"erasedCopies"` // see erasure.Member
+	Erased       bool     `json:"erased"`       // see store.ErasedOptionsSQL
 }
 
 // requestedUser is an element of the column new_users.
@@ -438,6 +439,10 @@ func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 		return nil, err
 	}
 
+	if options.Erased {
+		return nil, invalid("Request", "cannot be retried, because its sensitive content was erased; write a new one")
+	}
+
 	a.erased = options.ErasedCopies
 	notice := &Notice{
 		Key:       r.Key,
@@ -447,9 +452,11 @@ func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 		Data:      options.Data,
 		DigestKey: options.DigestKey,
 		Local:     options.Local,
-		Priority:  notifyq.Priority(r.Priority),
 		Group:     r.Group,
 		Replace:   r.Replaces,
+	}
+	if !r.InheritsPriority {
+		notice.Priority = notifyq.Priority(r.Priority)
 	}
 
 	notice.SendAt, err = requestedTime("SendAt", options.SendAt)

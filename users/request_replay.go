@@ -110,10 +110,11 @@ func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(requ
 	// A request with any other channel has another notice.
 	known := slices.Concat(standardChannels, f.notice.Channels, slices.Collect(maps.Keys(f.notice.Extra)))
 	a := &application{client: f.client, known: known}
+	fingerprint := f.given.fingerprintIn(false)
 
 	return f.client.store.ReadRequests(ctx, f.unit, ids, func(request *store.NoticeRequest) error {
 		a.request = request
-		same, err := a.hasFingerprint(ctx, f.fingerprint)
+		same, err := a.hasFingerprint(ctx, fingerprint)
 		if err != nil {
 			return err
 		}
@@ -133,7 +134,7 @@ func (a *application) hasFingerprint(ctx context.Context, fingerprint []byte) (b
 		return false, err
 	}
 
-	return bytes.Equal(notice.fingerprint(), fingerprint), nil
+	return bytes.Equal(notice.fingerprintIn(false), fingerprint), nil
 }
 
 // checkKeyReuse stands in for the records that the restore has lost. request has the key and another notice.

@@ -17,6 +17,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -269,7 +270,7 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 	}
 
 	if refusal, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		return refuse(wire.UserMember(refusal.Field) + ": " + refusal.Rule)
+		return refuse(refusalText(r, refusal))
 	}
 
 	switch {
@@ -303,6 +304,19 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 		failed.Retry = 0
 	}
 	return failed
+}
+
+// envelopeFields start the names of the fields whose rules never quote a notice's content.
+var envelopeFields = []string{"Request", "Category", "To", "NewUsers", "Channels", "SendAt", "ExpiresAt"}
+
+// refusalText returns what is stored with a refused request.
+func refusalText(r *store.NoticeRequest, refusal *notifyq.InvalidError) string {
+	rule := refusal.Rule
+	inEnvelope := slices.ContainsFunc(envelopeFields, func(name string) bool { return strings.HasPrefix(refusal.Field, name) })
+	if r.Sensitive && !inEnvelope {
+		rule = "is invalid; the reason may quote sensitive content, so only Notify and POST /notices return it"
+	}
+	return wire.UserMember(refusal.Field) + ": " + rule
 }
 
 // report wakes the workers, and logs a request that needs attention. The log gets no rule, because that can quote the request.

@@ -160,7 +160,7 @@ func TestInvalidRequestLeavesTheTransactionUsable(t *testing.T) {
 		{`"sendAt": "2030-01-02T00:00:00Z", "expiresAt": "2030-01-01T00:00:00Z"`, "expiresAt: must be after the time to send"},
 		{`"priority": "urgent"`, "priority: must be LOW, NORMAL or HIGH"},
 		{`"replace": true`, "replace: requires a group"},
-		{`"sensitive": true`, "sensitive: is not supported in SQL; use schedule_json"},
+		{`"sensitive": true`, "sensitive: is not supported in SQL; declare the category as sensitive"},
 		{`"newUsers": {}`, "newUsers: must be an array"},
 		{`"newUsers": [1]`, "newUsers[0]: must be an object"},
 		{`"newUsers": [{"id": 42}]`, "newUsers[0].id: must be a string"},

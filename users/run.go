@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/store"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
 
 const (
@@ -21,6 +22,9 @@ const (
 // notify_json 14 days after they were refused.
 //
 // It does both about once a minute, and deletes in batches of 1,000. At its start, it catches up on the last week's suppressions.
+//
+// A notice whose job is still stored loses only its inbox item. Run looks for that job again at doubling intervals, from a week
+// on, and deletes the notice's key once the job is gone.
 //
 // A dead device and its Web Push keys are kept for a week. Removing its suppression in that time restores it at once, which
 // undoes a push service's false report. That does not apply if the device was since removed, erased, replaced by a newer one or
@@ -64,21 +68,35 @@ func (c *Client) Run(ctx context.Context) error {
 }
 
 // The retention of an item that a pause has held starts again, because the user has had no time to see it.
+//
+// A notice whose job is still stored loses only its item, so that a repeat is still recognized. Jobs may be stored forever, so
+// the intervals between its checks double, starting with a week. $3 is wire.NoticeInfix.
 const pruneNoticesSQL = `
 with old as materialized (
-    select n.tenant, n.ref, n.key,
+    select n.tenant, n.ref, n.key, n.key || $3::text || coalesce(n.first_id, n.id) as prefix,
            case when n.scheduled_content is null or not ` + unexpiredSQL + ` then null
                 when ` + store.ItemPausedSQL + ` then statement_timestamp()
-                when ` + store.ItemResumedSQL + ` > n.due_at then ` + store.ItemResumedSQL + ` end as held_until
-      from @user_notices n
-     where n.due_at < statement_timestamp() - $1::bigint * interval '1 microsecond'
+                when ` + store.ItemResumedSQL + ` > n.due_at then ` + store.ItemResumedSQL + ` end as held_until,
+           case when coalesce(n.content, n.scheduled_content) is null then n.expires_at
+                else least(n.expires_at, statement_timestamp()) end as expired_at,
+           t.cutoff + greatest(t.cutoff - n.created_at, interval '7 days') as next_due_at
+      from @user_notices n, (select statement_timestamp() - $1::bigint * interval '1 microsecond' as cutoff) t
+     where n.due_at < t.cutoff
      order by n.due_at limit $2 for update of n skip locked
-), kept as (
+), ended as materialized (
+    select old.*, (select true from @notifications j
+                    where j.idempotency_key > old.prefix and j.idempotency_key < old.prefix || '~' and j.tenant || '' = old.tenant
+                    order by j.idempotency_key limit 1) is not null as has_job
+      from old where old.held_until is null
+), held as (
     update @user_notices n set due_at = old.held_until from old
      where old.held_until is not null and n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key
+), kept as (
+    update @user_notices n set content = null, scheduled_content = null, expires_at = e.expired_at, due_at = e.next_due_at from ended e
+     where e.has_job and n.tenant = any(array[e.tenant]) and n.ref = e.ref and n.key = e.key
 ), gone as (
-    delete from @user_notices n using old
-     where old.held_until is null and n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key
+    delete from @user_notices n using ended e
+     where not e.has_job and n.tenant = any(array[e.tenant]) and n.ref = e.ref and n.key = e.key
 )
 select count(*) from old`
 
@@ -88,13 +106,14 @@ select count(*) from old`
 // retried for two more.
 const pruneRequestsSQL = `
 with overdue as materialized (
-    select r.id from @notice_requests r
-     where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
-       and r.postponed is distinct from false
-     order by r.created_at limit $1 for update skip locked
+    select n.id, ` + store.RequestIsSensitiveSQL + ` as sensitive from @notice_requests n
+     where n.ended_at is null and n.last_error is not null and n.created_at < statement_timestamp() - interval '7 days'
+       and n.postponed is distinct from false
+     order by n.created_at limit $1 for update skip locked
 ), refused as (
-    update @notice_requests r set outcome = 'refused', ended_at = o.now, postponed = false
-      from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
+    update @notice_requests r set outcome = 'refused', ended_at = o.now, postponed = false,
+           options = case when o.sensitive then ` + store.ErasedOptionsSQL + ` else r.options end
+      from (select overdue.*, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from @notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
        and coalesce(r.replayed_at < statement_timestamp() - interval '30 days', true)
@@ -115,7 +134,7 @@ func (c *Client) pruneNotices(ctx context.Context) (deleted int, err error) {
 			requests, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[int])
 			return err
 		})
-		return c.queryRow(ctx, unit, pruneNoticesSQL, c.cfg.Retention.Microseconds(), pruneBatch).Scan(&deleted)
+		return c.queryRow(ctx, unit, pruneNoticesSQL, c.cfg.Retention.Microseconds(), pruneBatch, wire.NoticeInfix).Scan(&deleted)
 	})
 	return max(deleted, requests), err
 }

@@ -51,6 +51,8 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
+	InheritsPriority bool // it names none, so Priority is its category's
+
 	ReplayedEvents []string // see journal.ParseRequestEvents; see also MarkRestoredRequests
 
 	CreatedAt   time.Time
@@ -58,6 +60,7 @@ type NoticeRequest struct {
 	Now         time.Time     // by the database's clock
 	ExpireAfter time.Duration // of the category's policy
 	Purged      bool          // a purge of its tenant has started since it was stored
+	Sensitive   bool          // its category is
 
 	// A request that came with a copy of the database is Held until an operator's decision, which may leave it Cancelled.
 	Held      bool
@@ -85,11 +88,20 @@ type NoticeClaim struct {
 	RecordsOrigin bool
 }
 
+const (
+	// RequestIsSensitiveSQL is true if the category of the request n is sensitive.
+	RequestIsSensitiveSQL = `exists (select from @user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)`
+
+	// ErasedOptionsSQL replaces the options of a sensitive request that has ended. Every release refuses to apply it.
+	ErasedOptionsSQL = `'{"erased": true}'::jsonb`
+)
+
 // noticeRequestSQL has the columns of the request n for scanNoticeRequest.
 const noticeRequestSQL = `n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
        n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
        coalesce(` + expireAfterSQL + `, 0),
-       exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)`
+       exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
+       n.inherits_priority is true, ` + RequestIsSensitiveSQL
 
 // The nested loop stops at its first row, so the later ranges lock nothing.
 var claimNoticeSQL = register(`
@@ -136,7 +148,8 @@ var deleteNoticeSQL = register(`delete from @notice_requests where id = $1`)
 var keepNoticeSQL = register(`
 update @notice_requests r
    set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
-       failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end
+       failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
+       options = case when $8::boolean then ` + ErasedOptionsSQL + ` else r.options end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
           from @notice_requests r
@@ -151,8 +164,9 @@ func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result N
 	case result.Error == "":
 		b.Queue(s.sql(deleteNoticeSQL), pgUUID(request.ID))
 	default:
+		erase := request.Sensitive && result.Outcome != ""
 		b.Queue(s.sql(keepNoticeSQL),
-			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored)
+			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored, erase)
 	}
 }
 
@@ -281,6 +295,8 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 		&r.Now,
 		&expireSeconds,
 		&r.Purged,
+		&r.InheritsPriority,
+		&r.Sensitive,
 	)
 	r.ExpireAfter = time.Duration(expireSeconds) * time.Second
 	return &r, err

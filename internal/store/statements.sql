@@ -1711,7 +1711,8 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
-       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
+       n.inherits_priority is true, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
          cross join lateral (
              select * from "notifyq".notice_requests r
@@ -6094,7 +6095,8 @@ select set_config('notifyq.datestyle', current_setting('datestyle'), true),
 -- name: store.keepNoticeSQL
 update "notifyq".notice_requests r
    set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
-       failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end
+       failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
+       options = case when $8::boolean then '{"erased": true}'::jsonb else r.options end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
           from "notifyq".notice_requests r
@@ -8109,7 +8111,8 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
-       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0)
+       exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
+       n.inherits_priority is true, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
   from unnest($1::text[]) x (id) cross join lateral (select * from "notifyq".notice_requests r where r.id = x.id::uuid offset 0) n;
 
 -- name: store.readRulesSQL
@@ -12212,31 +12215,43 @@ savepoint notifyq_marks;
 
 -- name: users.pruneNoticesSQL
 with old as materialized (
-    select n.tenant, n.ref, n.key,
+    select n.tenant, n.ref, n.key, n.key || $3::text || coalesce(n.first_id, n.id) as prefix,
            case when n.scheduled_content is null or not coalesce(n.expires_at, 'infinity') > statement_timestamp() then null
                 when exists (select from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.paused_at <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at) offset 0) then statement_timestamp()
-                when (select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_until > n.created_at and g.held_from <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)) > n.due_at then (select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_until > n.created_at and g.held_from <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)) end as held_until
-      from "notifyq".user_notices n
-     where n.due_at < statement_timestamp() - $1::bigint * interval '1 microsecond'
+                when (select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_until > n.created_at and g.held_from <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)) > n.due_at then (select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_until > n.created_at and g.held_from <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)) end as held_until,
+           case when coalesce(n.content, n.scheduled_content) is null then n.expires_at
+                else least(n.expires_at, statement_timestamp()) end as expired_at,
+           t.cutoff + greatest(t.cutoff - n.created_at, interval '7 days') as next_due_at
+      from "notifyq".user_notices n, (select statement_timestamp() - $1::bigint * interval '1 microsecond' as cutoff) t
+     where n.due_at < t.cutoff
      order by n.due_at limit $2 for update of n skip locked
-), kept as (
+), ended as materialized (
+    select old.*, (select true from "notifyq".notifications j
+                    where j.idempotency_key > old.prefix and j.idempotency_key < old.prefix || '~' and j.tenant || '' = old.tenant
+                    order by j.idempotency_key limit 1) is not null as has_job
+      from old where old.held_until is null
+), held as (
     update "notifyq".user_notices n set due_at = old.held_until from old
      where old.held_until is not null and n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key
+), kept as (
+    update "notifyq".user_notices n set content = null, scheduled_content = null, expires_at = e.expired_at, due_at = e.next_due_at from ended e
+     where e.has_job and n.tenant = any(array[e.tenant]) and n.ref = e.ref and n.key = e.key
 ), gone as (
-    delete from "notifyq".user_notices n using old
-     where old.held_until is null and n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key
+    delete from "notifyq".user_notices n using ended e
+     where not e.has_job and n.tenant = any(array[e.tenant]) and n.ref = e.ref and n.key = e.key
 )
 select count(*) from old;
 
 -- name: users.pruneRequestsSQL
 with overdue as materialized (
-    select r.id from "notifyq".notice_requests r
-     where r.ended_at is null and r.last_error is not null and r.created_at < statement_timestamp() - interval '7 days'
-       and r.postponed is distinct from false
-     order by r.created_at limit $1 for update skip locked
+    select n.id, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0) as sensitive from "notifyq".notice_requests n
+     where n.ended_at is null and n.last_error is not null and n.created_at < statement_timestamp() - interval '7 days'
+       and n.postponed is distinct from false
+     order by n.created_at limit $1 for update skip locked
 ), refused as (
-    update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now, postponed = false
-      from (select overdue.id, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
+    update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now, postponed = false,
+           options = case when o.sensitive then '{"erased": true}'::jsonb else r.options end
+      from (select overdue.*, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'
        and coalesce(r.replayed_at < statement_timestamp() - interval '30 days', true)

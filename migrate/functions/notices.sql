@@ -73,6 +73,7 @@ declare
     extra constant jsonb := nullif(request -> 'extra', 'null');
     channels constant jsonb := nullif(request -> 'channels', 'null');
     new_users constant jsonb := nullif(nullif(request -> 'newUsers', 'null'), '[]');
+    category_priority smallint;
     digits bigint;
     largest numeric;
 begin
@@ -102,7 +103,7 @@ begin
             'digestKey: ' || {{.Schema}}.text_rule(notice ->> 'digest_key', 180, false),
             'group: ' || {{.Schema}}.text_rule(request_group, 255, true),
             case
-                when notice -> 'sensitive' = 'true' then 'sensitive: is not supported in SQL; use schedule_json'
+                when notice -> 'sensitive' = 'true' then 'sensitive: is not supported in SQL; declare the category as sensitive'
                 when notice -> 'replace' = 'true' and request_group is null then 'replace: requires a group'
                 when notice -> 'local' = 'true' and not notice ?| '{send_at,expires_at}' then 'local: requires a time to send at or to expire at'
                 when notice -> 'local' is distinct from 'true' and (notice ->> 'expires_at')::timestamptz <= (notice ->> 'send_at')::timestamptz
@@ -146,14 +147,19 @@ begin
         error := 'invalid';
         detail := 'category: must be declared before it is used';
     else
+        -- Workers take requests in the order of this priority.
+        select (c.definition ->> 'Priority')::smallint into category_priority
+          from {{.Schema}}.user_categories c where c.name = request_category;
+
         -- The times keep their text, because local needs their offsets.
         insert into {{.Schema}}.notice_requests (id, created_at, next_attempt_at, priority, replaces, tenant, idempotency_key, category, template,
-            group_name, user_ids, new_users, options)
+            group_name, user_ids, new_users, options, inherits_priority)
         values ((lpad(to_hex(now_us / 1000), 12, '0') || to_hex(28672 + (now_us % 1000) * 4096 / 1000) || right(gen_random_uuid()::text, 17))::uuid,
-                moment, moment, coalesce(notice ->> 'priority', '2')::smallint, notice @> '{"replace": true}', request_tenant,
+                moment, moment, coalesce((notice ->> 'priority')::smallint, category_priority, 2), notice @> '{"replace": true}', request_tenant,
                 notice ->> 'idempotency_key', request_category, coalesce(nullif(notice ->> 'template', ''), request_category), request_group,
                 array(select jsonb_array_elements_text(request -> 'to')), new_users,
-                request - '{idempotencyKey,category,to,template,priority,group,replace,sensitive,tenant,newUsers}'::text[]);
+                request - '{idempotencyKey,category,to,template,priority,group,replace,sensitive,tenant,newUsers}'::text[],
+                notice ->> 'priority' is null);
     end if;
     return next;
 end $$;

@@ -42,3 +42,20 @@ func TestACategoryWithoutAPolicyGetsAWarning(t *testing.T) {
 	s.ok(root, "PUT /policies/login-code", `{}`)
 	require.Empty(t, warning())
 }
+
+func TestANoticeGetsItsCategorysPriorityAndSensitivity(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "EMAIL"}], "priority": "HIGH", "sensitive": true}`)
+
+	type settings struct {
+		Priority  string
+		Sensitive bool
+	}
+	want := settings{"HIGH", true}
+	require.Equal(t, want, parse[settings](t, s.ok(root, "GET /categories/mention", "")))
+
+	body := `{"idempotencyKey": "a", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"}}`
+	job := parse[struct{ Jobs []string }](t, s.ok(acme, "POST /notices", body)).Jobs[0]
+	require.Equal(t, want, parse[settings](t, s.ok("acme:read", "GET /notifications/"+job, "")))
+}

@@ -106,10 +106,10 @@ type notice struct {
 	SendAt    wire.Time `json:"sendAt,omitzero"`
 	ExpiresAt wire.Time `json:"expiresAt,omitzero"`
 	Local     bool      `json:"local,omitempty" doc:"Reads the date and clock of sendAt and expiresAt in each user's time zone"`
-	Priority  string    `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
+	Priority  string    `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" doc:"Defaults to the category's priority, or else NORMAL"`
 	Group     string    `json:"group,omitempty" maxLength:"255"`
 	Replace   bool      `json:"replace,omitempty" doc:"Cancels the group's jobs and scheduled inbox items from earlier requests"`
-	Sensitive bool      `json:"sensitive,omitempty" doc:"Erases each payload when its job ends, and creates no inbox item"`
+	Sensitive bool      `json:"sensitive,omitempty" doc:"Erases each payload when its job ends, and creates no inbox item. Every notice of a sensitive category is sensitive"`
 }
 
 type noticeResult struct {
@@ -119,13 +119,6 @@ type noticeResult struct {
 	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was retracted or replaced"`
 	Retracted bool     `json:"retracted,omitempty" doc:"The notice was retracted, so nothing was stored"`
 	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached, if a channel will fail or was left out, or after a probable mistake such as an unused entry of extra"`
-}
-
-var priorities = map[string]notifyq.Priority{
-	"":       notifyq.PriorityNormal,
-	"LOW":    notifyq.PriorityLow,
-	"NORMAL": notifyq.PriorityNormal,
-	"HIGH":   notifyq.PriorityHigh,
 }
 
 func (s server) notify(ctx context.Context, call *route.Call) (route.Reply, error) {
@@ -145,7 +138,7 @@ func (s server) notify(ctx context.Context, call *route.Call) (route.Reply, erro
 		SendAt:    body.SendAt.Time,
 		ExpiresAt: body.ExpiresAt.Time,
 		Local:     body.Local,
-		Priority:  priorities[body.Priority],
+		Priority:  categoryjson.Priorities[body.Priority],
 		Group:     body.Group,
 		Replace:   body.Replace,
 		Sensitive: body.Sensitive,
@@ -245,6 +238,8 @@ type storedCategory struct {
 	Title       wire.Text          `json:"title"`
 	Description string             `json:"description,omitempty"`
 	Via         []categoryjson.Via `json:"via" nullable:"false"`
+	Priority    string             `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH"`
+	Sensitive   bool               `json:"sensitive,omitempty"`
 }
 
 type categories struct {
@@ -267,6 +262,8 @@ func (s server) setCategory(ctx context.Context, call *route.Call) (route.Reply,
 		Title:       body.Title,
 		Description: body.Description,
 		Via:         categoryjson.DecodeVias(body.Via),
+		Priority:    categoryjson.Priorities[body.Priority],
+		Sensitive:   body.Sensitive,
 	}
 	if err := s.users.SetCategory(core.WithActor(ctx, call.Actor), name, cat); err != nil {
 		return route.Reply{}, err
@@ -327,10 +324,15 @@ func (s server) listCategories(ctx context.Context, _ *route.Call) (route.Reply,
 }
 
 func encodeCategory(name string, cat users.Category) storedCategory {
-	return storedCategory{
+	encoded := storedCategory{
 		Name:        name,
 		Title:       wire.Text(cat.Title),
 		Description: cat.Description,
 		Via:         convertAll(cat.Via, categoryjson.EncodeVia),
+		Sensitive:   cat.Sensitive,
 	}
+	if cat.Priority != 0 {
+		encoded.Priority = cat.Priority.String()
+	}
+	return encoded
 }

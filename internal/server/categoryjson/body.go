@@ -13,7 +13,16 @@ type Category struct {
 	Title       string `json:"title,omitempty" maxLength:"255" doc:"Shown on the preference page. Defaults to the name"`
 	Description string `json:"description,omitempty" maxLength:"500" doc:"Shown below the title"`
 	Via         []Via  `json:"via" minItems:"1" maxItems:"8" nullable:"false"`
+	Priority    string `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" doc:"Applies to the notices that name none. Defaults to NORMAL"`
+	Sensitive   bool   `json:"sensitive,omitempty" doc:"Makes every notice sensitive. It cannot be combined with INBOX or a digest"`
 	Warning     string `json:"warning,omitempty" readOnly:"true"`
+}
+
+// Priorities has the priorities of categories and notices by name. An omitted one is zero.
+var Priorities = map[string]notifyq.Priority{
+	"LOW":    notifyq.PriorityLow,
+	"NORMAL": notifyq.PriorityNormal,
+	"HIGH":   notifyq.PriorityHigh,
 }
 
 // Via is one channel of a category.

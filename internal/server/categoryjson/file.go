@@ -66,6 +66,8 @@ func (e *entry) declaration() users.Declaration {
 		Title:       e.Title,
 		Description: e.Description,
 		Via:         DecodeVias(e.Via),
+		Priority:    Priorities[e.Priority],
+		Sensitive:   e.Sensitive,
 		Templates:   e.Templates,
 	}
 	if e.Policy != nil {
@@ -92,6 +94,9 @@ func (e *entry) errors(name string, server Server) []error {
 	describesNotices := e.Title != "" || e.Description != "" || len(e.Templates) > 0
 	if e.Via == nil && describesNotices {
 		refuse("via", "is required with title, description or templates")
+	}
+	if e.Via == nil && (e.Priority != "" || e.Sensitive) {
+		refuse("via", "is required with priority or sensitive, because they apply only to notices")
 	}
 	return errs
 }

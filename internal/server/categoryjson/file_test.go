@@ -59,6 +59,23 @@ var everyField = map[string]users.Declaration{"mention": {
 	},
 }}
 
+func TestPriorityAndSensitiveNeedNotices(t *testing.T) {
+	t.Parallel()
+	const email = `"via": [{"channel": "EMAIL"}], `
+	code := parse(t, `{"a": {`+email+`"priority": "high", "sensitive": true, "policy": {}}}`).Declarations["a"]
+	require.Equal(t, notifyq.PriorityHigh, code.Priority)
+	require.True(t, code.Sensitive)
+
+	for members, want := range map[string]string{
+		`"priority": "HIGH"`:                               "a.via is required with priority or sensitive",
+		`"sensitive": true`:                                "a.via is required with priority or sensitive",
+		email + `"priority": "urgent"`:                     "a.priority must be",
+		`"via": [{"channel": "INBOX"}], "sensitive": true`: "a.sensitive cannot be combined with INBOX",
+	} {
+		require.Contains(t, mistakesIn(t, `{"a": {`+members+`, "policy": {}}}`, server), want)
+	}
+}
+
 func parse(t *testing.T, text string) *categoryjson.File {
 	t.Helper()
 	file, err := categoryjson.Parse("f", []byte(text), server)

@@ -68,8 +68,10 @@ func _(t *testing.T, schema string) {
 
 func _(setup users.Setup) {
 	setup.Categories["login-code"] = users.Declaration{
-		Title:  "Login codes",
-		Via:    []users.Via{{Channel: notifyq.ChannelEmail}},
-		Policy: &notifyq.Policy{Essential: true, ExpireAfter: 10 * time.Minute},
+		Title:     "Login codes",
+		Via:       []users.Via{{Channel: notifyq.ChannelEmail}},
+		Priority:  notifyq.PriorityHigh,
+		Sensitive: true,
+		Policy:    &notifyq.Policy{Essential: true, ExpireAfter: 10 * time.Minute},
 	}
 }

@@ -1,0 +1,102 @@
+package users_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/users"
+)
+
+// declareNews declares the category "news" for email.
+func (a *app) declareNews(priority notifyq.Priority, sensitive bool) {
+	a.t.Helper()
+	cat := users.Category{Via: []users.Via{{Channel: email}}, Priority: priority, Sensitive: sensitive}
+	require.NoError(a.t, a.SetCategory(a.t.Context(), "news", cat))
+}
+
+func TestRepeatsMatchAfterACategoryChangesItsDefaults(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t)
+	a.put(person("ann", home))
+	declarations := []users.Category{{}, {Priority: notifyq.PriorityHigh, Sensitive: true}, {Priority: notifyq.PriorityLow}}
+
+	var keys []string
+	for i, cat := range declarations {
+		a.declareNews(cat.Priority, cat.Sensitive)
+		called, requested := fmt.Sprint("called", i), fmt.Sprint("requested", i)
+		a.notify(news(called, "ann"))
+		a.request(requested, "ann")
+		require.Len(t, a.run(0), 2)
+		keys = append(keys, called, requested)
+	}
+
+	for _, cat := range declarations {
+		a.declareNews(cat.Priority, cat.Sensitive)
+		for _, key := range keys {
+			require.Equal(t, []string{"ann"}, a.notify(news(key, "ann")).Replayed, key)
+			a.request(key, "ann")
+
+			other := news(key, "ann")
+			other.Data = []byte(`{"text": "other"}`)
+			_, err := a.Notify(t.Context(), other)
+			require.ErrorIs(t, err, notifyq.ErrKeyReused, key)
+		}
+		require.Empty(t, a.run(0))
+		require.Empty(t, a.requests())
+	}
+}
+
+func TestASensitiveCategoryStoresNoUnkeyedHash(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	a.declareNews(0, true)
+	a.put(person("ann", home), person("ben", "ben@example.com"), person("unreached"))
+	a.notify(news("1111", "ann", "ben", "unreached"))
+	a.notify(news("2222", "ann"))
+
+	for column, distinct := range map[string]int{"fingerprint": 1, "sensitive_hash": 3} {
+		var n int
+		require.NoError(t, a.pool.QueryRow(t.Context(), "select count(distinct "+column+") from "+a.db.Schema+".user_notices").Scan(&n))
+		require.Equal(t, distinct, n, column)
+	}
+}
+
+func TestACategorysDefaultsYieldToTheCaller(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, ctx := newApp(t), t.Context()
+	a.declareNews(notifyq.PriorityHigh, true)
+	a.put(person("ann", home))
+
+	normal := news("called", "ann")
+	normal.Priority = notifyq.PriorityNormal
+	a.notify(normal)
+	a.request("requested", "ann", `"priority": "NORMAL"`)
+	_, err := a.queue.Schedule(ctx, notifyq.Notification{
+		IdempotencyKey: "job",
+		Category:       "news",
+		Channel:        email,
+		Recipient:      home,
+		Payload:        []byte(`{"subject": "Hi", "text": "Hi"}`),
+	})
+	require.NoError(t, err)
+
+	require.Len(t, a.run(0), 3)
+	require.Equal(t, 3, a.count("notifications where priority = 2"))
+	require.Equal(t, 2, a.count("notifications where sensitive"), "only notices")
+
+	normal.Priority = notifyq.PriorityLow
+	_, err = a.Notify(ctx, normal)
+	require.ErrorIs(t, err, notifyq.ErrKeyReused)
+
+	requireInvalid(t, "Priority", a.SetCategory(ctx, "news", users.Category{Via: byMail, Priority: 4}))
+	for _, via := range []users.Via{{Channel: users.Inbox}, {Channel: email, Digest: time.Hour}, {Channel: email, OfferDigestAt: "08:00"}} {
+		requireInvalid(t, "Sensitive", a.SetCategory(ctx, "news", users.Category{Via: []users.Via{via}, Sensitive: true}))
+	}
+}
