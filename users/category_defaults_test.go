@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -99,4 +100,24 @@ func TestACategorysDefaultsYieldToTheCaller(t *testing.T) {
 	for _, via := range []users.Via{{Channel: users.Inbox}, {Channel: email, Digest: time.Hour}, {Channel: email, OfferDigestAt: "08:00"}} {
 		requireInvalid(t, "Sensitive", a.SetCategory(ctx, "news", users.Category{Via: []users.Via{via}, Sensitive: true}))
 	}
+}
+
+func TestARoleThatReadsOnlyTheNamesOfCategoriesCanRequestNotices(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t)
+	a.declareNews(notifyq.PriorityHigh, true)
+	a.put(person("ann", home))
+
+	role := restricted(t, a.db)
+	pool := connect(t, a.db, func(cfg *pgx.ConnConfig) { cfg.RuntimeParams["role"] = role })
+	a.sql("revoke select on @@user_categories from " + role)
+	for _, column := range []string{"name", "definition"} {
+		a.sql("grant select (" + column + ") on @@user_categories to " + role)
+		require.Empty(t, a.tryRequest(pool, newsRequest(column, "ann")))
+	}
+
+	require.Equal(t, 1, a.count("notice_requests where priority = 3 and idempotency_key = 'definition'"))
+	require.Len(t, a.run(0), 2)
+	require.Equal(t, 2, a.count("notifications where priority = 3 and sensitive"))
 }

@@ -147,9 +147,12 @@ begin
         error := 'invalid';
         detail := 'category: must be declared before it is used';
     else
-        -- Workers take requests in the order of this priority.
-        select (c.definition ->> 'Priority')::smallint into category_priority
-          from {{.Schema}}.user_categories c where c.name = request_category;
+        -- Workers take requests in the order of this priority. They give the jobs the category's priority in any case, so a role
+        -- that may read only the categories' names can still call this function.
+        if has_column_privilege('{{.Schema}}.user_categories', 'definition', 'select') then
+            select (c.definition ->> 'Priority')::smallint into category_priority
+              from {{.Schema}}.user_categories c where c.name = request_category;
+        end if;
 
         -- The times keep their text, because local needs their offsets.
         insert into {{.Schema}}.notice_requests (id, created_at, next_attempt_at, priority, replaces, tenant, idempotency_key, category, template,
