@@ -176,7 +176,8 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 			Category:       j.Category,
 			Channel:        Channel(j.Channel),
 			IdempotencyKey: j.IdempotencyKey,
-			Essential:      jobs[i].Essential,
+			Essential:      jobs[i].Exemption.Essential,
+			LoginCode:      jobs[i].Exemption.LoginCode,
 			Recipient:      j.Recipient,
 			TimeZone:       j.TimeZone,
 		}
@@ -263,15 +264,6 @@ func isLink(link string) bool {
 func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 	pool := cfg.Pool
 
-	suppressions := suppression.Check{
-		Store:         w.store,
-		Pool:          cfg.AdmitPool,
-		Canonical:     address.Canonical,
-		International: w.tryInternationalNumber,
-		Logger:        w.log,
-		WarnedAt:      new(atomic.Pointer[time.Time]),
-	}
-
 	categories := &category.Check{
 		Store:            w.store,
 		Pool:             pool,
@@ -284,6 +276,16 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 	w.links = category.LinkCheck{Categories: categories, HasCC: suppression.HasCC}
 	w.hooks.Categories = categories
 	w.hooks.Canonical = address.Canonical
+
+	suppressions := suppression.Check{
+		Store:         w.store,
+		Pool:          cfg.AdmitPool,
+		Categories:    categories,
+		Canonical:     address.Canonical,
+		International: w.tryInternationalNumber,
+		Logger:        w.log,
+		WarnedAt:      new(atomic.Pointer[time.Time]),
+	}
 
 	fallbacks := fallback.Check{
 		Store:        w.store,
@@ -313,6 +315,7 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 		},
 		w.links,
 		fallbacks,
+		suppression.RefusalCheck{Check: suppressions},
 	}
 
 	if len(w.allowed.Lists) > 0 {
@@ -764,17 +767,11 @@ func joinWarnings(first, second string) string {
 	return strings.TrimSuffix(first+"; "+second, "; ")
 }
 
-// suppressRefused adds a suppression to result for each address that the call refused. Without AutoSuppress, it only warns.
+// suppressRefused adds a suppression to result for each address that the call refused.
 func (w *Worker) suppressRefused(result *engine.Result, job *engine.Job, receipt Receipt, callErr error) {
 	reason := SuppressionOf(callErr)
 	copiesBounced := callErr == nil && receipt.Bounced != ""
-	if reason == "" && !copiesBounced {
-		return
-	}
-
-	if !w.cfg.AutoSuppress {
-		w.warnOnce(job, "A provider refused an address permanently, and later jobs will try it again. "+
-			"Set AUTO_SUPPRESS=true, or WorkerConfig.AutoSuppress, to suppress such addresses.")
+	if w.cfg.DisableAutoSuppress || (reason == "" && !copiesBounced) {
 		return
 	}
 
@@ -820,6 +817,7 @@ func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string
 		JobID:       job.ID,
 		JobCategory: job.Category,
 		CreatedAt:   at,
+		Refused:     true,
 		Automatic:   true,
 		Event:       w.cfg.records(TopicSuppressionAdded),
 		Spelling:    address.Bare(refused),

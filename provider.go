@@ -154,7 +154,7 @@ type Receipt struct {
 	Warning string
 
 	// Bounced lists the cc and bcc addresses that were refused because they do not exist, separated by spaces.
-	// WorkerConfig.AutoSuppress adds them to the suppression list.
+	// The worker adds them to the suppression list.
 	Bounced string
 }
 
@@ -374,7 +374,7 @@ func (s Scope) kind() store.ScopeKind {
 }
 
 // Suppress is like [Permanent] for a definite refusal of the recipient, such as an unknown mailbox, a dead device token
-// or STOP. With WorkerConfig.AutoSuppress, the worker adds the recipient to the suppression list. Do not use it for a
+// or STOP. The worker adds the recipient to the suppression list. Do not use it for a
 // full mailbox, or for an error that a wrong setting could cause.
 func Suppress(err error, reason SuppressionReason) error {
 	if err == nil {
@@ -440,6 +440,10 @@ type Target struct {
 
 	// Essential is true if the category's policy is Essential. Users' preferences must not stop such a job.
 	Essential bool
+
+	// LoginCode is true for a HIGH, sensitive job whose category has no unsubscribe links. Only a preference that names its
+	// category may stop it.
+	LoginCode bool
 
 	// Recipient is the job's address. Setting another one moves the job there, or cancels it with
 	// [UnreachableAddressChanged] if that is unsafe.

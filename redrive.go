@@ -9,18 +9,22 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Redrive requeues a failed or dead-lettered job for immediate delivery, with the same delivery key and a reset attempt
 // count. LastError is kept until the next attempt. A job that does not qualify is returned with [ErrNotRedrivable].
+//
+// If a provider has refused the job's address as dead, every kind of redrive also removes that [Suppression].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	return perform(ctx, c, ownTx, action[Job]{
 		name:  "redrive",
 		op:    op,
 		owner: c.tenantName(),
 		run: func(q store.Querier) (Job, error) {
-			done, err := c.store.Redrive(ctx, q, id, c.tenant, store.By(op))
+			done, err := c.store.Redrive(ctx, q, id, c.tenant, c.refusedForms(), store.By(op))
 			if err != nil {
 				return Job{}, err
 			}
@@ -39,6 +43,10 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 		onRefusal: c.logRefusal("job.redriven_refused", op),
 		wakes:     c.jobWakers,
 	})
+}
+
+func (c *Client) refusedForms() store.AddressesOf {
+	return suppression.RefusedForms(address.Canonical, c.internationalNumber)
 }
 
 func notRedrivable(job *store.Job) error {
@@ -161,7 +169,7 @@ func (c *Client) redriveSome(
 	// Run an empty redrive, so that a read-only database is reported even if nothing matches.
 	if len(found) == 0 && after == uuid.Nil {
 		err = c.inTx(ctx, func(q store.Querier) error {
-			_, err := c.store.RedriveMany(ctx, q, bulk, nil, store.By{})
+			_, err := c.store.RedriveMany(ctx, q, bulk, nil, nil, store.By{})
 			return err
 		})
 		return retried, uuid.Nil, err
@@ -172,7 +180,7 @@ func (c *Client) redriveSome(
 
 	err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 		last = found[limit-1]
-		retried, err = c.store.RedriveMany(ctx, q, bulk, found[:limit], store.By(op))
+		retried, err = c.store.RedriveMany(ctx, q, bulk, found[:limit], c.refusedForms(), store.By(op))
 		return err
 	})
 	return retried, last, err

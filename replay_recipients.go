@@ -159,6 +159,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 		Reason:      event.Reason,
 		Provider:    event.Provider,
 		Source:      event.Source,
+		Refused:     event.Refused,
 		JobID:       event.JobID,
 		JobCategory: event.JobCategory,
 		CreatedAt:   event.At,
@@ -249,6 +250,7 @@ func (r *replay) suppress(ctx context.Context, c *Client, q store.Querier, entry
 		entry.JobID = stored.JobID
 		entry.Provider = stored.Provider
 		entry.Source = stored.Source
+		entry.Refused = stored.Refused
 	}
 
 	fresh, err := c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})

@@ -1,13 +1,10 @@
 package notifyq
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
@@ -363,28 +360,20 @@ func TestEngineHasThePublicRetryValues(t *testing.T) {
 	require.Equal(t, simulated, rules, "also change defaultRetryRules in the engine's tests")
 }
 
-// warningsAfter returns what a worker logs when its provider returns err three times.
-func warningsAfter(ctx context.Context, t *testing.T, cfg WorkerConfig, p ProviderConfig, err error) string {
-	t.Helper()
-	var log bytes.Buffer
-	cfg.Providers, cfg.Logger = map[Channel]ProviderConfig{ChannelEmail: p}, slog.New(slog.NewTextHandler(&log, nil))
-	w, invalid := NewWorker(new(pgxpool.Pool), cfg)
-	require.NoError(t, invalid)
-	for range 3 {
-		w.resultOf(ctx, &engine.Job{Claimed: &store.Claimed{Channel: "EMAIL", Recipient: "ann@example.test"}}, Receipt{}, err)
-	}
-	return log.String()
-}
-
-type slowProvider struct{ ProviderFunc }
-
-func (slowProvider) DefaultTimeout() time.Duration { return time.Minute }
-
-func TestDeadAddressWithoutAutoSuppressIsLoggedOnce(t *testing.T) {
+func TestRefusedAddressIsSuppressedByDefault(t *testing.T) {
 	t.Parallel()
-	p, refused := ProviderConfig{Provider: slowProvider{}}, errors.New("no such user")
-	dead := Suppress(refused, SuppressionBounce)
-	require.Equal(t, 1, strings.Count(warningsAfter(t.Context(), t, WorkerConfig{}, p, dead), "AUTO_SUPPRESS"))
-	require.Empty(t, warningsAfter(t.Context(), t, WorkerConfig{AutoSuppress: true}, p, dead))
-	require.Empty(t, warningsAfter(t.Context(), t, WorkerConfig{}, p, Permanent(refused)))
+	entriesAfter := func(cfg WorkerConfig, refusal error) []store.Suppression {
+		accept := func(context.Context, Delivery) (Receipt, error) { return Receipt{}, nil }
+		cfg.Providers = map[Channel]ProviderConfig{ChannelEmail: {Provider: ProviderFunc(accept)}}
+		w, err := NewWorker(new(pgxpool.Pool), cfg)
+		require.NoError(t, err)
+
+		job := &engine.Job{Claimed: &store.Claimed{Channel: "EMAIL", Recipient: "ann@example.test"}}
+		return w.resultOf(t.Context(), job, Receipt{}, refusal).Suppressions
+	}
+
+	refused := errors.New("no such user")
+	require.Len(t, entriesAfter(WorkerConfig{}, Suppress(refused, SuppressionBounce)), 1)
+	require.Empty(t, entriesAfter(WorkerConfig{DisableAutoSuppress: true}, Suppress(refused, SuppressionBounce)))
+	require.Empty(t, entriesAfter(WorkerConfig{}, Permanent(refused)))
 }

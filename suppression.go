@@ -23,7 +23,8 @@ import (
 )
 
 // Suppression stops notifications to one address on one channel. Workers check it before every attempt, and end a
-// matching job as CANCELLED with the reason "suppressed". See [docs/guides/suppressions.md].
+// matching job as CANCELLED with the reason "suppressed". The job is FAILED instead if a redrive would remove the entry.
+// See [docs/guides/suppressions.md].
 //
 // [docs/guides/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/suppressions.md
 type Suppression struct {
@@ -64,8 +65,9 @@ type Suppression struct {
 	ExpiresAt time.Time
 }
 
-// SuppressionReason is why an address is suppressed. A category with Policy.Essential is blocked only by SuppressionStop,
-// SuppressionManual and a complaint about that category.
+// SuppressionReason is why an address is suppressed. A category with Policy.Essential is blocked only by SuppressionManual,
+// a SuppressionStop that is not from a provider's refusal, and a complaint about that category. A login code is also blocked by
+// an opt-out of its category; see Target.LoginCode.
 type SuppressionReason string
 
 // Reasons for a suppression.
@@ -103,7 +105,7 @@ func suppressionFromRow(entry *store.Suppression) Suppression {
 	}
 }
 
-// ReasonSuppressed is the Reason of a job that a [Suppression] cancelled. Its ErrorCode is the [SuppressionReason].
+// ReasonSuppressed is the Reason of a job that a [Suppression] stopped. Its ErrorCode is the [SuppressionReason].
 const ReasonSuppressed = "suppressed"
 
 // TopicSuppressionAdded is the topic of the event for a suppression that a refusal or a delivery report caused. Its body

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
@@ -31,6 +32,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/copied"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -656,6 +658,7 @@ func (w *Worker) engineConfig(ownPool *pgxpool.Pool, notifyRelays func()) engine
 		Deliver:          w.deliver,
 		DeliverBatch:     w.deliverBatch,
 		Decide:           w.retry,
+		RefusedForms:     suppression.RefusedForms(address.Canonical, w.internationalNumber),
 		Limits:           newLimits(w.cfg.RateLimits),
 		HighSlot:         !w.cfg.DisableHighPrioritySlot,
 		KeepPrefetched:   test.KeepPrefetched,

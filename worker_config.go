@@ -198,8 +198,13 @@ type WorkerConfig struct {
 	// ones. At the default, 0, priority is strict.
 	LowPriorityShare float64
 
-	// AutoSuppress adds a recipient to the suppression list when its provider returns [Suppress]. With RecordEvents, or a
-	// Publisher that takes the topic, it also writes a [TopicSuppressionAdded] event.
+	// DisableAutoSuppress keeps a recipient off the suppression list when its provider returns [Suppress]. By default, the
+	// worker adds an entry. With RecordEvents, or a Publisher that takes the topic, it also writes a [TopicSuppressionAdded] event.
+	DisableAutoSuppress bool
+
+	// AutoSuppress has no effect.
+	//
+	// Deprecated: Workers suppress refused recipients unless DisableAutoSuppress is set.
 	AutoSuppress bool
 
 	// RecordEvents writes an event to the transactional outbox whenever a job becomes SENT, FAILED or DEAD_LETTERED. It
@@ -649,7 +654,8 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 		registration.New(key("PUBLIC_URL", "UnsubscribeURL"), cfg.UnsubscribeURL),
 		registration.New(key("GIVE_UP_AFTER_HOURS", "Retry.GiveUpAfter"), cfg.Retry.GiveUpAfter),
 		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
-		registration.New(key("AUTO_SUPPRESS", "AutoSuppress"), cfg.AutoSuppress),
+		// Workers of 0.9.0 register another field, so their default is not compared with this one.
+		registration.New(key("AUTO_SUPPRESS", "DisableAutoSuppress"), cfg.DisableAutoSuppress),
 		registration.New(key("WorkerConfig.Prepare", ""), cfg.hasPrepareHook()),
 		registration.New(key("WorkerConfig.Resolve", ""), cfg.hasResolveHook()),
 	}

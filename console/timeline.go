@@ -163,6 +163,7 @@ var reasonLabels = map[string]string{
 	notifyq.ReasonLeaseExpired: "lease expired",
 	notifyq.ReasonStateLost:    "primary job's state lost",
 	notifyq.ReasonNotAllowed:   "recipient not allowed",
+	notifyq.ReasonSuppressed:   "address suppressed",
 }
 
 func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {

@@ -187,7 +187,6 @@ spec:
             # Only these recipients get messages. Set your own domain, and remove this setting only in production.
             - {name: ALLOWED_RECIPIENTS, value: "@shop.example"}
             - {name: PROVIDER_SMS_ALLOWED_RECIPIENTS, value: "+44,+49"} # the countries that you serve
-            - {name: AUTO_SUPPRESS, value: "true"}
             - {name: RATE_LIMIT_MAX, value: "20"}
             - {name: RATE_LIMIT_RESERVE, value: "5"}
             # See docs/guides/personal-data.md#delete-old-data. AUDIT_RETENTION_DAYS also needs a grant.

@@ -750,6 +750,7 @@ CREATE TABLE suppressions (
     may_be_opt_out boolean,
     source         text COLLATE "C",
     repeated_at    timestamptz,
+    refused        boolean,
 
     CONSTRAINT suppressions_pkey PRIMARY KEY (id)
 );

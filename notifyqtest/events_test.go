@@ -106,7 +106,6 @@ func TestPublisherGetsItsTopicsWithoutTheEventsOfJobs(t *testing.T) {
 	w.cfg.Publisher = publisher
 	w.cfg.Relay.Topics = "request.finished, suppression.*"
 	w.cfg.RequestEvents = true
-	w.cfg.AutoSuppress = true
 	w.cfg.TenantWebhooks = &notifyq.TenantWebhooks{EncryptionKeys: []string{strings.Repeat("A", 43) + "="}, Sender: sender}
 	w.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{}, notifyq.Suppress(errors.New("no such mailbox"), notifyq.SuppressionBounce)

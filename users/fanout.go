@@ -196,6 +196,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.loadChoices(ctx); err != nil {
 		return err
 	}
+	if err := f.exemptLoginCode(ctx); err != nil {
+		return err
+	}
 	if err := f.loadFrequencies(ctx); err != nil {
 		return err
 	}

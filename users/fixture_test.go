@@ -89,7 +89,7 @@ func newAppOn(t *testing.T, db *dbtest.DB, pool *pgxpool.Pool, via ...users.Via)
 	a.Client, err = users.New(pool, a.queue, users.Config{Templates: set, URL: "https://example.com"})
 	require.NoError(t, err)
 	a.worker = notifyq.WorkerConfig{
-		Schema: db.Schema, AutoSuppress: true, RecordEvents: true, Providers: map[notifyq.Channel]notifyq.ProviderConfig{},
+		Schema: db.Schema, RecordEvents: true, Providers: map[notifyq.Channel]notifyq.ProviderConfig{},
 	}
 	for _, channel := range []notifyq.Channel{email, sms, push, "PUSH.web"} {
 		a.worker.Providers[channel] = notifyq.ProviderConfig{Provider: a.provider}

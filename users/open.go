@@ -31,8 +31,8 @@ type Setup struct {
 	// to its subchannels, unless they have their own.
 	Client notifyq.ClientConfig
 
-	// Worker has this process's providers. Without any, the process only schedules, even with TenantWebhooks. Open sets Client
-	// and AutoSuppress, and derives the defaults of Schema, Logger and UnsubscribeURL.
+	// Worker has this process's providers. Without any, the process only schedules, even with TenantWebhooks. Open sets Client,
+	// and derives the defaults of Schema, Logger and UnsubscribeURL.
 	Worker notifyq.WorkerConfig
 
 	// Remote lists the channels that other processes serve, each with its provider's validator, such as smtp.Check, or nil.
@@ -257,7 +257,6 @@ func (a *App) configureWorker() error {
 	c := a.Users
 	w := &a.worker
 	w.Client = a.Queue
-	w.AutoSuppress = true
 	w.Providers = maps.Clone(w.Providers)
 	w.Schema = cmp.Or(w.Schema, c.store.Schema())
 	w.Logger = cmp.Or(w.Logger, c.log)

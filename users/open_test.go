@@ -207,7 +207,6 @@ func TestAnAppSendsWorkingLinksAndIsMeasured(t *testing.T) {
 			}),
 		}}}}
 	})
-	require.True(t, app.WorkerConfig().AutoSuppress)
 	collector, err := metrics.New(metrics.Config{Client: app.Queue})
 	require.NoError(t, err)
 	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com")))

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -101,6 +102,15 @@ func (all choices) withCategoryOff(name, source string, at time.Time) choices {
 		all[i] = whole
 	}
 	return all
+}
+
+// without returns the choices that apply to a job with an exemption.
+func (all choices) without(x suppression.Exemption) choices {
+	passes := func(ch choice) bool { return !ch.enabled && !ch.reset && x.PassesOptOut(ch.category) }
+	if !slices.ContainsFunc(all, passes) {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), passes)
 }
 
 func (all choices) channelOff(channel notifyq.Channel) bool {

@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/presend"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -304,7 +305,8 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 
 		for i, target := range targets {
 			category := categories[target.Category]
-			allowed := target.Essential || chosen[found[i].ref].allow(target.Category, category.viaFor(target.Channel), target.Channel)
+			applying := chosen[found[i].ref].without(suppression.Exemption{LoginCode: target.LoginCode})
+			allowed := target.Essential || applying.allow(target.Category, category.viaFor(target.Channel), target.Channel)
 			c.applyResolution(target, &found[i], allowed)
 		}
 

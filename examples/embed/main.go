@@ -226,7 +226,6 @@ func (s *service) newWorker() (*notifyq.Worker, error) {
 		}},
 		Concurrency:     20,
 		RateLimits:      []notifyq.RateLimit{{Max: 20, Window: time.Hour, Reserve: 5}}, // per recipient; 5 are kept for HIGH jobs
-		AutoSuppress:    true,                                                          // stop writing to mailboxes that do not exist
 		UnsubscribeURL:  s.env("PUBLIC_URL") + "/unsubscribe",
 		Publisher:       publisher,
 		Retention:       90 * 24 * time.Hour,

@@ -35,7 +35,7 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 
 	AttachCalls int
 
-	// KeepsRefusedMailboxes exempts undeliverable mailboxes from AutoSuppress; see users.Setup.
+	// KeepsRefusedMailboxes exempts undeliverable mailboxes from automatic suppression; see users.Setup.
 	KeepsRefusedMailboxes bool
 
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.

@@ -671,8 +671,19 @@ func describeCancelled(state *jobState) Cause {
 	return cause
 }
 
+const removeSuppressionAdvice = "If the address should receive notifications, remove the suppression and schedule a new job."
+
 func describeSuppressed(state *jobState) Cause {
 	job := &state.Job
+	if job.Status == store.StatusFailed {
+		return Cause{
+			Text: state.redrivePrefix() + "The job was not sent at " + formatTime(job.FinishedAt) +
+				" because a provider had refused its recipient before (" + job.ErrorCode + ").",
+			Reason: job.Reason,
+			Advice: state.refusalAdvice(),
+		}
+	}
+
 	cause := Cause{
 		Text: "The job was cancelled at " + formatTime(job.FinishedAt) +
 			" because its recipient was on the suppression list (" + job.ErrorCode + ").",
@@ -683,9 +694,16 @@ func describeSuppressed(state *jobState) Cause {
 	case "complaint", "unsubscribe", "stop":
 		cause.Do = "Remove the suppression only if the recipient asks for these notifications again."
 	default:
-		cause.Do = "If the address should receive notifications, remove the suppression and schedule a new job."
+		cause.Do = removeSuppressionAdvice
 	}
 	return cause
+}
+
+func (s *jobState) refusalAdvice() Advice {
+	if !s.Redrivable() {
+		return Advice{Do: removeSuppressionAdvice}
+	}
+	return s.redriveAdvice("If the address works again, redrive the job. That also removes the suppression.")
 }
 
 func describeDigested(state *jobState) Cause {

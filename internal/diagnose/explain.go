@@ -519,6 +519,8 @@ func (s *jobState) outcomeCode() CauseCode {
 	switch {
 	case job.Status == store.StatusSent:
 		return CauseSent
+	case job.Status == store.StatusFailed && job.Reason == store.ReasonSuppressed:
+		return CauseSuppressed
 	case job.Status == store.StatusFailed:
 		return CauseFailed
 	case job.Status == store.StatusDeadLettered:

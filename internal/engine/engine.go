@@ -83,6 +83,9 @@ type Config struct {
 	// Refuses, if set, reports whether a prepared payload must pass the pre-send checks again because of its recipients.
 	Refuses func(job *store.Claimed) bool
 
+	// RefusedForms finds the suppressions that a background redrive removes.
+	RefusedForms store.AddressesOf
+
 	// Resolve, which may be nil, returns a result for each job with a user. It must return when ctx is done, and well within a lease.
 	Resolve   func(ctx context.Context, jobs []*store.Claimed) []presend.Resolution
 	QuickHook time.Duration // 0 except in tests; see quickHook

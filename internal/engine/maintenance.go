@@ -32,16 +32,17 @@ const (
 func (e *Engine) maintain(ctx context.Context) {
 	db := maintenance.Database{Store: e.cfg.Store, Pool: e.cfg.Pool, Logger: e.log, Call: e.taskCall}
 	queue := maintenance.Queue{
-		Database:    db,
-		Every:       e.cfg.RecoveryInterval,
-		Events:      e.cfg.Events,
-		OutageDelay: e.outageDelay,
-		Changed:     e.applyMaintenance,
-		NewRedrive:  e.newRedrive,
-		NewSweep:    e.newSweep,
-		UsageRead:   e.usageRead,
-		MetDangling: e.metDangling,
-		RateLimits:  e.longestWindow() > 0,
+		Database:     db,
+		Every:        e.cfg.RecoveryInterval,
+		Events:       e.cfg.Events,
+		OutageDelay:  e.outageDelay,
+		Changed:      e.applyMaintenance,
+		NewRedrive:   e.newRedrive,
+		RefusedForms: e.cfg.RefusedForms,
+		NewSweep:     e.newSweep,
+		UsageRead:    e.usageRead,
+		MetDangling:  e.metDangling,
+		RateLimits:   e.longestWindow() > 0,
 	}
 
 	keep := retention.Policy{

@@ -188,7 +188,7 @@ func (o *outcome) addVerdictTo(batch *store.Batch) {
 			Status:    statusFailed,
 			Reason:    j.verdict.Reason,
 			Error:     j.verdict.Error,
-			ErrorCode: j.verdict.Reason, // replaces the code of an earlier attempt
+			ErrorCode: cmp.Or(j.verdict.Code, j.verdict.Reason), // replaces the code of an earlier attempt
 		})
 	case j.verdict.Action == presend.Cancel:
 		batch.Ended = append(batch.Ended, store.Ended{

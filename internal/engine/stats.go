@@ -164,11 +164,13 @@ func (c *counters) countOutcome(o *outcome) {
 		} else if o.result.ErrorCode == store.CodeNoAccount {
 			c.noAccount.Add(1)
 		}
-	case expiredUnsent, failedByCheck:
+	case expiredUnsent:
 		c.failed.Add(1)
-	case stopped:
+	case failedByCheck, stopped:
 		if o.job.verdict.Reason == store.ReasonSuppressed {
 			c.suppressed.Add(1)
+		} else if o.kind == failedByCheck {
+			c.failed.Add(1)
 		}
 	case released:
 		// An alert watches this counter, so routine releases are left out.

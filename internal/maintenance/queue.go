@@ -45,6 +45,9 @@ type Queue struct {
 	// Changed reports what a step did to jobs.
 	Changed func(Changes)
 
+	// RefusedForms finds the suppressions that a redrive removes.
+	RefusedForms store.AddressesOf
+
 	// NewRedrive signals that an operator has started a redrive.
 	NewRedrive <-chan struct{}
 

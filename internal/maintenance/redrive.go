@@ -60,7 +60,7 @@ func (q Queue) requeueBatch(ctx context.Context, id uuid.UUID) (store.RedriveSte
 	for limit := firstBatch; ; limit = max(1, limit/4) {
 		var done store.RedriveStep
 		err := q.Call(ctx, func(ctx context.Context) (err error) {
-			done, err = q.Store.StepRedrive(ctx, q.Pool, id, limit)
+			done, err = q.Store.StepRedrive(ctx, q.Pool, id, limit, q.RefusedForms)
 			return err
 		})
 		if err == nil {

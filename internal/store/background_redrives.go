@@ -377,7 +377,7 @@ with chosen as materialized (` + selectFinishedSQL + `
     insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
     select {operation_id}, 'redrive_many', $2, $10, $11, count(*) from paced having count(*) > 0
 )
-select count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced`)
+select array_agg(id), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced`)
 
 const nextStepSQL = `greatest($6::timestamptz, case when $5 then statement_timestamp() + ` + missedSQL + ` + ` + againSQL + ` end)`
 
@@ -401,7 +401,9 @@ type RedriveStep struct {
 }
 
 // StepRedrive sends up to limit jobs of a redrive back to the queue.
-func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, limit int) (RedriveStep, error) {
+func (s *Store) StepRedrive(
+	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, limit int, addressesOf AddressesOf,
+) (RedriveStep, error) {
 	var step RedriveStep
 	err := InTx(ctx, pool, func(q Querier) (err error) {
 		step = RedriveStep{}
@@ -417,12 +419,12 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 
 		step.Taken = true
 		redrive.allowedNow = room
-		return s.stepRedrive(ctx, q, &step, limit)
+		return s.stepRedrive(ctx, q, &step, limit, addressesOf)
 	})
 	return step, err
 }
 
-func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, limit int) error {
+func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, limit int, addressesOf AddressesOf) error {
 	redrive := &step.Redrive
 	found, err := s.nextMatches(ctx, q, redrive, limit)
 	if err != nil {
@@ -447,8 +449,13 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 	var nextDue pgtype.Timestamptz
 	if len(jobs) > 0 {
 		step.LastTried = jobs[len(jobs)-1]
-		row := q.QueryRow(ctx, s.sql(stepRedriveSQL), redrive.stepArgs(jobs)...)
-		if err := row.Scan(&step.Redriven, &nextDue); err != nil {
+		var requeued []uuid.UUID
+		if err := q.QueryRow(ctx, s.sql(stepRedriveSQL), redrive.stepArgs(jobs)...).Scan(&requeued, &nextDue); err != nil {
+			return err
+		}
+
+		step.Redriven = len(requeued)
+		if err := s.removeRefusals(ctx, q, requeued, addressesOf, redrive.By); err != nil {
 			return err
 		}
 	}

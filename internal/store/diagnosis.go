@@ -429,8 +429,8 @@ const retryingSQL = `q.last_error is not null and (q.redrive_count = 0 or q.atte
 const lostByUserSQL = `n.user_id is not null and starts_with(n.recipient, '` + WebhookDevicePrefix + `') and o.last_error is not null
            and o.status in ({failed}, {dead_lettered}) and not ` + supersededSQL
 
-// A recipient that is not allowed says nothing about the channel, and neither does an expiry in quiet hours. For the operator,
-// neither does a tenant's own account, except in the warnings of its sent jobs.
+// A recipient that is suppressed or not allowed says nothing about the channel, and neither does an expiry in quiet hours. For the
+// operator, neither does a tenant's own account, except in the warnings of its sent jobs.
 var resultsTemplate = `
 select n.channel, count(*) filter (where o.status = {sent} and ($1::text is not null or not o.own_account)),
        count(*) filter (where ` + retryingSQL + `),
@@ -451,7 +451,7 @@ select n.channel, count(*) filter (where o.status = {sent} and ($1::text is not 
   left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, ` + onOwnAccountSQL("o") + ` as own_account
                        from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)
-   and o.reason is distinct from '` + ReasonNotAllowed + `' and not ` + expiredInQuietHoursSQL + `
+   and coalesce(o.reason, '') not in ('` + ReasonNotAllowed + `', '` + ReasonSuppressed + `') and not ` + expiredInQuietHoursSQL + `
    and ($1::text is not null or o.status = {sent} or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel`

@@ -168,7 +168,7 @@ type FallbackVerdict struct {
 
 // Primary describes a fallback's primary for the pre-send checks.
 type Primary struct {
-	Claimed // only the ID, the tenant, the channel, the recipient, the payload, ExpiresIn and TriedFor
+	Claimed // only the ID, the tenant, the channel, the recipient, the priority, Sensitive, the payload, ExpiresIn and TriedFor
 
 	queued    bool
 	stateLost bool
@@ -186,7 +186,7 @@ type Primary struct {
 // Only a Web Push payload has an address, its endpoint. Release 0.3.0 stored neither the deadline nor After, but the original
 // due time gives both.
 var primariesSQL = register(`
-select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
+select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.priority, n.sensitive is true,
        (select b.body from (select `+claimedPayloadSQL+`) b (body) where strpos(b.body::text, '"subscription"') > 0),
        q.id is not null,
        q.id is null and not exists (select from @notification_outcomes o where o.id = n.id offset 0) and not `+rowsMayBeHiddenSQL+`,
@@ -223,6 +223,8 @@ func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, primary Primary, e
 		&primary.Channel,
 		&primary.Recipient,
 		&primary.RecipientKey,
+		&primary.Priority,
+		&primary.Sensitive,
 		&primary.Payload,
 		&primary.queued,
 		&primary.stateLost,

@@ -79,9 +79,16 @@ with chosen as materialized (` + selectFinishedSQL + `
 )
 select count(*) from gone`)
 
-// Redrive requeues a finished job and reports whether it did.
-func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.applyChange(ctx, q, redriveSQL, pgUUID(id), tenant, by.Actor, by.Reason)
+// Redrive requeues a finished job and reports whether it did. Like every redrive, it removes the refusals that would stop the job.
+func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, addressesOf AddressesOf, by By) (bool, error) {
+	done, err := s.applyChange(ctx, q, redriveSQL, pgUUID(id), tenant, by.Actor, by.Reason)
+	if err != nil {
+		return false, err
+	}
+	if !done {
+		return false, nil
+	}
+	return true, s.removeRefusals(ctx, q, []uuid.UUID{id}, addressesOf, by)
 }
 
 // Bulk selects finished jobs.
@@ -141,14 +148,14 @@ with chosen as materialized (` + selectFinishedSQL + `
     select {operation_id}, 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
-select count(*), count(*) filter (where ` + mayBeDeliveredSQL + `) from gone o`)
+select array_agg(o.id), count(*) filter (where ` + mayBeDeliveredSQL + `) from gone o`)
 
 // Serializes rate-limited calls in one scope. Two concurrent calls would otherwise double the rate.
 var lockRedriveRateSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ pace ' || coalesce($1::text, '*'), 0))`)
 
 // RedriveMany requeues the given jobs that are still redrivable and returns their number.
 func (s *Store) RedriveMany(
-	ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By,
+	ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, addressesOf AddressesOf, by By,
 ) (retried RedriveCount, err error) {
 	if bulk.Every > 0 {
 		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), bulk.Tenant); err != nil {
@@ -157,8 +164,13 @@ func (s *Store) RedriveMany(
 	}
 
 	args := append(bulk.filterArgs(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
-	err = q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&retried.Jobs, &retried.MayBeDelivered)
-	return retried, err
+	var requeued []uuid.UUID
+	if err := q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&requeued, &retried.MayBeDelivered); err != nil {
+		return RedriveCount{}, err
+	}
+
+	retried.Jobs = len(requeued)
+	return retried, s.removeRefusals(ctx, q, requeued, addressesOf, by)
 }
 
 func (b *Bulk) filterArgs() []any {

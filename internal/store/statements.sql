@@ -352,13 +352,14 @@ update "notifyq".notification_queue q set sensitive_payload = p.payload
 
 -- name: store.addSuppressionsSQL
 insert into "notifyq".suppressions as s (id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category,
-                                may_be_opt_out, source, created_at, expires_at)
-select id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category, may_be_opt_out, source,
+                                may_be_opt_out, source, refused, created_at, expires_at)
+select id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category, may_be_opt_out, source, refused,
        least(created_at, now), coalesce(expires_at, case when expires then date_trunc('day', now, 'UTC') + 90 * interval '24 hours' end)
-  from (select unnest($1::uuid[]) as id, unnest($2::bigint[]) as address_hash, unnest($3::text[]) as address, unnest($4::text[]) as tenant, unnest($5::text[]) as channel, unnest($6::text[]) as category, unnest($7::text[]) as reason, unnest($8::text[]) as provider, unnest($9::text[]) as code, unnest($10::uuid[]) as job_id, unnest($11::text[]) as job_category, unnest($12::timestamptz[]) as created_at, unnest($13::timestamptz[]) as expires_at, unnest($14::boolean[]) as may_be_opt_out, unnest($15::text[]) as source, unnest($16::boolean[]) as expires, statement_timestamp() as now offset 0) e
+  from (select unnest($1::uuid[]) as id, unnest($2::bigint[]) as address_hash, unnest($3::text[]) as address, unnest($4::text[]) as tenant, unnest($5::text[]) as channel, unnest($6::text[]) as category, unnest($7::text[]) as reason, unnest($8::text[]) as provider, unnest($9::text[]) as code, unnest($10::uuid[]) as job_id, unnest($11::text[]) as job_category, unnest($12::timestamptz[]) as created_at, unnest($13::timestamptz[]) as expires_at, unnest($14::boolean[]) as may_be_opt_out, unnest($15::text[]) as source, unnest($16::boolean[]) as refused, unnest($17::boolean[]) as expires, statement_timestamp() as now offset 0) e
 on conflict (id) do update
    set address = excluded.address, provider = excluded.provider, code = excluded.code, job_id = excluded.job_id,
        created_at = excluded.created_at, expires_at = excluded.expires_at, may_be_opt_out = excluded.may_be_opt_out,
+       refused = case when s.expires_at <= excluded.created_at or s.refused and s.may_be_opt_out is not true then excluded.refused end,
        job_category = case when s.reason = 'complaint' then coalesce(s.job_category || ' ' || excluded.job_category, s.job_category, excluded.job_category)
                            else excluded.job_category end
  where s.expires_at < coalesce(excluded.expires_at, 'infinity')
@@ -6281,7 +6282,7 @@ select case when (select count(*) from job) < $3 then (select x.id from {walk} o
 -- builder: each combination of filters has its own conditions
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from {source} where (s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3;
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, ''), s.refused is true from {source} where (s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3;
 
 -- name: store.listTenantGroupsSQL
 with recursive found (position, name, tenant) as (
@@ -7222,7 +7223,7 @@ with recursive walk (waits_for, n) as (
 select waits_for from walk where n > 0 and waits_for is not null;
 
 -- name: store.primariesSQL
-select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
+select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.priority, n.sensitive is true,
        (select b.body from (select case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end) b (body) where strpos(b.body::text, '"subscription"') > 0),
        q.id is not null,
        q.id is null and not exists (select from "notifyq".notification_outcomes o where o.id = n.id offset 0) and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
@@ -8694,7 +8695,7 @@ with chosen as materialized (
     select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
-select count(*), count(*) filter (where (o.reason is not distinct from 'ambiguous'
+select array_agg(o.id), count(*) filter (where (o.reason is not distinct from 'ambiguous'
        or exists (select from "notifyq".notification_attempts a where a.id = o.id and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') and coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) offset 0))) from gone o;
 
 -- name: store.redriveManySQL on Citus
@@ -8748,7 +8749,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
     insert into "notifyq".operations (id, what, tenant, actor, reason, affected, paced_until, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
-select count(*), count(*) filter (where (o.reason is not distinct from 'ambiguous'
+select array_agg(o.id), count(*) filter (where (o.reason is not distinct from 'ambiguous'
        or exists (select from "notifyq".notification_attempts a where a.id = o.id and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') and coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) offset 0))) from gone o;
 
 -- name: store.redriveSQL
@@ -8931,6 +8932,11 @@ with shared_clock as materialized (select statement_timestamp() as now), eligibl
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), (select count(*) from eligible) - count(*) from changed;
+
+-- name: store.redrivenRecipientsSQL
+select n.tenant, n.channel, n.recipient, case when strpos(n.payload::text, '"subscription"') > 0 then n.payload end
+  from unnest($1::uuid[]) x (id)
+  join "notifyq".notifications n on n.id = any(array[x.id]);
 
 -- name: store.redrivesSQL
 select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
@@ -9179,6 +9185,14 @@ returning 1;
 -- name: store.removeProcessSQL
 delete from "notifyq".processes where id = $1;
 
+-- name: store.removeRefusalsSQL
+with locked as materialized (
+    select s.id from "notifyq".suppressions s where s.id = any($1::uuid[]) and s.refused and s.may_be_opt_out is not true order by s.id for update
+), gone as (
+    delete from "notifyq".suppressions s using locked where s.id = any(array[locked.id]) returning s.tenant
+)
+select count(*), case when min(tenant) = max(tenant) then min(tenant) end from gone;
+
 -- name: store.removeSuppressionsSQL
 -- builder: each combination of filters has its own conditions
 with gone as (
@@ -9249,9 +9263,9 @@ returning q.id, q.claim_token, case when q.expires_at <= mine.now then -1
 
 -- name: store.repeatOptOutsSQL
 update "notifyq".suppressions s
-   set source = case when s.source = x.source then s.source end,
+   set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
-  from unnest($1::uuid[], $2::text[], $3::timestamptz[]) x (id, source, created_at) where s.id = any(array[x.id]);
+  from unnest($1::uuid[], $2::text[], $3::boolean[], $4::timestamptz[]) x (id, source, refused, created_at) where s.id = any(array[x.id]);
 
 -- name: store.replaceGroupSQL
 select * from "notifyq".replace_group($1, $2, $3::uuid[]);
@@ -9792,7 +9806,7 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
                        from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
-   and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
+   and coalesce(o.reason, '') not in ('not_allowed', 'suppressed') and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
    and ($1::text is not null or o.status = 2 or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel;
@@ -9831,7 +9845,7 @@ select n.channel, count(*) filter (where o.status = 2 and ($1::text is not null 
                        from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
-   and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
+   and coalesce(o.reason, '') not in ('not_allowed', 'suppressed') and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
    and ($1::text is not null or o.status = 2 or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel;
@@ -10077,7 +10091,7 @@ select r.id, coalesce((extract(epoch from greatest(coalesce(r.filtered_not_befor
 -- name: store.sampleSuppressionsSQL
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '')
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, ''), s.refused is true
   from ((select * from "notifyq".suppressions s where s.channel <> '' order by s.created_at, s.id limit 100) union all (select * from "notifyq".suppressions s where s.channel <> '' order by s.created_at desc, s.id desc limit 100)) s
  where coalesce(s.expires_at, 'infinity') > statement_timestamp();
 
@@ -10853,7 +10867,7 @@ with chosen as materialized (
     insert into "notifyq".operations (id, what, tenant, actor, reason, affected) overriding system value
     select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $10, $11, count(*) from paced having count(*) > 0
 )
-select count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced;
+select array_agg(id), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced;
 
 -- name: store.stepRedriveSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), chosen as materialized (
@@ -10903,7 +10917,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
     insert into "notifyq".operations (id, what, tenant, actor, reason, affected, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
-select count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced;
+select array_agg(id), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced;
 
 -- name: store.stopEventsSQL
 delete from "notifyq".worker_options w where w.name = 'record_events';
@@ -10961,7 +10975,7 @@ returning 1;
 -- name: store.suppressionSQL
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from "notifyq".suppressions s where s.id = $1::uuid;
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, ''), s.refused is true from "notifyq".suppressions s where s.id = $1::uuid;
 
 -- name: store.suppressionTypesSQL
 -- builder: each combination of filters has its own conditions
@@ -10970,7 +10984,7 @@ select distinct s.reason from {source} where $1::text is null or s.source = $1;
 -- name: store.suppressionsOfSQL
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from "notifyq".suppressions s where s.address_hash = any($1::bigint[]) and coalesce(s.expires_at, 'infinity') > statement_timestamp();
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, ''), s.refused is true from "notifyq".suppressions s where s.address_hash = any($1::bigint[]) and coalesce(s.expires_at, 'infinity') > statement_timestamp();
 
 -- name: store.sweepGroupSQL
 select * from "notifyq".sweep_group($1, $2, $3::integer);

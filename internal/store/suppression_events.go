@@ -30,6 +30,7 @@ type suppressionEventBody struct {
 	JobID         uuid.UUID `json:"jobId,omitzero"`
 	Provider      string    `json:"provider,omitempty"`
 	Code          string    `json:"code,omitempty"`
+	Refused       bool      `json:"refused,omitempty"`
 	Timestamp     string    `json:"timestamp"`
 }
 
@@ -43,6 +44,7 @@ func (e *suppressionEvent) body() pgtype.Text {
 		JobID:         e.JobID,
 		Provider:      e.Provider,
 		Code:          e.Code,
+		Refused:       e.Refused,
 		Timestamp:     eventTimestamp(e.CreatedAt),
 	}
 

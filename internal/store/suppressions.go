@@ -51,6 +51,7 @@ type Suppression struct {
 	ExpiresAt   time.Time
 	repeatedAt  time.Time
 	MayBeOptOut bool   // it is Undeliverable, but the vendor reports opt-outs in the same way
+	Refused     bool   // only a provider's refusal of a call has caused it
 	Source      string // the vendor's list, which alone can remove it again (see Removal), or FromPreference
 	spared      []sparedUser
 
@@ -128,20 +129,23 @@ var suppressionColumns = columns[Suppression]{
 	{"expires_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.ExpiresAt) })},
 	{"may_be_opt_out", "boolean", perItem(func(e *Suppression) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: e.MayBeOptOut} })},
 	{"source", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Source) })},
+	{"refused", "boolean", perItem(func(e *Suppression) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: e.Refused} })},
 	{"expires", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.Automatic && e.Undeliverable()) })},
 }
 
 // An entry is replaced only by one that lasts longer, or by a complaint about another category. Automatic expiry is
-// rounded to the day, so a burst of bounces writes one row and one event.
+// rounded to the day, so a burst of bounces writes one row and one event. A refusal that only extends an entry from another
+// source, or one that may be an opt-out, does not make it removable by a redrive.
 var addSuppressionsSQL = register(`
 insert into @suppressions as s (id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category,
-                                may_be_opt_out, source, created_at, expires_at)
-select id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category, may_be_opt_out, source,
+                                may_be_opt_out, source, refused, created_at, expires_at)
+select id, address_hash, address, tenant, channel, category, reason, provider, code, job_id, job_category, may_be_opt_out, source, refused,
        least(created_at, now), coalesce(expires_at, case when expires then date_trunc('day', now, 'UTC') + 90 * interval '24 hours' end)
   from (select {unnested}, statement_timestamp() as now offset 0) e
 on conflict (id) do update
    set address = excluded.address, provider = excluded.provider, code = excluded.code, job_id = excluded.job_id,
        created_at = excluded.created_at, expires_at = excluded.expires_at, may_be_opt_out = excluded.may_be_opt_out,
+       refused = case when s.expires_at <= excluded.created_at or s.refused and s.may_be_opt_out is not true then excluded.refused end,
        job_category = case when s.reason = 'complaint' then coalesce(s.job_category || ' ' || excluded.job_category, s.job_category, excluded.job_category)
                            else excluded.job_category end
  where s.expires_at < coalesce(excluded.expires_at, 'infinity')
@@ -205,13 +209,14 @@ func (s *Store) upsertSuppressions(ctx context.Context, q Querier, entries []Sup
 var repeatedOptOutColumns = columns[Suppression]{
 	{"id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
 	{"source", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Source) })},
+	{"refused", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.Refused) })},
 	{"created_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
 }
 
 // A repeated opt-out must outlast an opt-in that is older, or that comes from only one of its sources.
 var repeatOptOutsSQL = register(`
 update @suppressions s
-   set source = case when s.source = x.source then s.source end,
+   set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
   from unnest({arrays}) x ({columns}) where s.id = any(array[x.id])`, repeatedOptOutColumns.placeholders(1)...)
 
@@ -287,6 +292,7 @@ func (e *Suppression) merge(other *Suppression) {
 	if e.Source != other.Source {
 		e.Source = ""
 	}
+	e.Refused = e.Refused && other.Refused
 
 	// Keep the later time. A zero time means now, so it is the latest.
 	if cmp.Or(other.CreatedAt, lastTime).After(cmp.Or(e.CreatedAt, lastTime)) {
@@ -297,7 +303,7 @@ func (e *Suppression) merge(other *Suppression) {
 const (
 	suppressionFieldsSQL = `s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '')`
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, ''), s.refused is true`
 	selectSuppressionsSQL = `select ` + suppressionFieldsSQL + ` from @suppressions s`
 	unexpiredSQL          = `coalesce(s.expires_at, 'infinity') > statement_timestamp()`
 )
@@ -323,6 +329,7 @@ func scanSuppression(row pgx.CollectableRow) (Suppression, error) {
 		&entry.MayBeOptOut,
 		timeScanner{&entry.repeatedAt},
 		&entry.Source,
+		&entry.Refused,
 	)
 	if err != nil {
 		return Suppression{}, err

@@ -76,6 +76,7 @@ declare
     undelivered_at timestamptz;
     opt_out text;
     rules jsonb;
+    exempt boolean;
     job uuid;
     own record;
     verdicts text[] := '{}';
@@ -84,7 +85,7 @@ declare
     next_attempt timestamptz;
 begin
     select n.fallback_for, coalesce(n.shared_primaries, array[n.fallback_for]) as primaries, n.tenant, n.category, n.expires_at,
-           n.on_ambiguous & 1 = 1 as park into f
+           n.on_ambiguous & 1 = 1 as park, n.priority = 3 and n.sensitive is true as urgent into f
       from {{.Schema}}.notifications n where n.id = fallback;
     displaces := false;
     foreach job in array coalesce(f.primaries, array[null::uuid]) loop
@@ -153,8 +154,14 @@ begin
              order by c.rules @> '{"essential": true}' desc, c.override desc limit 1;
         end if;
 
-        -- Mirrors Suppression.StopsFallback in internal/store.
-        if opt_out = 'manual' or opt_out not in ('bounce', 'invalid') and (rules @> '{"essential": true}') is not true then
+        -- Mirrors suppression.Exemption. The pre-send checks stop a login code's fallback after an opt-out of its own category.
+        exempt := (rules @> '{"essential": true}') is true;
+        if f.urgent and opt_out is not null and not exempt then
+            exempt := not exists (select from {{.Schema}}.category_policies c
+                                   where c.override in (false, true) and c.tenant in ('', f.tenant) and c.category = f.category
+                                     and (c.tenant = f.tenant or not c.override) and c.rules @> '{"unsubscribe": true}');
+        end if;
+        if opt_out = 'manual' or opt_out not in ('bounce', 'invalid') and not exempt then
             return;
         elsif accepted then
             wait_ends := accepted_at + case jsonb_typeof(rules -> 'fallbackOnUndeliveredSeconds')

@@ -75,3 +75,44 @@ func TestSystemPostfixBounceSuppressesTheAddress(t *testing.T) {
 	require.Equal(t, id, list[0].JobID)
 	send("second", notifyq.StatusCancelled)
 }
+
+func TestSystemPostfixRefusalIsUndoneByARedrive(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newPostfix(t, "300s")
+	db := dbtest.New(t)
+	ctx := t.Context()
+
+	client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: db.Schema}))
+	require.NoError(t, err)
+	worker := notifyq.WorkerConfig{
+		Schema:    db.Schema,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: newProvider(t, s.cfg)}},
+	}
+
+	for _, reason := range []string{notifyq.ReasonRefused, notifyq.ReasonSuppressed} {
+		scheduled, err := client.Schedule(ctx, notifyq.Notification{
+			IdempotencyKey: reason,
+			Channel:        notifyq.ChannelEmail,
+			Recipient:      "ann@example.test",
+			Payload:        []byte(`{"subject":"s","text":"t"}`),
+		})
+		require.NoError(t, err)
+		require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, worker))
+
+		job, err := client.Get(ctx, scheduled.ID)
+		require.NoError(t, err)
+		require.Equal(t, notifyq.StatusFailed, job.Status)
+		require.Equal(t, reason, job.Reason)
+	}
+
+	s.awaitLog(t, "550 5.1.1", 1)
+	s.addMailbox(t, "ann")
+	done, err := client.RedriveMany(ctx, notifyq.RedriveParams{Status: notifyq.StatusFailed})
+	require.NoError(t, err)
+	require.Equal(t, 2, done.Retried)
+
+	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, worker))
+	s.requireMail(t, "ann", 2)
+	require.Equal(t, 1, strings.Count(s.log(), "550 5.1.1"))
+}

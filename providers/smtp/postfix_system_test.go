@@ -141,6 +141,22 @@ func (s *postfixServer) awaitLog(t *testing.T, text string, n int) {
 	require.Eventually(t, func() bool { return strings.Count(s.log(), text) >= n }, time.Minute, 10*time.Millisecond, text)
 }
 
+// addMailbox restarts the server with one more mailbox.
+func (s *postfixServer) addMailbox(t *testing.T, name string) {
+	t.Helper()
+	s.stop()
+
+	path := filepath.Join(s.dir, "etc", "main.cf")
+	settings, err := os.ReadFile(path)
+	require.NoError(t, err)
+
+	const list = "virtual_mailbox_maps = inline:{"
+	changed := strings.Replace(string(settings), list, list+name+"@example.test="+name+"/, ", 1)
+	require.NoError(t, os.WriteFile(path, []byte(changed), 0o644))
+	require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Minute)))
+	s.start(t)
+}
+
 // requireMail waits until n messages have left the queue, and checks that the mailbox has each one once.
 func (s *postfixServer) requireMail(t *testing.T, mailbox string, n int) {
 	t.Helper()

@@ -141,7 +141,7 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		MaxUnansweredCalls:      s.MaxUnansweredCalls,
 		ReportWait:              s.ReportWait,
 		DisableHighPrioritySlot: s.DisableHighPrioritySlot,
-		AutoSuppress:            s.AutoSuppress,
+		DisableAutoSuppress:     !s.AutoSuppress,
 		Retry:                   notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},
 		Retention:               time.Duration(s.RetentionDays) * day,
 		EventRetention:          time.Duration(s.EventRetentionDays) * day,

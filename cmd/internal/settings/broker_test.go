@@ -127,7 +127,7 @@ func TestMistakesWithABrokerNameTheRemedy(t *testing.T) {
 		list + "order.*":                              "is ignored because neither",
 		list + "*" + toBroker + toWebhook:             "WEBHOOK_URL receives no events",
 		list + "notification.sent" + toBroker:         "add notification.*",
-		list + "supp* AUTO_SUPPRESS=true" + toBroker:  "AUTO_SUPPRESS writes suppression.added only",
+		list + "supp*" + toBroker:                     "AUTO_SUPPRESS writes suppression.added only",
 		"REQUEST_EVENTS=true" + toBroker:              "error: REQUEST_EVENTS: requires",
 		list + "request.* REQUEST_EVENTS=true" + keys: "error: OUTBOX_BROKER_TOPICS: must include notification.*",
 	} {

@@ -101,7 +101,7 @@ func TestMistakesWithSafeguardsNameTheRemedy(t *testing.T) {
 		},
 		RoleAPI: {
 			"ALLOWED_RECIPIENTS=+1":                       "ALLOWED_RECIPIENTS belongs on notifyq-worker",
-			"AUTO_SUPPRESS=true":                          "AUTO_SUPPRESS belongs on notifyq-worker",
+			"AUTO_SUPPRESS=false":                         "AUTO_SUPPRESS belongs on notifyq-worker",
 			"RETENTION_DAYS=90":                           "RETENTION_DAYS belongs on notifyq-worker",
 			"ENCRYPTION_KEYS=" + strings.Repeat("ab", 32): "generate one with: openssl rand -base64 32",
 			"TOKEN_KEYS=" + aKey:                          "did you mean USERS_TOKEN_KEYS?",

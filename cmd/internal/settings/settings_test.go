@@ -35,6 +35,7 @@ func TestDefaultsAreTheContract(t *testing.T) {
 			VisibilityTimeout: 5 * time.Minute, RecoveryInterval: 30 * time.Second,
 			BaseRetryDelay: time.Second, MaxRetryDelay: time.Hour, GiveUpAfter: 24 * time.Hour, RateLimitWindow: time.Hour,
 			MaxUnansweredCalls: 5,
+			AutoSuppress:       true,
 			Provider:           ProviderMock, ProviderTimeout: time.Minute,
 			WebhookPollInterval: time.Second, WebhookTimeout: 15 * time.Second, WebhookMaxAttempts: 10,
 		}, s)
@@ -73,7 +74,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		WorkerConcurrency: 3, WorkerPayloadMemoryMB: 48, WorkerBatchSize: 4, WorkerPollInterval: 50 * time.Millisecond,
 		WorkerShutdownTimeout: 60 * time.Millisecond, VisibilityTimeout: 7 * time.Second, RecoveryInterval: 800 * time.Millisecond,
 		BaseRetryDelay: 9 * time.Millisecond, MaxRetryDelay: 10 * time.Millisecond, GiveUpAfter: 19 * time.Hour, LowPriorityShare: 0.25,
-		MaxUnansweredCalls: 3, ReportWait: -1, ReportEvents: true, RestoreEvents: true, RequestEvents: true, DisableHighPrioritySlot: true, ProviderURLDeduplicates: true,
+		MaxUnansweredCalls: 3, AutoSuppress: true, ReportWait: -1, ReportEvents: true, RestoreEvents: true, RequestEvents: true, DisableHighPrioritySlot: true, ProviderURLDeduplicates: true,
 		RateLimitMax: 11, RateLimitReserve: 10, RateLimitWindow: 12 * time.Second, Provider: ProviderHTTP, ProviderTimeout: 13 * time.Millisecond,
 		MockFailureRate: 1, SMTPURL: "smtp://localhost", SMTPFrom: "a@b.example", ProviderURL: "http://h/p",
 		SMTPTokenURL: "https://h/token", SMTPClientID: "a-b.c", SMTPClientSecret: "0123456789abcde~", SMTPTokenScope: "https://h/.default x",

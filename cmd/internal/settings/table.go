@@ -141,7 +141,7 @@ func workerRows(s *Settings) []setting {
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
 		row("ALLOWED_RECIPIENTS", "", allowedRecipients(s, ""),
 			"the only domains, number prefixes and recipients that are sent to, on every channel; also holds back tenants' webhooks"),
-		row("AUTO_SUPPRESS", "false", boolean(&s.AutoSuppress),
+		row("AUTO_SUPPRESS", "true", boolean(&s.AutoSuppress),
 			"suppress a recipient after a definite refusal, such as an unknown mailbox, a dead token or STOP"),
 		row("REQUEST_EVENTS", "false", boolean(&s.RequestEvents),
 			"publish a request.finished event with the outcome of each idempotency key; requires WEBHOOK_URL, ENCRYPTION_KEYS or that topic in OUTBOX_BROKER_TOPICS"),

@@ -40,6 +40,9 @@ type Job struct {
 
 	// Unprepared is set while the payload is yet to be loaded or rendered.
 	Unprepared bool
+
+	// Refusal is the type of the entry from a provider's refusal, if only such entries block the job.
+	Refusal string
 	Verdict
 }
 
@@ -61,7 +64,7 @@ type QuietHours struct{ From, Until int }
 type Verdict struct {
 	Action Action
 	Reason string // the job's Reason if it ends, or else what it waits for
-	Code   string // the ErrorCode of a cancelled job
+	Code   string // the ErrorCode of a job that ends
 	Error  string // the LastError of a failed job
 	Delay  time.Duration
 

@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/presend"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -46,7 +47,7 @@ const (
 // Target is a job as the hook sees it, and the hook's result.
 type Target struct {
 	Job       store.Claimed // a copy, because the hook may be abandoned
-	Essential bool
+	Exemption suppression.Exemption
 	HasLink   bool // its category has unsubscribe links
 
 	presend.Resolution        // without a Verdict
@@ -311,7 +312,11 @@ func bucketOf(j *store.Claimed) store.DigestBucket {
 }
 
 func newTarget(j *store.Claimed, p *category.Policy) Target {
-	return Target{Job: *j, Essential: p != nil && p.Essential, HasLink: p != nil && p.Unsubscribe}
+	return Target{
+		Job:       *j,
+		Exemption: suppression.ExemptionOf(j.Priority == store.HighPriority, j.Sensitive, p),
+		HasLink:   p != nil && p.Unsubscribe,
+	}
 }
 
 // refusedPrimaries returns the primaries of fallbacks among jobs for which the hook gives a code that cancels both. A primary may be

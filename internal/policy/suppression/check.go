@@ -12,7 +12,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -25,13 +24,15 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Check cancels jobs to a suppressed address, and removes suppressed copy recipients from the others.
+// Check cancels jobs to a suppressed address, and removes suppressed copy recipients from the others. It leaves a job to
+// RefusalCheck if a redrive could send it.
 type Check struct {
-	Store     *store.Store
-	Pool      *pgxpool.Pool
-	Logger    *slog.Logger
-	WarnedAt  *atomic.Pointer[time.Time] // when suppression.not_applied was last logged
-	Canonical func(channel, address string) string
+	Categories *category.Check
+	Store      *store.Store
+	Pool       *pgxpool.Pool
+	Logger     *slog.Logger
+	WarnedAt   *atomic.Pointer[time.Time] // when suppression.not_applied was last logged
+	Canonical  func(channel, address string) string
 
 	// International returns the canonical international form of a national phone number, or "". It returns false if the
 	// application's conversion has panicked.
@@ -60,12 +61,17 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 	}
 
 	for i, j := range jobs {
-		if reason, _ := found.blockReason(j, j.User, found.recipientOf(i)...); reason != "" {
-			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonSuppressed, Code: reason}
+		blocked := found.blockage(j, j.User, found.recipientOf(i)...)
+		if blocked.redrivable {
+			j.Refusal = blocked.reason
+			continue
+		}
+		if blocked.reason != "" {
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonSuppressed, Code: blocked.reason}
 			continue
 		}
 
-		if reason, _ := found.blockReason(j, "", found.copiesOf(i)...); reason != "" {
+		if found.blockage(j, "", found.copiesOf(i)...).reason != "" {
 			c.dropCopies(j, &found)
 		}
 		if j.Action == presend.Pass && j.Tenant != "" {
@@ -111,7 +117,7 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]b
 
 	stopped := make([]bool, len(primaries))
 	for i, j := range primaries {
-		_, stopped[i] = found.blockReason(j, j.User, found.recipientOf(i)...)
+		stopped[i] = found.blockage(j, j.User, found.recipientOf(i)...).stopsFallback
 	}
 	return stopped, nil
 }
@@ -132,22 +138,33 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (batchLookup, er
 		return found, nil
 	}
 
-	var keys []store.PolicyKey
-	for i, j := range jobs {
-		reason, _ := found.blockReason(j, "", found.addressesOf(i)...)
-		if reason != "" && j.Category != "" {
-			keys = append(keys, category.Key(j.Tenant, j.Category))
-		}
-	}
-	if len(keys) == 0 {
-		return found, nil
-	}
-
-	found.policies, err = category.Load(ctx, c.Store, c.Pool, keys)
-	if err != nil {
+	if err := c.addExemptions(ctx, &found, jobs); err != nil {
 		return batchLookup{}, err
 	}
 	return found, nil
+}
+
+// addExemptions reads the policies of only those jobs that an entry would otherwise block.
+func (c Check) addExemptions(ctx context.Context, found *batchLookup, jobs []*presend.Job) error {
+	var blocked []*presend.Job
+	var claims []*store.Claimed
+	for i, j := range jobs {
+		if found.blockage(j, "", found.addressesOf(i)...).reason != "" {
+			blocked = append(blocked, j)
+			claims = append(claims, j.Claimed)
+		}
+	}
+
+	policies, err := c.Categories.Policies(ctx, claims)
+	if err != nil {
+		return err
+	}
+
+	found.exemptions = make(map[*presend.Job]Exemption, len(blocked))
+	for i, j := range blocked {
+		found.exemptions[j] = ExemptionOf(j.Priority == store.HighPriority, j.Sensitive, policies[i])
+	}
+	return nil
 }
 
 // collectAddresses returns a list that has the jobs' canonical addresses, and no entries yet. It defers the jobs whose
@@ -214,7 +231,7 @@ func (c Check) addUserOptOuts(ctx context.Context, found *batchLookup, jobs []*p
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
 func (c Check) dropCopies(j *presend.Job, found *batchLookup) {
 	j.Payload = WithoutCopies(j.Payload, func(member string, index int, address string) bool {
-		reason, _ := found.blockReason(j, "", c.Canonical(j.Channel, address))
+		reason := found.blockage(j, "", c.Canonical(j.Channel, address)).reason
 		if reason != "" {
 			note := fmt.Sprintf("%s[%d] was dropped because it is suppressed (%s)", member, index, reason)
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+note, "; ")
@@ -225,10 +242,10 @@ func (c Check) dropCopies(j *presend.Job, found *batchLookup) {
 
 // batchLookup is the part of the suppression list that concerns one batch.
 type batchLookup struct {
-	addresses []string
-	spans     []addressSpan // by job
-	entries   map[string][]store.Suppression
-	policies  map[store.PolicyKey]*category.Policy
+	addresses  []string
+	spans      []addressSpan // by job
+	entries    map[string][]store.Suppression
+	exemptions map[*presend.Job]Exemption
 }
 
 // recipientOf returns the forms of the ith job's recipient.
@@ -244,44 +261,28 @@ func (l *batchLookup) addressesOf(i int) []string {
 	return l.addresses[l.spans[i].start:l.spans[i].end]
 }
 
-// blockReason returns why j must not be sent to one of the addresses, or "". It prefers a reason that also stops j's fallback.
-// user is the one whom the addresses stand for, if that is known.
-func (l *batchLookup) blockReason(j *presend.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
+// blockage is why a job must not be sent. The zero value lets it pass.
+type blockage struct {
+	reason        string
+	stopsFallback bool
+	redrivable    bool // a redrive would remove every entry that blocks the job
+}
+
+// blockage returns why j must not be sent to one of the addresses. It prefers a reason that also stops j's fallback, and then
+// one that a redrive would not remove. user is the one whom the addresses stand for, if that is known.
+func (l *batchLookup) blockage(j *presend.Job, user string, addresses ...string) (found blockage) {
+	exemption := l.exemptions[j]
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
-			p := l.policies[category.Key(j.Tenant, j.Category)]
-			essential := p != nil && p.Essential
-			if !Blocks(&e, j.Claimed, essential) || e.SparesJob(user) {
+			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) {
 				continue
 			}
 
-			if stops := e.StopsFallback(essential); stops || reason == "" {
-				reason = e.Reason
-				stopsFallback = stops
+			if stops := exemption.stopsFallback(&e); stops || found.reason == "" || found.redrivable {
+				found = blockage{reason: e.Reason, stopsFallback: stops, redrivable: e.YieldsToRedrive()}
 			}
 		}
 	}
 
-	return reason, stopsFallback
-}
-
-// Blocks reports whether e stops j. It ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
-func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
-	sameCategory := strings.EqualFold(e.Category, j.Category)
-	coversCategory := sameCategory || e.Category == ""
-	coversTenant := e.Tenant == j.Tenant || e.AllTenants
-	if e.Channel != j.Channel || !coversTenant || !coversCategory {
-		return false
-	}
-	if slices.ContainsFunc(e.Except, func(name string) bool { return strings.EqualFold(name, j.Category) }) {
-		return false
-	}
-
-	switch e.Reason {
-	case store.SuppressBounce, store.SuppressInvalid, store.SuppressUnsubscribe:
-		return !essential
-	case store.SuppressComplaint:
-		return !essential || sameCategory || e.Concerns(j.Category)
-	}
-	return true
+	return found
 }

@@ -67,6 +67,7 @@ type SuppressionWebhook struct {
 	JobID         string `json:"jobId,omitempty" format:"uuid" doc:"The job that caused the suppression"`
 	Provider      string `json:"provider,omitempty"`
 	Code          string `json:"code,omitempty" doc:"The provider's error code"`
+	Refused       bool   `json:"refused,omitempty" doc:"A provider's refusal of a call caused the suppression"`
 	WebhookDetails
 }
 

@@ -78,6 +78,7 @@ type Event struct {
 	ExpiresAt     time.Time `json:"expiresAt,omitzero"`
 	Enabled       bool      `json:"enabled,omitempty"`
 	Removed       bool      `json:"removed,omitempty"`
+	Refused       bool      `json:"refused,omitempty"`
 
 	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, whose row stores the opt-out.
 	WholeCategory bool `json:"wholeCategory,omitempty"`

@@ -54,7 +54,6 @@ func followGoLive(ctx context.Context, client *notifyq.Client, cfg *notifyq.Work
 		cfg.AllowedRecipients = strings.Split(list, ",")
 	}
 
-	cfg.AutoSuppress = true
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 20, Window: time.Hour, Reserve: 5}}
 
 	op := notifyq.Operation{Actor: "ops", Reason: "going live"}

@@ -71,7 +71,7 @@ func recipe(t *testing.T, guide, marker string, pairs ...string) string {
 // sender returns the settings of a worker that trusts the host's CA.
 func (h *mailHost) sender(url string, settings ...string) []string {
 	return append([]string{
-		"PROVIDER=smtp", "SMTP_URL=" + h.fill(url), "SMTP_FROM=no-reply@example.com", "SSL_CERT_FILE=" + h.dir + "/ca.pem", "AUTO_SUPPRESS=true",
+		"PROVIDER=smtp", "SMTP_URL=" + h.fill(url), "SMTP_FROM=no-reply@example.com", "SSL_CERT_FILE=" + h.dir + "/ca.pem",
 	}, settings...)
 }
 

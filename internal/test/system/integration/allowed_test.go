@@ -28,7 +28,7 @@ func TestAllowedRecipientsApplyToTheFinalMessage(t *testing.T) {
 	b := newBundle(t)
 	b.meter(0, notifyq.Quota{Daily: 1})
 	cfg := b.resolving(func(target *notifyq.Target) { target.Recipient = target.User })
-	cfg.AllowedRecipients, cfg.AutoSuppress = []string{"@example.test"}, true
+	cfg.AllowedRecipients = []string{"@example.test"}
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
 	cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
 		if payload := map[string]string{"add": copied, "remove": `{}`}[d.Group]; payload != "" {

@@ -123,7 +123,7 @@ func TestSystemPossibleOptOutStartsOnlyAnEssentialFallback(t *testing.T) {
 	eachOnStage(t, cases, func(t *testing.T, s *stage, c refusal) {
 		vendor, err := c.open(t)
 		require.NoError(t, err)
-		s.cfg.Providers[c.channel], s.cfg.AutoSuppress = notifyq.ProviderConfig{Provider: vendor}, c.autoSuppress
+		s.cfg.Providers[c.channel], s.cfg.DisableAutoSuppress = notifyq.ProviderConfig{Provider: vendor}, !c.autoSuppress
 		s.ok(s.client.Policies().Set(t.Context(), "login", notifyq.Policy{Essential: true}, operator))
 
 		first := s.request(c.pair)
@@ -135,7 +135,7 @@ func TestSystemPossibleOptOutStartsOnlyAnEssentialFallback(t *testing.T) {
 		s.expectJob(s.job(first).FallbackID, "CANCELLED fallback_unused")
 		s.expectJob(s.job(code).FallbackID, "SENT")
 
-		// With AutoSuppress, the vendor is not asked again, so the suppression must have the same effect.
+		// With automatic suppression, the vendor is not asked again, so the suppression must have the same effect.
 		second := s.request(c.pair)
 		code = s.request(c.pair, func(n *notifyq.Notification) { n.Tenant, n.Category = "bank", "login" })
 		s.after(0)

@@ -66,7 +66,6 @@ func TestSystemStartKeepsTheStopOfAForeignNumberWithTheSameDigits(t *testing.T) 
 func TestSystemRefusalOfANationalNumberEndsWithStart(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
-	s.cfg.AutoSuppress = true
 	s.answer("SMS", notifyq.Suppress(errNo, notifyq.SuppressionStop))
 	s.request(toNational)
 	s.expectCalls(0, "SMS")
@@ -78,13 +77,25 @@ func TestSystemRefusalOfANationalNumberEndsWithStart(t *testing.T) {
 func TestSystemRefusalOfANationalNumberBlocksItsInternationalForm(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
-	s.cfg.AutoSuppress = true
 	s.answer("SMS", notifyq.Suppress(errNo, notifyq.SuppressionStop))
 	refused := s.request(toNational)
 	s.convertNumbers()
 	s.startWorker()
 	s.awaitEnd(refused)
 	require.Equal(t, notifyq.ReasonSuppressed, s.awaitEnd(s.request(asSMS)).Reason)
+}
+
+func TestSystemRedriveOfANationalNumberRemovesItsInternationalForm(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	s.answer("SMS", notifyq.Suppress(errNo, notifyq.SuppressionInvalid))
+	refused := s.request(toNational)
+	s.convertNumbers()
+	s.after(0)
+	s.expectEntries("shop//invalid")
+
+	s.ok(errorOf(s.client.Redrive(t.Context(), refused, operator)))
+	s.expectEntries()
 }
 
 func TestSystemStopWithoutAnAddressConvertsANationalJob(t *testing.T) {

@@ -41,7 +41,7 @@ func TestHealthNamesWorkersWhoseSettingsDiffer(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	odd := func(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
-		cfg.AutoSuppress, cfg.UnsubscribeURL = true, "https://example.test/unsubscribe"
+		cfg.DisableAutoSuppress, cfg.UnsubscribeURL = true, "https://example.test/unsubscribe"
 		cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
 		cfg.Settings = []notifyq.Setting{{Name: "senders", Channel: "EMAIL", Value: "canary.example"}}
 		return cfg
@@ -62,6 +62,18 @@ func TestHealthNamesWorkersWhoseSettingsDiffer(t *testing.T) {
 	b.health(b.client.ForTenant("acme"))
 	require.Zero(t, b.count("@workers where settings::text ~ 'canary|example'"))
 	require.NoError(t, w.stop())
+	b.health(b.client)
+}
+
+func TestHealthAcceptsTheFormerDefaultOfAutoSuppress(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.start(b.named("new", "EMAIL"))
+	require.Eventually(t, func() bool { return b.count("@workers") == 1 }, patience, poll)
+
+	// Workers of 0.9.0 register this, with a fingerprint only if they suppress.
+	b.exec(`insert into @processes values (gen_random_uuid(), now(), now() + interval '1 hour', 'worker', 'old',
+		'[{"name": "AUTO_SUPPRESS", "field": "AutoSuppress", "channel": "EMAIL"}]')`)
 	b.health(b.client)
 }
 

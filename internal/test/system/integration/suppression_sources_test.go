@@ -78,16 +78,16 @@ func TestSuppressionEventHasTheTimeThatAPNsReported(t *testing.T) {
 
 	b := newBundle(t)
 	cfg := b.config(accepting())
-	cfg.AutoSuppress = true
 	cfg.RecordEvents = true
 	cfg.Providers["PUSH"] = notifyq.ProviderConfig{Provider: push}
 	b.start(cfg)
-	for _, want := range []notifyq.Status{notifyq.StatusFailed, notifyq.StatusCancelled} {
-		b.await(b.schedule(func(n *notifyq.Notification) {
+	for _, want := range []string{notifyq.ReasonRefused, notifyq.ReasonSuppressed} {
+		job := b.await(b.schedule(func(n *notifyq.Notification) {
 			n.Channel = "PUSH"
 			n.Recipient = strings.Repeat("0a", 32)
 			n.Payload = []byte(`{"body":"Hi"}`)
-		}), want)
+		}), notifyq.StatusFailed)
+		require.Equal(t, want, job.Reason)
 	}
 	require.Equal(t, "2023-11-14T22:13:20.123Z",
 		one[string](b, `select convert_from(body, 'UTF8')::json ->> 'timestamp' from @outbox_events where topic = 'suppression.added'`))

@@ -217,16 +217,17 @@ func TestAutoSuppressOfADeadSubscription(t *testing.T) {
 			n.Payload = []byte(`{"subscription":{"keys":{},"endpoint":"https://push.test/` + browser + `"}}`)
 		})
 	}
+	cfg.DisableAutoSuppress = true
 	w := b.start(cfg)
 	b.await(push("dead"), notifyq.StatusFailed)
 	require.NoError(t, w.stop())
 	require.Zero(t, b.count("@suppressions"))
 
-	cfg.AutoSuppress = true
+	cfg.DisableAutoSuppress = false
 	b.start(cfg)
 	refused := b.await(push("dead"), notifyq.StatusFailed)
-	b.await(push("dead"), notifyq.StatusCancelled)
-	b.await(push("other"), notifyq.StatusFailed)
+	require.Equal(t, notifyq.ReasonSuppressed, b.await(push("dead"), notifyq.StatusFailed).Reason)
+	require.Equal(t, notifyq.ReasonRefused, b.await(push("other"), notifyq.StatusFailed).Reason)
 	found := b.findSuppressions(notifyq.SuppressionFilter{})
 	require.Len(t, found, 1)
 	require.Equal(t, []any{"https://push.test/dead", "410", refused.ID}, []any{found[0].Address, found[0].Code, found[0].JobID})
@@ -234,7 +235,13 @@ func TestAutoSuppressOfADeadSubscription(t *testing.T) {
 	const events = `@outbox_events where topic = $1 and convert_from(body, 'UTF8')::json ->> 'address' = 'https://push.test/dead'`
 	require.Equal(t, 1, b.count(events, notifyq.TopicSuppressionAdded))
 
-	_, err := b.client.EraseRecipient(t.Context(), "user-7")
+	_, err := b.client.Redrive(t.Context(), refused.ID, operator)
+	require.NoError(t, err)
+	require.Equal(t, notifyq.ReasonRefused, b.await(refused.ID, notifyq.StatusFailed).Reason, "the endpoint is tried again")
+	require.Equal(t, 1, b.count(`@operations where what = 'remove_suppressions'`))
+	require.Equal(t, 1, b.count("@suppressions"))
+
+	_, err = b.client.EraseRecipient(t.Context(), "user-7")
 	require.NoError(t, err)
 	require.Zero(t, b.count("@suppressions")+b.count(events, notifyq.TopicSuppressionAdded))
 }
@@ -245,7 +252,6 @@ func TestAutoSuppressOfABouncedCopy(t *testing.T) {
 	cfg := b.config(notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{Bounced: "Gone@example.test"}, nil
 	}))
-	cfg.AutoSuppress = true
 	b.start(cfg)
 	b.await(b.schedule(), notifyq.StatusSent)
 	require.Equal(t, []string{"gone@example.test"}, one[[]string](b, `select array_agg(address) from @suppressions`))

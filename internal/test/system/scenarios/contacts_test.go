@@ -66,7 +66,10 @@ func addressesDoNotSplitDigests(l *ledger, fail failFunc) {
 // Nothing is sent against a preference, and a job that one has cancelled starts no fallback.
 func preferencesHold(l *ledger, fail failFunc) {
 	for _, c := range l.callsToUsers() {
-		if l.runs[c.start.run].always(func(s settings) bool { return s.forbidsChannel(c.job.user(), c.Category, c.job.channel()) }) {
+		forbids := func(s settings) bool {
+			return s.certainFor(c.job).forbidsChannel(c.job.user(), c.Category, c.job.channel())
+		}
+		if l.runs[c.start.run].always(forbids) {
 			fail("%v started although its user has turned it off", c)
 		}
 		if p := c.job.primary; p != nil && cancelsPair(p) && p.ErrorCode != "" && p.endedAt().Before(c.start.at) {
@@ -125,7 +128,7 @@ func (l *ledger) unreachable(j *job) bool {
 		}),
 		notifyq.UnreachableAddressChanged: r.sometimes(moved) &&
 			(j.has("sensitive") || j.called((*call).unknown) || j.called((*call).acknowledged) || l.lostClaim(j)),
-		notifyq.UnreachablePreference: r.sometimes(func(s settings) bool { return s.mayForbidChannel(u, j.Category, j.channel()) }),
+		notifyq.UnreachablePreference: r.sometimes(func(s settings) bool { return s.possibleFor(j).mayForbidChannel(u, j.Category, j.channel()) }),
 		notifyq.UnreachableErased:     !r.always(func(s settings) bool { return s.knows(u) }),
 	}
 	return u.id != "" && (explained[j.ErrorCode] || j.ErrorCode == "" && !j.ErasedAt.IsZero())

@@ -39,6 +39,7 @@ var situations = map[string]func(*job) bool{
 	"an opt-out stops a job by address": func(j *job) bool {
 		return !j.has("user") && j.Reason == notifyq.ReasonSuppressed && j.ErrorCode == "unsubscribe"
 	},
+	"a refusal fails a later job": func(j *job) bool { return j.Reason == notifyq.ReasonSuppressed && j.Status == notifyq.StatusFailed },
 	"a missing contact starts a fallback": func(j *job) bool {
 		return j.ErrorCode == notifyq.UnreachableNoContact && j.fallback != nil && len(j.fallback.calls) > 0
 	},
@@ -105,7 +106,7 @@ func (c *coverage) missedSituations() []string {
 // details are the arguments that are not features of their own.
 var details = []string{
 	"key", "to", "channel", "provider", "window", "answer", "answers", "fallback-answers", "kind", "job", "quiet-on", "limit-on", "reason", "workers",
-	"users", "fallback-to", "version",
+	"users", "fallback-to", "version", "reported",
 }
 
 // features returns the request's own arguments, the answers and reports that it got, and the steps that selected it while

@@ -22,6 +22,8 @@
 //	results_test.go        reads the jobs, events and usage
 //	invariants_test.go     what must not happen
 //	contacts_test.go       the invariants of users and templates
+//	login_codes_test.go    what a login code passes
+//	refusals_test.go       what follows a provider's refusal of an address
 //	limits_test.go         the invariants of usage, quotas and limits
 //	cc_test.go             what a cc reader must not get
 //	texts_test.go          each notice's own text and link, and who must and must not see them

@@ -118,15 +118,6 @@ func (l *ledger) heldFor(j *job, from, until time.Time) (held time.Duration) {
 	return held
 }
 
-func (l *ledger) suppressed(j *job) bool {
-	endpointRefused := j.has("browser") && l.setup.has("auto-suppress") && slices.ContainsFunc(l.calls, func(c *call) bool {
-		return c.answer.suppresses != "" && c.Tenant == j.Tenant && c.job.person() == j.person() && c.job.has("browser")
-	})
-	return endpointRefused || l.ever(func(s settings) bool {
-		return s.suppressed(j, "manual", "stop", "complaint") || !s.essential(j) && (s.suppressed(j) || s.userMayHaveOptedOut(j))
-	})
-}
-
 // overDropLimit reports whether enough other jobs were started for a limit to drop this one.
 func (l *ledger) overDropLimit(j *job) bool {
 	others := filter(l.jobs, func(o *job) bool {
@@ -158,12 +149,14 @@ func (l *ledger) stopsFallback(p, j *job) bool {
 	refusal := p.called(func(c *call) bool { return c.answer.optOut }) || p.reported(func(r *report) bool { return r.optOut })
 	optedOut := l.somewhere(p, func(p *job) bool {
 		return l.ever(func(s settings) bool {
-			return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out") || s.userMayHaveOptedOut(p))
+			s = s.possibleFor(p)
+			refused := refusal && !s.loginCode(p)
+			return s.pairOptedOut(p) || !s.essential(p) && (refused || s.suppressed(p, "maybe-opt-out") || s.userMayHaveOptedOut(p))
 		})
 	})
 	run := l.runAt(j.endedAt()) // a cancellation can precede the first
 	turnedOff := p.has("user") && run >= 0 && l.runs[run].sometimes(func(s settings) bool {
-		return s.mayForbidChannel(p.user(), p.Category, p.channel())
+		return s.possibleFor(p).mayForbidChannel(p.user(), p.Category, p.channel())
 	})
 	parked := p.has("park") && (p.called((*call).ambiguous) || l.lostClaim(p) || p.Reason == notifyq.ReasonAmbiguous)
 	return p.sent() && !needed && !l.endedEarly(p, j) || parked && !needed || optedOut || l.withdrawn(j) ||

@@ -26,7 +26,7 @@ var setupOptions = []feature{
 	func(g *generator) string { return g.maybe("breaker") },
 	func(g *generator) string { return g.maybe("allow-duplicates") },
 	func(*generator) string { return "few-slots" },
-	func(*generator) string { return "auto-suppress" },
+	func(*generator) string { return "login-codes" },
 	func(*generator) string { return "recipient-keys" },
 	func(*generator) string { return "batches" },
 	func(g *generator) string { return g.maybe("send-rate") },
@@ -122,6 +122,9 @@ func generate(seed uint64) script {
 	for _, option := range g.half(setupOptions) {
 		setup += " " + option(g)
 	}
+	if seed%5 == 0 {
+		setup += " no-auto-suppress"
+	}
 	if seed%2 == 1 {
 		g.add(setup)
 	} else {
@@ -169,7 +172,7 @@ func generate(seed uint64) script {
 	g.addSQL()
 	g.script = addWebhooks(g.script, seed)
 	g.addCCErasures()
-	return addCopy(g.script, seed)
+	return withLoginCodes(addCopy(g.script, seed))
 }
 
 // addBudget sets a budget at any point of some scripts, and may remove it later.

@@ -36,6 +36,7 @@ var invariants = []struct {
 	{"allowed", onlyAllowedRecipientsAreCalled},
 	{"senders", callsCarryTheirTenantsSenders},
 	{"opt-out", optOutsBlockFallbacks},
+	{"refusal", refusedAddressesAreNotCalled},
 	{"digest", digestsCarryTheirItems},
 	{"one-digest", addressesDoNotSplitDigests},
 	{"frequency", chosenDigestsWait},
@@ -287,15 +288,15 @@ func callsCarryTheirTenantsSenders(l *ledger, fail failFunc) {
 	}
 }
 
-// An opt-out that blocks a primary also blocks its fallback, except for a STOP or complaint in an essential category. So does
-// a refusal or report that may be an opt-out.
+// An opt-out that blocks a primary also blocks its fallback, except for a STOP before a login code, and a STOP or complaint in an
+// essential category. So does a refusal or report that may be an opt-out.
 func optOutsBlockFallbacks(l *ledger, fail failFunc) {
 	for _, c := range filter(l.calls, func(c *call) bool { return c.job.primary != nil }) {
 		primary, r := c.job.primary, l.runs[c.start.run]
-		if !l.somewhere(primary, func(p *job) bool { return !r.always(func(s settings) bool { return s.pairOptedOut(p) }) }) {
+		if !l.somewhere(primary, func(p *job) bool { return !r.always(func(s settings) bool { return s.certainFor(p).pairOptedOut(p) }) }) {
 			fail("%v started although the primary's address has opted out", c)
 		}
-		if r.sometimes(func(s settings) bool { return s.essential(primary) }) {
+		if r.sometimes(func(s settings) bool { return s.exempt(primary) }) {
 			continue
 		}
 		if last := primary.lastCall(); last.answer.optOut && !last.lost && !l.redriven(last, c) {

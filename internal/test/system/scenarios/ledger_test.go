@@ -263,7 +263,8 @@ type settingsAt struct {
 func (l *ledger) change(s step) {
 	next := slices.DeleteFunc(slices.Clone(l.settings), func(old step) bool {
 		sameReason := old.text("reason") == s.text("reason")
-		return old.sameTarget(s) && (inverses[old.verb] == s.verb && (sameReason || !s.has("reason")) || old.verb == s.verb && sameReason)
+		sameType := strings.TrimPrefix(old.text("reason"), "refused-") == s.text("reason")
+		return old.sameTarget(s) && (inverses[old.verb] == s.verb && (sameType || !s.has("reason")) || old.verb == s.verb && sameReason)
 	})
 	if inverses[s.verb] != "" || slices.Contains(facts, s.verb) {
 		next = append(next, s)
@@ -356,15 +357,20 @@ func (s settings) suppressedAt(tenant, person, channel, category string, reasons
 	})
 }
 
-var optOuts = []string{"manual", "stop", "unsubscribe", "complaint"}
+var optOuts = []string{"manual", "stop", refusedStop, "unsubscribe", "complaint"}
 
 // optedOut reports whether an opt-out blocks the job.
 func (s settings) optedOut(j *job) bool {
+	s = s.certainFor(j)
 	return s.suppressed(j, "manual", "stop") || !s.essential(j) && (s.suppressed(j, optOuts...) || s.userOptedOut(j))
 }
 
-// pairOptedOut reports whether an opt-out at the primary's address also blocks its fallback.
+// pairOptedOut reports whether an opt-out at the primary's address also blocks its fallback. For a login code, s must
+// not have what it passes.
 func (s settings) pairOptedOut(primary *job) bool {
+	if s.loginCode(primary) && !s.essential(primary) {
+		return s.suppressed(primary, "manual", "unsubscribe", "complaint")
+	}
 	return s.suppressed(primary, "manual") || !s.essential(primary) && s.suppressed(primary, optOuts...)
 }
 

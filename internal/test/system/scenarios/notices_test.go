@@ -416,7 +416,9 @@ func checkFanOut(s settings, notice step, u user, added []*request) error {
 		for _, to := range s.contacts(u, channel) {
 			want = append(want, channel+":"+to)
 		}
-		if !waits && (s.forbidsChannel(u, category.text("category"), channel) || got == nil && s.mayForbidChannel(u, category.text("category"), channel)) {
+		forbidden := s.forNotice(notice, true).forbidsChannel(u, category.text("category"), channel)
+		mayBeForbidden := s.forNotice(notice, false).mayForbidChannel(u, category.text("category"), channel)
+		if !waits && (forbidden || got == nil && mayBeForbidden) {
 			want = nil
 		}
 		slices.Sort(got)
@@ -449,7 +451,7 @@ func (r *runner) checkExplained(ctx context.Context, notice step, u user, added 
 		case own[0].Code == "no_contact":
 			right = right && r.hasHeld(func(s settings) bool { return s.knows(u) && s.contacts(u, channel) == nil })
 		case own[0].Code == "preference", own[0].Code == "opt_in":
-			right = right && r.hasHeld(func(s settings) bool { return s.mayForbidChannel(u, name, channel) })
+			right = right && r.hasHeld(func(s settings) bool { return s.forNotice(notice, false).mayForbidChannel(u, name, channel) })
 		case own[0].Status == "UNKNOWN":
 			right = false
 		}

@@ -31,7 +31,7 @@ type answer struct {
 	ambiguous  bool   // AmbiguousPark forbids a retry
 	permanent  bool   // a retry cannot succeed
 	optOut     bool   // the refusal is, or may be, an opt-out
-	suppresses string // the entry that AutoSuppress adds
+	suppresses string // the entry that the worker adds
 	err        error
 }
 
@@ -43,8 +43,8 @@ var answers = []answer{
 	{name: "throttled", err: notifyq.SlowDown(errProvider, throttledFor)},
 	{name: "misconfigured", err: notifyq.Misconfigured(errProvider)},
 	{name: "refused", permanent: true, err: notifyq.Permanent(errProvider)},
-	{name: "bounce", permanent: true, suppresses: "bounce", err: notifyq.Suppress(errProvider, notifyq.SuppressionBounce)},
-	{name: "stop", permanent: true, optOut: true, suppresses: "stop", err: notifyq.Suppress(errProvider, notifyq.SuppressionStop)},
+	{name: "bounce", permanent: true, suppresses: refusedBounce, err: notifyq.Suppress(errProvider, notifyq.SuppressionBounce)},
+	{name: "stop", permanent: true, optOut: true, suppresses: refusedStop, err: notifyq.Suppress(errProvider, notifyq.SuppressionStop)},
 	{name: "maybe-opt-out", permanent: true, optOut: true, suppresses: "maybe-opt-out", err: notifyq.Suppress(maybeOptOut{errProvider}, notifyq.SuppressionBounce)},
 	{name: "timeout", effect: unknown, ambiguous: true, err: notifyq.Ambiguous(errProvider)},
 	{name: "http500", effect: unknown, ambiguous: true, err: notifyq.AmbiguousResponse(errProvider)},
@@ -223,7 +223,7 @@ func (f *fleet) endCall(c *call) {
 	defer f.mu.Unlock()
 	c.end, c.lost = f.now(), false
 	// A refusal of a Web Push subscription suppresses only that endpoint.
-	if f.setup.has("auto-suppress") && c.answer.suppresses != "" && c.messages[0].endpoint() == "" {
+	if f.suppressesRefusals() && c.answer.suppresses != "" && c.messages[0].endpoint() == "" {
 		f.change(newStep("suppress tenant=%s to=%s channel=%s reason=%s", c.Tenant, c.person(), c.Channel, c.answer.suppresses))
 	}
 }

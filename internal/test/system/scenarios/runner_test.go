@@ -247,7 +247,7 @@ func (r *runner) start(ctx context.Context, s step) error {
 func (f *fleet) config(i int) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
 		Schema: f.db.Schema, ID: fmt.Sprintf("run%d-%d", f.index, i), Client: f.app, Logger: slog.New(sqlErrors{slog.DiscardHandler, f.runner}),
-		Providers: f.providers(), RateLimits: rateLimits(f.current()), AutoSuppress: f.setup.has("auto-suppress"),
+		Providers: f.providers(), RateLimits: rateLimits(f.current()), DisableAutoSuppress: !f.suppressesRefusals(),
 		Retry: notifyq.RetryPolicy{BaseDelay: baseDelay, MaxDelay: maxDelay, GiveUpAfter: giveUpAfter}, RecordEvents: true, RequestEvents: true,
 		Concurrency: 100, PollOnly: f.index%2 == 0, PollInterval: 30 * time.Millisecond, RecoveryInterval: 500 * time.Millisecond,
 		ShutdownTimeout: time.Millisecond, // stop waits for the calls that it does not abandon

@@ -420,7 +420,7 @@ func (r *runner) record(ctx context.Context, s step, c *call) error {
 	elsewhere := len(unsubscribed) > 0 && unsubscribed[0].text("source") != c.provider
 	change := map[notifyq.ReportKind]step{
 		notifyq.ReportBounced:      newStep("suppress %s reason=bounce", target),
-		notifyq.ReportComplained:   newStep("suppress %s reason=complaint", target),
+		notifyq.ReportComplained:   newStep("suppress %s reason=complaint reported", target),
 		notifyq.ReportStopped:      newStep("suppress %s reason=stop", target),
 		notifyq.ReportRestarted:    newStep("unsuppress %s reason=stop", target),
 		notifyq.ReportUnsubscribed: inList,
@@ -547,6 +547,9 @@ func (r *runner) setPolicy(ctx context.Context, s step) error {
 	}
 	p := notifyq.Policy{Essential: s.has("essential"), TimeZone: "UTC", FallbackOnUndelivered: s.duration("undelivered")}
 	p.Unsubscribe = r.setup.has("links") && !p.Essential
+	if p.Unsubscribe {
+		s = newStep("%v links", s)
+	}
 	p.ExpireAfter = s.duration("expire-after")
 	if from, until, ok := strings.Cut(s.text("quiet"), "-"); ok {
 		p.QuietHours = []notifyq.QuietHours{{From: from, Until: until, Channel: notifyq.Channel(s.text("quiet-on"))}}

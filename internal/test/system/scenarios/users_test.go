@@ -73,7 +73,8 @@ func (r *runner) declare(ctx context.Context, s step) error {
 func (r *runner) suitsFile(s step) bool {
 	name := s.text("category")
 	policies := filter(r.current().all("policy"), func(p step) bool { return p.text("category") == name })
-	return name == categories[0] && len(policies) == 1 && len(policies[0].args) == 1
+	isRule := func(arg string) bool { return argName(arg) != "category" && arg != "links" }
+	return name == categories[0] && len(policies) == 1 && !slices.ContainsFunc(policies[0].args, isRule)
 }
 
 // declareInFile stores a category and its policy as CATEGORIES_FILE does.
@@ -252,7 +253,7 @@ func (r *runner) prefer(ctx context.Context, s step) error {
 		if holders := now.holders(u.tenant, channel, to); slices.Contains(holders, u) || holders == nil && channel != "PUSH" {
 			r.note(ctx, "unsuppress tenant=%s to=%s channel=%s category=%s reason=unsubscribe", u.tenant, to, channel, name)
 		}
-		if now.suppressedAt(u.tenant, to, channel, name, "stop", "complaint", "manual") {
+		if now.suppressedAt(u.tenant, to, channel, name, "stop", refusedStop, "complaint", "manual") {
 			r.reach("an opt-in meets a block")
 		}
 	}

@@ -1,0 +1,83 @@
+package suppression
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Exemption says which entries and preferences a job passes. The zero value passes none.
+//
+//	                                          login code   essential
+//	bounce or invalid                         passes       passes
+//	opt-out or complaint about other mail     passes       passes
+//	opt-out of its own category               blocked      passes
+//	complaint about its own category          blocked      blocked
+//	stop from a provider's refusal            passes       passes
+//	any other stop, or manual                 blocked      blocked
+//
+// The SQL function fallback_verdict mirrors it.
+type Exemption struct {
+	Essential bool
+	LoginCode bool
+}
+
+// ExemptionOf returns the exemption of a job with the policy p, which may be nil. A login code is a HIGH, sensitive job.
+// Unsubscribe links mark its category as bulk mail, so such a job is none.
+func ExemptionOf(high, sensitive bool, p *category.Policy) Exemption {
+	hasLinks := p != nil && p.Unsubscribe
+	return Exemption{
+		Essential: p != nil && p.Essential,
+		LoginCode: high && sensitive && !hasLinks,
+	}
+}
+
+// PassesOptOut reports whether the job passes an opt-out that covers it. name is the opt-out's category, or "" for all.
+func (x Exemption) PassesOptOut(name string) bool {
+	return x.Essential || (x.LoginCode && name == "")
+}
+
+// Blocks reports whether e stops j, which is not a login code.
+func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
+	return Exemption{Essential: essential}.blocks(e, j)
+}
+
+func (x Exemption) blocks(e *store.Suppression, j *store.Claimed) bool {
+	if !covers(e, j) {
+		return false
+	}
+	if x == (Exemption{}) {
+		return true
+	}
+
+	switch e.Reason {
+	case store.SuppressBounce, store.SuppressInvalid:
+		return false
+	case store.SuppressUnsubscribe:
+		return !x.PassesOptOut(e.Category)
+	case store.SuppressComplaint:
+		return e.Category != "" || e.Concerns(j.Category)
+	case store.SuppressStop:
+		return !e.Refused // without reports, notifyq never learns of a START, and the vendor enforces the STOP itself
+	}
+	return true
+}
+
+// covers ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
+func covers(e *store.Suppression, j *store.Claimed) bool {
+	isOwn := func(name string) bool { return strings.EqualFold(name, j.Category) }
+	coversCategory := e.Category == "" || isOwn(e.Category)
+	coversTenant := e.Tenant == j.Tenant || e.AllTenants
+	return e.Channel == j.Channel && coversTenant && coversCategory && !slices.ContainsFunc(e.Except, isOwn)
+}
+
+// stopsFallback reports whether e, which blocks a primary, also applies to its fallback. A STOP closes only one channel to a
+// login code.
+func (x Exemption) stopsFallback(e *store.Suppression) bool {
+	if x.LoginCode && e.Reason == store.SuppressStop {
+		return false
+	}
+	return e.StopsFallback(x.Essential)
+}

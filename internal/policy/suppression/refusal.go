@@ -1,0 +1,44 @@
+package suppression
+
+import (
+	"context"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/presend"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// refusedBefore is the LastError of a job that RefusalCheck has failed.
+const refusedBefore = "the address is suppressed, because a provider has refused it before"
+
+// RefusalCheck fails the jobs that only a provider's earlier refusal stops. The provider may have been wrong, and a redrive
+// can send a failed job, but not a cancelled one.
+//
+// It follows the checks of digests and fallbacks, so that a digest fails instead of its items, and a fallback only if it is
+// needed.
+type RefusalCheck struct{ Check }
+
+// Decide implements presend.Check.
+func (RefusalCheck) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error {
+	for _, j := range jobs {
+		if j.Refusal != "" {
+			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: store.ReasonSuppressed, Code: j.Refusal, Error: refusedBefore}
+		}
+	}
+	return nil
+}
+
+// RefusedForms returns the function that finds the addresses which a refusal of a job may have suppressed. international
+// returns the canonical international form of a national phone number, or "".
+func RefusedForms(canonical, international func(channel, address string) string) store.AddressesOf {
+	return func(j *store.Claimed) []string {
+		forms := []string{canonical(j.Channel, j.Recipient)}
+		if number := international(j.Channel, j.Recipient); number != "" {
+			forms = append(forms, number)
+		}
+		if endpoint := Endpoint(j.Payload); endpoint != "" {
+			forms = append(forms, canonical(j.Channel, endpoint))
+		}
+		return forms
+	}
+}

@@ -1,0 +1,143 @@
+package features
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+var errNoMailbox = notifyq.Suppress(errors.New("550 5.1.1 no such user"), notifyq.SuppressionBounce)
+
+// suppressionTypes returns the type of each entry on the list.
+func (f *fixture) suppressionTypes() (types []notifyq.SuppressionReason) {
+	f.t.Helper()
+	entries, _, err := f.client.Suppressions().List(f.t.Context(), notifyq.SuppressionFilter{}, 0, "")
+	require.NoError(f.t, err)
+	for _, e := range entries {
+		types = append(types, e.Reason)
+	}
+	return types
+}
+
+func (f *fixture) redrive(client *notifyq.Client, id uuid.UUID) {
+	f.t.Helper()
+	_, err := client.Redrive(f.t.Context(), id, byOperator)
+	require.NoError(f.t, err)
+}
+
+func TestRedriveSendsWhatARefusalHasStopped(t *testing.T) {
+	t.Parallel()
+
+	for name, redrive := range map[string]func(f *fixture, refused, stopped uuid.UUID){
+		"single": func(f *fixture, refused, stopped uuid.UUID) {
+			f.redrive(f.client, stopped)
+			require.Empty(f.t, f.suppressionTypes())
+			f.redrive(f.client, refused)
+		},
+		"bulk": func(f *fixture, _, _ uuid.UUID) {
+			done, err := f.client.RedriveMany(f.t.Context(), notifyq.RedriveParams{Status: notifyq.StatusFailed})
+			require.NoError(f.t, err)
+			require.Equal(f.t, 2, done.Retried)
+		},
+		"background": func(f *fixture, _, _ uuid.UUID) {
+			_, err := f.client.StartRedrive(f.t.Context(), notifyq.StartRedriveParams{Status: notifyq.StatusFailed})
+			require.NoError(f.t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t)
+
+			repair := f.failFor(ann, errNoMailbox)
+			f.startWorker(f.workerConfig())
+			refused := f.await(f.schedule(email(ann, "first")), notifyq.StatusFailed)
+
+			stopped := f.awaitEnd(f.schedule(email("ANN@example.com", "second")))
+			require.Equal(t, notifyq.StatusFailed, stopped.Status)
+			require.Equal(t, notifyq.ReasonSuppressed, stopped.Reason)
+			require.Equal(t, "bounce", stopped.ErrorCode)
+			require.Equal(t, []string{"first"}, f.texts())
+			require.Contains(t, f.awaitCause(stopped.ID, notifyq.CauseSuppressed).Command, "redrive")
+
+			repair()
+			redrive(f, refused.ID, stopped.ID)
+			f.await(refused.ID, notifyq.StatusSent)
+			f.await(stopped.ID, notifyq.StatusSent)
+			require.Empty(t, f.suppressionTypes())
+		})
+	}
+}
+
+type mayBeOptOut struct{ error }
+
+func (mayBeOptOut) MayBeOptOut() bool { return true }
+
+func TestRedriveKeepsEveryOtherEntry(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+
+	refusals := map[string]error{
+		"stop@example.com":     notifyq.Suppress(errors.New("STOP"), notifyq.SuppressionStop),
+		"inactive@example.com": notifyq.Suppress(mayBeOptOut{errors.New("inactive")}, notifyq.SuppressionBounce),
+		"operator@example.com": errNoMailbox,
+		"shared@example.com":   errNoMailbox,
+		"reported@example.com": errRefused,
+	}
+	f.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, refusals[d.Recipient] }
+	f.startWorker(f.workerConfig())
+
+	f.await(f.schedule(inTenant("bolt", email("shared@example.com", "another tenant"))), notifyq.StatusFailed)
+	var failed []uuid.UUID
+	for address := range refusals {
+		failed = append(failed, f.await(f.schedule(inTenant("acme", email(address, "refused"))), notifyq.StatusFailed).ID)
+	}
+
+	bounce := notifyq.Suppression{Channel: notifyq.ChannelEmail, Reason: notifyq.SuppressionBounce}
+	lasting := bounce // it replaces the refusal's entry
+	lasting.Tenant = "acme"
+	lasting.Address = "operator@example.com"
+	f.suppress(lasting)
+
+	shared := bounce
+	shared.AllTenants = true
+	shared.Address = "shared@example.com"
+	f.suppress(shared)
+
+	f.report(notifyq.Report{Kind: notifyq.ReportBounced, Channel: notifyq.ChannelEmail, Address: "reported@example.com"})
+	require.Len(t, f.suppressionTypes(), 7)
+
+	for _, id := range failed {
+		f.redrive(f.client.ForTenant("acme"), id)
+		require.Equal(t, notifyq.ReasonSuppressed, f.await(id, notifyq.StatusCancelled).Reason)
+	}
+	require.Len(t, f.suppressionTypes(), 6, "only the tenant's own refusal of the shared address is removed")
+	require.Len(t, f.texts(), 6)
+}
+
+func TestRefusalFailsADigestInsteadOfItsItems(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+
+	repair := f.failFor(ann, errNoMailbox)
+	f.startWorker(f.workerConfig())
+	f.await(f.schedule(email(ann, "refused")), notifyq.StatusFailed)
+
+	n := email(ann, "item")
+	n.Digest = &notifyq.Digest{Key: "comments", Window: time.Hour}
+	id := f.schedule(n)
+	_, err := f.client.SendNow(t.Context(), id, byOperator)
+	require.NoError(t, err)
+
+	item := f.awaitEnd(id)
+	require.Equal(t, notifyq.ReasonDigested, item.Reason)
+	require.Equal(t, notifyq.ReasonSuppressed, f.await(item.DigestID, notifyq.StatusFailed).Reason)
+
+	repair()
+	f.redrive(f.client, item.DigestID)
+	f.await(item.DigestID, notifyq.StatusSent)
+}
