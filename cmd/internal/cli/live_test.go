@@ -87,7 +87,7 @@ func (l *live) paste(t *testing.T, line string) {
 		for sleep(ctx, 10*time.Millisecond) {
 			running, err := s.RunningRedrives(t.Context(), l.db.Pool)
 			if len(running) > 0 {
-				_, err = s.StepRedrive(t.Context(), l.db.Pool, running[0].ID, 100)
+				_, err = s.StepRedrive(t.Context(), l.db.Pool, running[0].ID, 100, func(job *store.Claimed) []string { return []string{job.Recipient} })
 			}
 			assert.NoError(t, err)
 		}

@@ -175,7 +175,7 @@ func TestRedriveTakesTheListedJobs(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.Equal(t, 1, r.Total)
-	_, err = b.store.StepRedrive(t.Context(), b.Pool, r.ID, 500)
+	_, err = b.store.StepRedrive(t.Context(), b.Pool, r.ID, 500, storedRecipient)
 	require.NoError(t, err)
 	require.Equal(t, listed, b.idsOf(notifyq.ListParams{Status: notifyq.StatusPending}))
 }

@@ -130,7 +130,7 @@ func TestHealthAndRedrivesAgreeOnWithdrawnJobs(t *testing.T) {
 	redrive, err := b.client.StartRedrive(ctx, notifyq.StartRedriveParams{Status: p.Status, Channel: p.Channel, Since: p.Since, Error: p.Error})
 	require.NoError(t, err)
 	require.Equal(t, 1, redrive.Total)
-	step, err := b.store.StepRedrive(ctx, b.Pool, redrive.ID, 100)
+	step, err := b.store.StepRedrive(ctx, b.Pool, redrive.ID, 100, storedRecipient)
 	require.NoError(t, err)
 	require.Equal(t, 1, step.Redriven)
 	require.Equal(t, notifyq.StatusPending, b.job(invoice).Status)

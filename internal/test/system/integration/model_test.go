@@ -404,7 +404,7 @@ func (m *model) cancel(r *rapid.T) {
 
 func (m *model) redrive(r *rapid.T) {
 	id, j := m.job(r)
-	done, err := m.b.store.Redrive(m.ctx, m.b.Pool, id, nil, store.By{})
+	done, err := m.b.store.Redrive(m.ctx, m.b.Pool, id, nil, storedRecipient, store.By{})
 	require.NoError(r, err)
 	may := (j.Status == 3 || j.Status == 4) && j.Reason != notifyq.ReasonExpired && !j.timeOver
 	require.Equal(r, may, done)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // elapse moves the times of jobs and redrives into the past.
@@ -20,7 +21,7 @@ func (b *bundle) elapse(d time.Duration) {
 }
 
 func (b *bundle) stepRedrive(id uuid.UUID) int {
-	step, err := b.store.StepRedrive(b.t.Context(), b.Pool, id, 500)
+	step, err := b.store.StepRedrive(b.t.Context(), b.Pool, id, 500, storedRecipient)
 	require.NoError(b.t, err)
 	return step.Redriven
 }
@@ -99,3 +100,6 @@ func TestFilteredRedriveKeepsItsRate(t *testing.T) {
 		require.Equal(t, 1, b.stepRedrive(id))
 	}
 }
+
+// storedRecipient is the store.AddressesOf of tests whose recipients are canonical.
+func storedRecipient(job *store.Claimed) []string { return []string{job.Recipient} }

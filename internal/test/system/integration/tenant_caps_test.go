@@ -202,7 +202,7 @@ func TestEndedRedrivesLeaveRoomUnderTheCap(t *testing.T) {
 	require.NoError(t, err)
 	second, err := acme.StartRedrive(ctx, params)
 	require.NoError(t, err)
-	_, err = b.store.StepRedrive(ctx, b.Pool, second.ID, 100)
+	_, err = b.store.StepRedrive(ctx, b.Pool, second.ID, 100, storedRecipient)
 	require.NoError(t, err)
 	_, err = acme.StartRedrive(ctx, params)
 	require.NoError(t, err, "the second one is done")
