@@ -17,6 +17,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"slices"
 
@@ -34,6 +35,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // validateRecipient runs the first stage at scheduling, for every job.
@@ -64,10 +66,39 @@ func (c *Client) validate(n Notification) error {
 		}
 	}
 
+	if err := c.checkPlaceholder(n, payload); err != nil {
+		return err
+	}
+
 	if c.cfg.ValidateSender != nil {
 		if err := c.cfg.ValidateSender(n, c.senders[n.Tenant]); err != nil {
 			return asInvalid("Notification", err)
 		}
+	}
+	return nil
+}
+
+// checkPlaceholder refuses a mail that would be sent with the unsubscribe placeholder as a link. A sensitive job loses the placeholder
+// instead. A gateway may fill it in, so the channel's validators are asked whether they refuse a broken link.
+func (c *Client) checkPlaceholder(n Notification, payload json.RawMessage) error {
+	if n.Category != "" || n.Sensitive || !optout.MayHavePlaceholder(payload) {
+		return nil
+	}
+	if !optout.IsWholeHref(strictjson.Member(payload, "html")) {
+		return nil
+	}
+
+	n.Payload = strictjson.EditMembers(payload, func(name string, value []byte) []byte {
+		if name == "html" {
+			return []byte(optout.BrokenHTML)
+		}
+		return value
+	})
+
+	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
+	refusedByEntry := check != nil && errors.Is(check(n.Payload), optout.ErrBrokenLink)
+	if refusedByEntry || (c.cfg.Validate != nil && errors.Is(c.cfg.Validate(n), optout.ErrBrokenLink)) {
+		return invalid("Payload.html", optout.NoCategoryRule)
 	}
 	return nil
 }

@@ -31,7 +31,6 @@ func TestTheResponseToSchedulingHasATemplatesWarning(t *testing.T) {
 	s := serveOn(t, db, func(c *standalone.Config) { c.Client = client })
 
 	for want, data := range map[string]string{
-		`has a relative link`:     `{"url":"/c","to":"ann"}`,
 		`.Data.to is not encoded`: `{"url":"https://example.com","to":"ann+shop"}`,
 		`^$`:                      `{"url":"https://example.com","to":"ann"}`,
 	} {

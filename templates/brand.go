@@ -55,15 +55,6 @@ func (s *Set) pageBrand(ctx context.Context, tenant string) brand.Brand {
 	return b
 }
 
-// completeBrand stands for what Config.Brand may return.
-var completeBrand = brand.Brand{
-	Name:    "Example",
-	URL:     "https://example.com",
-	LogoURL: "https://example.com/logo.png",
-	Color:   "#1a56db",
-	Footer:  "Example",
-}
-
 // A brandFinder returns a job's brand, and any warning for the job.
 type brandFinder func() (b brand.Brand, warning string)
 

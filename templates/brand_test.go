@@ -288,3 +288,16 @@ func TestTheDefaultLanguageAlsoGetsAnEmptyBrand(t *testing.T) {
 	set := load(t, brand.FileName, brandFile, "t/sms.de.tmpl", `{{.Data.x}}`, "t/sms.tmpl", `Code {{if .Brand.Name}}{{.Data.x}}{{end}}`)
 	require.JSONEq(t, `{"text":"Code"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "de", `{}`)}))
 }
+
+// warningAtScheduling returns the warning for a job of the template "t", which must be accepted.
+func warningAtScheduling(t *testing.T, set *templates.Set, data string) string {
+	t.Helper()
+	var cfg notifyq.ClientConfig
+	set.Attach(&cfg)
+
+	warning := ""
+	n := notifyq.Notification{Channel: "EMAIL", Category: "news", Payload: payload("t", "", data)}
+	_, err := core.Of(&cfg).Render(n, nil, func(text string) { warning = text })
+	require.NoError(t, err)
+	return warning
+}

@@ -245,7 +245,7 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 }
 
 // checkLinks may quote the links, because they come from a sample. If a variable starts the link, the template may be right,
-// and a strict check must pass.
+// and a strict check must pass. Its own link is only a warning, because a tenant's brand may have a URL.
 func (c *checker) checkLinks(f *file, j *job, m members, digest bool) {
 	links := relativeLinks(stringOf(m["html"]))
 	if len(links) == 0 {
@@ -364,6 +364,10 @@ func missingVariable(err error) string {
 
 func (c *checker) addNotes(f *file, notes []note) {
 	for _, n := range notes {
+		if n.ofRelativeLink { // see checkLinks
+			continue
+		}
+
 		if n.refused {
 			c.addFinding(slog.LevelError, f.path, n.text)
 		} else {
@@ -488,6 +492,7 @@ func (l *library) renderSampleWith(b brand.Brand, f *file, data members, unsubsc
 		link:       unsubscribe,
 		sampleChat: chatsByFile[baseOf(channel)],
 		findBrand:  fixedBrand(b),
+		fileSite:   l.brandFile.For("").URL,
 	}
 	payload := parsedPayload{
 		name:   path.Dir(f.path),

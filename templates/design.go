@@ -24,6 +24,8 @@ package templates
 // templates and a short checksum (store.Rendering). The stand-in for the unsubscribe link has the real link's length, so
 // the message is shortened in the same way.
 //
+// Links are repaired in the rendered message, which covers every way of building one. See link_relative.go and link_encode.go.
+//
 // Scheduling is stricter than sending. A worker sends a stored job with a warning where scheduling would refuse it,
 // because an earlier release may have accepted it.
 //

@@ -277,6 +277,7 @@ func (j *job) digestView(items []item) *view {
 	whole.items = nil
 	whole.Subject = escaped("")
 	whole.keptSubject = ""
+	whole.keepsHTML = false
 	whole.Text = ""
 	whole.HTML = ""
 

@@ -43,7 +43,9 @@ func sentHTML(t testing.TB, set *Set, a, b any) (page, warnings string) {
 	p, err := set.prepare(t.Context(), &d, nil, job{unread: content.Unread(context.Background())})
 	require.NoError(t, err)
 	for _, n := range p.notes {
-		warnings += n.text + "\n"
+		if !n.ofRelativeLink { // these tests are about escaping, and use any value as a link
+			warnings += n.text + "\n"
+		}
 	}
 	return stringOf(membersOf(d.Payload)["html"]), warnings
 }

@@ -2,14 +2,12 @@ package templates_test
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -128,63 +126,6 @@ func TestCheckUnderstandsDict(t *testing.T) {
 			require.Regexp(t, want, got, args)
 		}
 	}
-}
-
-// warningAtScheduling returns the warning for a job of the template "t", which must be accepted.
-func warningAtScheduling(t *testing.T, set *templates.Set, data string) string {
-	t.Helper()
-	var cfg notifyq.ClientConfig
-	set.Attach(&cfg)
-
-	warning := ""
-	n := notifyq.Notification{Channel: "EMAIL", Category: "news", Payload: payload("t", "", data)}
-	_, err := core.Of(&cfg).Render(n, nil, func(text string) { warning = text })
-	require.NoError(t, err)
-	return warning
-}
-
-func TestARelativeLinkInAMailIsAWarning(t *testing.T) {
-	t.Parallel()
-	for element, warns := range map[string]bool{
-		`<a href="{{.Data.url}}">`:                      true,
-		`<a HREF = 'c/1?a=b:c'>`:                        true,
-		`<a href=www.example.com>`:                      true,
-		`<img src="//example.com/l.png">`:               true,
-		`<a href="https://example.com{{.Data.url}}">`:   false,
-		`<a href="{{.UnsubscribeURL}}">`:                false,
-		`<a href="#top"><a href=""><img src="cid:l">`:   false,
-		`<a href="mailto:a@example.com">`:               false,
-		`<a href="%unsubscribe_url%"><a href="*|A|*">`:  false,
-		`<a href="[unsubscribe]"><a href="-url-">`:      false,
-		`<a href="<%asm_preferences_raw_url%>">`:        false,
-		`<a href="{{"{{{RESEND_UNSUBSCRIBE_URL}}}"}}">`: false,
-		`<p>href="/c/1"`:                                false,
-	} {
-		const data = `{"url":"/c/secret"}`
-		set := load(t, "t/email.tmpl", "«subject:s»«html:"+element+"»", "t/inbox.tmpl", `«url:{{.Data.url}}»a`, "t/sample.json", data)
-		if !warns {
-			require.Empty(t, findingsOf(set), element)
-			require.Empty(t, warningAtScheduling(t, set, data), element)
-			continue
-		}
-
-		if strings.Contains(element, ".Data.url") {
-			require.Empty(t, findingsOf(set), "only the sample may be wrong")
-			require.Contains(t, fmt.Sprint(set.Check()), `INFO t/email.tmpl: has the relative link "/c/secret" from sample.json`)
-		} else {
-			require.Regexp(t, `^WARN t/email.tmpl: has the relative link "[^\n]*$`, findingsOf(set), element)
-		}
-
-		for range 2 { // the second result is cached
-			warning := warningAtScheduling(t, set, data)
-			require.Contains(t, warning, "t/email.tmpl has a relative link", element)
-			require.NotContains(t, warning, "secret")
-		}
-	}
-
-	set := loadWithBrands(t, nil, "t/email.tmpl", `«subject:s»<a href="{{.Brand.URL}}/settings"><a href="{{.Data.url}}">`)
-	require.Empty(t, warningAtScheduling(t, set, `{"url":"#"}`), "the function may supply the brand's URL")
-	require.NotEmpty(t, warningAtScheduling(t, set, `{"url":"/c/1"}`))
 }
 
 func TestAnEmbeddedDirectorysErrorNamesFSSub(t *testing.T) {

@@ -2,10 +2,14 @@ package templates
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"text/template/parse"
+
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 const (
@@ -15,7 +19,7 @@ const (
 	// comparedBytes of a value count as one comparison.
 	comparedBytes = 128
 
-	unencodedRule = " is not encoded in a link's query, so the link has a wrong value; pass it through urlquery"
+	unencodedRule = " is not encoded in a link's query, unless the application has done that; if not, pass it through urlquery"
 	// unnamedVariable stands for a member whose name may be personal, because the template does not have it.
 	unnamedVariable = "a value in .Data"
 )
@@ -263,21 +267,40 @@ func eachString(value any, visit func(string) bool) bool {
 	return true
 }
 
-// noteUnencoded adds a note for each variable that stands unencoded in the query of one of a message's links.
-func (j *job) noteUnencoded(f *file, v *view, m members) {
+// encodeQueries encodes the values that certainly stand unencoded in the queries of a message's links. It adds a note for each
+// other value that seems to.
+func (j *job) encodeQueries(f *file, v *view, d draft) {
+	m := d.members
+	search := querySearch{view: v, joins: f.joins}
+	for _, name := range slices.Sorted(maps.Keys(m)) { // the search's limits must have the same effect in every attempt
+		switch name {
+		case "subject": // it could become too long
+		case "html":
+			page := j.pageOf(m)
+			if encoded := search.encode(page); encoded != page {
+				m[name] = quote(encoded)
+			}
+		default:
+			m[name] = search.encodeJSON(m[name])
+		}
+	}
+
+	if search.encoded != nil {
+		j.encodesQueries = true
+		for i, printed := range d.variables { // shortening finds a variable by the text that contains it
+			d.variables[i].container = cmp.Or(search.encoded[printed.container], printed.container)
+		}
+	}
+
 	// A job may run a file several times, and one finding is enough.
 	if slices.ContainsFunc(j.notes, func(n note) bool { return n.ofQuery }) {
 		return
 	}
 
-	search := querySearch{places: j.queryPlacesIn(m), view: v, source: f.joins.source}
-	if search.places.count == 0 {
-		return
-	}
-
-	labels := search.variables()
-	if len(labels) == 0 && f.joins.callsFuncs && search.hasToken() {
-		labels = []string{"a function's result"}
+	slices.Sort(search.labels)
+	labels := slices.Compact(search.labels)
+	if len(labels) > 1 { // it is probably an unused copy of another one
+		labels = slices.DeleteFunc(labels, func(label string) bool { return label == unnamedVariable })
 	}
 
 	for _, label := range labels {
@@ -289,115 +312,163 @@ func (j *job) noteUnencoded(f *file, v *view, m members) {
 	}
 }
 
-func (j *job) queryPlacesIn(m members) queryPlaces {
-	var places queryPlaces
-	for name, value := range m {
-		if name == "html" {
-			places.addText(j.pageOf(m))
-			continue
-		}
-		if bytes.IndexByte(value, '?') < 0 && bytes.IndexByte(value, '#') < 0 {
-			continue
-		}
-
-		eachString(decodeVariables(value), func(s string) bool {
-			places.addText(s)
-			return true
-		})
-	}
-	return places
-}
-
 // A querySearch compares a job's values with the queries in its message.
 type querySearch struct {
-	places queryPlaces
-	view   *view
-	source string
+	view  *view
+	joins linkJoins
+
+	labels  []string          // of the values that may be wrong
+	encoded map[string]string // the texts that have changed
 
 	comparisons int
-	suspects    int
+	suspects    map[string][]string // the texts that contain each piece of a link, all in lower case
 }
 
-// variables returns the sorted labels of the values that are not encoded.
-func (s *querySearch) variables() []string {
-	var labels []string
+// encodeJSON applies encode to the strings in a valid JSON value.
+func (s *querySearch) encodeJSON(value []byte) []byte {
+	if bytes.IndexByte(value, '?') < 0 && bytes.IndexByte(value, '#') < 0 {
+		return value
+	}
+
+	switch value[0] {
+	case '{':
+		return strictjson.EditMembers(value, func(_ string, member []byte) []byte { return s.encodeJSON(member) })
+	case '[':
+		var elements [][]byte
+		for _, element := range strictjson.Elements(value) {
+			elements = append(elements, s.encodeJSON(element))
+		}
+		return jsonArray(elements)
+	}
+
+	text := stringOf(value)
+	if encoded := s.encode(text); encoded != text {
+		return quote(encoded)
+	}
+	return value
+}
+
+func (s *querySearch) encode(text string) string {
+	var places queryPlaces
+	places.addText(text)
+	if places.count == 0 {
+		return text
+	}
+
+	needed := escapes{}
 	for value := range s.view.values() {
-		if s.isUnencoded(strings.TrimSpace(value.text)) {
-			labels = append(labels, value.label(s.source))
+		trimmed := strings.TrimSpace(value.text)
+		if !s.encodeValue(places.byWord[wordHash(trimmed)], trimmed, needed) {
+			s.labels = append(s.labels, value.label(s.joins.source))
 		}
 	}
-
-	slices.Sort(labels)
-	labels = slices.Compact(labels)
-	if len(labels) > 1 { // it is probably an unused copy of another one
-		labels = slices.DeleteFunc(labels, func(label string) bool { return label == unnamedVariable })
+	if s.joins.callsFuncs {
+		s.encodeTokens(places, needed)
 	}
-	return labels
+
+	if len(needed) == 0 {
+		return text
+	}
+
+	if s.encoded == nil {
+		s.encoded = map[string]string{}
+	}
+	s.encoded[text] = needed.apply(text)
+	return s.encoded[text]
 }
 
-func (s *querySearch) isUnencoded(value string) bool {
-	places := s.places.byWord[wordHash(value)]
+// encodeValue adds a value's escapes at the places that start like it. It reports false if the value may still be wrong at one.
+func (s *querySearch) encodeValue(places []queryPlace, value string, needed escapes) bool {
 	if len(places) == 0 || !strings.ContainsAny(value, harmfulBytes) {
-		return false
+		return true
 	}
 
+	isRight := true
 	for _, p := range places {
 		s.comparisons += 1 + min(len(value), maxLinkBytes)/comparedBytes
-		if s.comparisons > maxComparisons || s.suspects >= maxSuspects {
-			return false
+		if s.comparisons > maxComparisons {
+			break
 		}
 
 		start, shown := p.unencoded(value)
-		if start != "" && p.suits(value) && !s.isExplained(p, value, start, shown) {
-			return true
+		if start == "" || !p.suits(value) || s.isExplained(p, value, start, shown) {
+			continue
+		}
+
+		// A script may read a fragment without decoding it.
+		if p.inFragment || !isCertainlyUnencoded(value) || !needed.add(p, value) {
+			isRight = false
 		}
 	}
-	return false
+	return isRight
+}
+
+// encodeTokens looks for base64 that is none of the job's values, such as a signature from one of Config.Funcs.
+func (s *querySearch) encodeTokens(places queryPlaces, needed escapes) {
+	for _, word := range slices.Sorted(maps.Keys(places.byWord)) {
+		for _, p := range places.byWord[word] {
+			if token := p.token(); token != "" && !p.inFragment && !s.isExplained(p, token, token, token) {
+				needed.add(p, token)
+			}
+		}
+	}
 }
 
 // isExplained reports whether the text at p only looks like a value. It may belong to a whole URL or to the template's own
 // text, or be what urlquery prints for another value.
 func (s *querySearch) isExplained(p queryPlace, value, start, shown string) bool {
-	s.suspects++
-	preceding := strings.ToLower(asShown(p.before))
-	isWithin := func(whole string) bool {
-		return s.isWithin(whole, preceding, start) || (shown != start && s.isWithin(whole, preceding, shown))
-	}
-	if isWithin(s.source) {
-		return true
-	}
-
-	for _, item := range s.view.items { // in a digest, each was searched with its own source
-		if isWithin(asShown(string(item.HTML))) || isWithin(asShown(string(item.Text))) {
+	preceding := strings.ToLower(asShown(p.before[max(len(p.before)-maxLinkBytes/2, 0):]))
+	for _, piece := range slices.Compact([]string{strings.ToLower(start), strings.ToLower(shown)}) {
+		texts, ok := s.textsWith(piece)
+		if !ok || slices.ContainsFunc(texts, func(whole string) bool { return s.isWithin(whole, preceding, piece) }) {
 			return true
 		}
 	}
 
 	decoded := strings.ReplaceAll(value, "+", " ")
-	mayBeEncoded := decoded != value && !strings.ContainsAny(value, "@/=:&# ")
+	if decoded == value || strings.ContainsAny(value, "@/=:&# ") {
+		return false
+	}
+
 	for other := range s.view.values() {
-		if isWithin(other.text) || (mayBeEncoded && other.text == decoded) {
+		s.comparisons++
+		if other.text == decoded {
 			return true
 		}
 	}
 	return false
 }
 
-// hasToken looks for base64 that is none of the job's values, such as a signature from one of Config.Funcs.
-func (s *querySearch) hasToken() bool {
-	for _, places := range s.places.byWord {
-		for _, p := range places {
-			if s.suspects >= maxSuspects {
-				return false
-			}
+// textsWith returns the texts from which a piece of a link can have come. It reports false if the search has reached its limit.
+func (s *querySearch) textsWith(piece string) ([]string, bool) {
+	if texts, ok := s.suspects[piece]; ok {
+		return texts, true
+	}
+	if len(s.suspects) >= maxSuspects {
+		return nil, false
+	}
 
-			token := p.token()
-			if token != "" && !s.isExplained(p, token, token, token) {
-				return true
-			}
+	var texts []string
+	add := func(text string) {
+		if text = strings.ToLower(text); len(text) > len(piece) && strings.Contains(text, piece) {
+			texts = append(texts, text)
 		}
 	}
-	return false
+
+	add(s.joins.source)
+	for _, item := range s.view.items { // in a digest, each was searched with its own source
+		add(asShown(string(item.HTML)))
+		add(asShown(string(item.Text)))
+	}
+	for value := range s.view.values() {
+		add(value.text)
+	}
+
+	if s.suspects == nil {
+		s.suspects = map[string][]string{}
+	}
+	s.suspects[piece] = texts
+	return texts, true
 }
 
 // queryWarnings returns the job's notes of unencoded values as sentences, for scheduling.

@@ -5,7 +5,7 @@ package templates
 // In https://example.com/?to=ann+shop@example.com&n=1, a value can start after "?", after each "=", and after punctuation such as
 // "@". If the text at one of these places is the job's variable "ann+shop@example.com", the server will read "ann shop@example.com".
 //
-// Reading the result covers every way in which a template can join a link, and changes no byte of it.
+// Reading the result covers every way in which a template can join a link.
 
 import (
 	"encoding/hex"
@@ -40,6 +40,9 @@ var endsLink = func() (table [256]bool) {
 type queryPlace struct {
 	before string
 	text   string
+
+	offset     int // in the whole text
+	inFragment bool
 }
 
 // queryPlaces are indexed by wordHash, so that a value is compared only with the places that start like it.
@@ -89,8 +92,9 @@ func startsQuery(text string, at int) bool {
 
 // addQuery adds the places in the query that starts at an offset, and returns its end.
 func (q *queryPlaces) addQuery(text string, at int) int {
-	if text[at-1] == '?' {
-		q.add(text, at)
+	inFragment := text[at-1] == '#'
+	if !inFragment {
+		q.add(text, at, false)
 	}
 
 	inValue := false
@@ -98,9 +102,13 @@ func (q *queryPlaces) addQuery(text string, at int) int {
 		c, width := shownByte(text[at:])
 		at += width
 
+		if c == '#' || c == '?' { // a router reads #/join?to=… like a query
+			inFragment = c == '#'
+		}
+
 		inValue = c == '=' || (inValue && c != '&')
 		if inValue && c != '%' && isASCIIPunctuation(c) {
-			q.add(text, at)
+			q.add(text, at, inFragment)
 		}
 	}
 	return at
@@ -114,7 +122,7 @@ func endsQuery(s string) bool {
 	return endsLink[s[0]]
 }
 
-func (q *queryPlaces) add(text string, at int) {
+func (q *queryPlaces) add(text string, at int, inFragment bool) {
 	if q.count == maxQueryPlaces {
 		return
 	}
@@ -122,7 +130,12 @@ func (q *queryPlaces) add(text string, at int) {
 		q.byWord = map[uint32][]queryPlace{}
 	}
 
-	p := queryPlace{before: text[max(at-maxLinkBytes, 0):at], text: text[at:min(at+maxLinkBytes, len(text))]}
+	p := queryPlace{
+		before:     text[max(at-maxLinkBytes, 0):at],
+		text:       text[at:min(at+maxLinkBytes, len(text))],
+		offset:     at,
+		inFragment: inFragment,
+	}
 	word := wordHash(p.text)
 	q.byWord[word] = append(q.byWord[word], p)
 	q.count++
@@ -291,12 +304,9 @@ func (p queryPlace) unencoded(value string) (start, shown string) {
 }
 
 // isWithin reports whether a piece of a link came with a longer text, such as a whole URL. preceding is the text before the piece,
-// as shown and in lower case. If the search has reached its limit, the template gets the benefit of the doubt.
+// as shown. All three are in lower case. If the search has reached its limit, the template gets the benefit of the doubt.
 func (s *querySearch) isWithin(whole, preceding, piece string) bool {
 	const maxTries = 100
-
-	whole = strings.ToLower(whole)
-	piece = strings.ToLower(piece)
 
 	// Compare what precedes the piece, back to a byte that an attribute may have encoded.
 	mayBeEncoded := func(r rune) bool { return endsURL(r) || strings.ContainsRune("&;'()[]{}", r) }

@@ -42,11 +42,17 @@ func linkWarnings(t *testing.T, channel, source string, data variables) []string
 	return []string{scheduled, sent, findingsOf(set)}
 }
 
-func TestAnUnencodedValueInAQueryIsAWarningOnEveryPath(t *testing.T) {
+func TestAnUnencodedValueInAQueryIsEncodedIfThatIsCertain(t *testing.T) {
 	t.Parallel()
 	// Each source has the value at @.
 	const joined = `(print "https://a.example/c?x=1&v=" @)`
-	others := []string{"q7+Zx/9w==", "+15550100", "R&D", "C#9"}
+	certain := [][2]string{
+		{"q7+Zx/9wAA==", "q7%2BZx/9wAA=="},
+		{"+15550100", "%2B15550100"},
+		{"R&D", "R%26D"},
+		{"2030-01-31T08:00:00+01:00", "%2B01"},
+	}
+	doubtful := []string{"Ann+Lee", "C#9"}
 	for i, c := range []struct{ channel, source string }{
 		{"email", `«subject:s»<a href="{{` + joined + `}}">Open</a>`},
 		{"email", `«subject:s»<p>{{template "button" dict "url" ` + joined + `}}`},
@@ -56,7 +62,7 @@ func TestAnUnencodedValueInAQueryIsAWarningOnEveryPath(t *testing.T) {
 		{"email", `«subject:s»<p>{{.Data.prefix}}{{@}}</p>`},
 		{"email", `«subject:s»<p>https://a.example/?x=1&amp;v={{template "value" @}}</p>«value:{{.}}»`},
 		{"email", `«subject:s»<a href="{{.Data.prefix}}1&amp;w={{@}}">Open</a>`},
-		{"email", `«subject:s»<a href="{{print "https://a.example/#token=" @}}">Open</a>`},
+		{"email", `«subject:s»<a href="{{print "https://a.example/#/join?v=" @}}">Open</a>`},
 		{"email", `«subject:s»<a href="{{print "https://a.example/?q=from:" @}}">Open</a>`},
 		{"email", `«subject:s»«text:Open {{` + joined + `}} now»`},
 		{"email", `«subject:s»«markup:markdown»«text:[Open]({{` + joined + `}})»`},
@@ -76,19 +82,70 @@ func TestAnUnencodedValueInAQueryIsAWarningOnEveryPath(t *testing.T) {
 		{"push", `«title:t»«json:{"data":{"link":"{{print "shop://c?v=" @}}"}}»`},
 		{"inbox", `«title:t»«url:{{print "/c?v=" @}}»`},
 	} {
-		for _, value := range []string{plusAddress, others[i%len(others)]} {
-			data := variables{"v": value, "base": "https://a.example", "prefix": "https://a.example/?v="}
-			wrong := strings.ReplaceAll(c.source, "@", ".Data.v")
-			for _, warning := range linkWarnings(t, c.channel, wrong, data) {
-				assert.Contains(t, warning, "t/"+c.channel+".tmpl: .Data.v"+notEncoded, "%s with %s", wrong, value)
-				assert.Equal(t, 1, strings.Count(warning, "urlquery"), warning)
-				assert.NotContains(t, warning, value)
-			}
-
-			advised := strings.ReplaceAll(c.source, "@", "(urlquery .Data.v)")
-			assert.Equal(t, []string{"", "", ""}, linkWarnings(t, c.channel, advised, data), "%s with %s", advised, value)
+		joins := strings.ReplaceAll(c.source, "@", ".Data.v")
+		dataWith := func(value string) variables {
+			return variables{"v": value, "base": "https://a.example", "prefix": "https://a.example/?v="}
 		}
+
+		set := load(t, "layout.tmpl", linkButton, "t/"+c.channel+".tmpl", joins)
+		for _, value := range [][2]string{{plusAddress, "ann%2Bshop@"}, certain[i%len(certain)]} {
+			sent := send(t, set, notifyq.Delivery{Channel: notifyq.Channel(c.channel), Payload: payloadOf(t, dataWith(value[0]))})
+			assert.Contains(t, strings.ReplaceAll(sent, `\`, ""), value[1], joins)
+			assert.Equal(t, []string{"", "", ""}, linkWarnings(t, c.channel, joins, dataWith(value[0])), "%s with %s", joins, value[0])
+		}
+
+		value := doubtful[i%len(doubtful)]
+		for _, warning := range linkWarnings(t, c.channel, joins, dataWith(value)) {
+			assert.Contains(t, warning, "t/"+c.channel+".tmpl: .Data.v"+notEncoded, "%s with %s", joins, value)
+			assert.Equal(t, 1, strings.Count(warning, "urlquery"), warning)
+			assert.NotContains(t, warning, value)
+		}
+
+		advised := strings.ReplaceAll(c.source, "@", "(urlquery .Data.v)")
+		assert.Equal(t, []string{"", "", ""}, linkWarnings(t, c.channel, advised, dataWith(value)), "%s with %s", advised, value)
 	}
+}
+
+func TestAValueThatMayBeEncodedKeepsItsBytes(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", `{{print .Data.url .Data.v}}`)
+	for _, c := range []struct{ url, value string }{
+		{"https://a.example/?token=", "q7%2BZx%2F9w%3D%3D"},
+		{"https://a.example/?q=", "Ann+Lee"},
+		{"https://a.example/?q=", "from:ann+is:open"},
+		{"https://a.example/?to=", "Ann+Lee%2Bshop%40example.com"},
+		{"https://a.example/?a=", "1&b=2"},
+		{"https://a.example/#key=", "q7+Zx/9wAA=="},
+		{"https://a.example/?a=1#key=", "q7+Zx/9wAA=="},
+		{"https://a.example/users/", plusAddress},
+		{"https://a.example/?to=" + plusAddress + " ", plusAddress},
+		{"mailto:a@example.com?cc=", plusAddress},
+	} {
+		assert.Equal(t, c.url+c.value, scheduleAndDeliver(t, set, "SMS", variables{"url": c.url, "v": c.value}).Text)
+	}
+}
+
+func TestEveryLinkOfALongOrShortenedMessageIsEncoded(t *testing.T) {
+	t.Parallel()
+	const link = `{{print "https://a.example/?to=" $.Data.v}}`
+	set := load(t,
+		"t/email.tmpl", `«subject:s»«text:{{.TextFromHTML}}»«html:{{range 300}}<p><a href="`+link+`">Open</a>{{end}}»`,
+		"t/sms.tmpl", `{{.Data.long}} `+link)
+	data := variables{"v": plusAddress, "long": strings.Repeat("a", 2000)}
+
+	assert.Equal(t, 600, strings.Count(string(scheduleAndDeliver(t, set, "EMAIL", data).payload), "ann%2Bshop@"))
+
+	sms := scheduleAndDeliver(t, set, "SMS", data).Text
+	assert.Len(t, sms, 1600)
+	assert.Contains(t, sms, "?to=ann%2Bshop@example.com")
+}
+
+func TestAFunctionsSignatureIsEncoded(t *testing.T) {
+	t.Parallel()
+	funcs := map[string]any{"sign": func() string { return "q7+Zx9wq7aZx9wq7aZx9wA==" }}
+	set, err := templates.New(templates.Config{FS: files("t/sms.tmpl", `{{print "https://a.example/?v=" sign}}`), Funcs: funcs})
+	require.NoError(t, err)
+	assert.Equal(t, "https://a.example/?v=q7%2BZx9wq7aZx9wq7aZx9wA==", scheduleAndDeliver(t, set, "SMS", variables{}).Text)
 }
 
 // The server's reading of the link is the oracle.
@@ -144,8 +201,8 @@ func TestRightLinksCauseNoWarning(t *testing.T) {
 
 func TestAWarningNamesTheUnencodedValueWithoutPersonalData(t *testing.T) {
 	t.Parallel()
-	funcs := map[string]any{"lower": strings.ToLower, "sign": func() string { return "q7+Zx9wq7aZx9wq7aZx9wA==" }}
-	const data = `{"v":"Ann+Shop@example.com","list":[{"q":"R&D"}],"u+1":"x+y","long":"Tom & Jerry go to town","at":"2030-01-31T08:00:00+01:00"}`
+	funcs := map[string]any{"lower": strings.ToLower}
+	const data = `{"v":"Ann+Shop","list":[{"q":"C#9"}],"u+1":"x+y","long":"Tom & Jerry go to town","at":"2030-01-31T08:00:00+01:00"}`
 	for value, want := range map[string]string{
 		`.User.ID`:                   ".User.ID",
 		`.User.Name`:                 ".User.Name",
@@ -154,7 +211,6 @@ func TestAWarningNamesTheUnencodedValueWithoutPersonalData(t *testing.T) {
 		`(index .Data.list 0).q`:     "a value in .Data.list",
 		`(index .Data .User.ID)`:     "a value in .Data",
 		`($.Date "Z07:00" .Data.at)`: "a result of .Date",
-		`sign`:                       "a function's result",
 	} {
 		set, err := templates.New(templates.Config{FS: files("t/sms.tmpl", `{{print "https://a.example/?v=" `+value+`}}`), Funcs: funcs})
 		require.NoError(t, err)
@@ -175,25 +231,6 @@ func TestEveryReaderOfASharedLoopAndADigestGetsTheWarning(t *testing.T) {
 
 	_, warning := sendWithWarning(t, set, *digest("EMAIL", payload("t", "", `{"list":["b+c"]}`), payload("t", "", `{"list":["a"]}`)))
 	require.Equal(t, 1, strings.Count(warning, notEncoded), warning)
-}
-
-func TestAMailsJobWarnsOfARelativeLink(t *testing.T) {
-	t.Parallel()
-	const page = `«html:<a href="{{.Data.url}}">»`
-	set := load(t, "t/email.tmpl", `«subject:s»`+page, "t/inbox.tmpl", `«title:s»`+page)
-	relative := payload("t", "", `{"url":"/c/secret"}`)
-	absolute := payload("t", "", `{"url":"https://a.example/?src=mail"}`)
-
-	for _, d := range []notifyq.Delivery{{Channel: "EMAIL", Payload: relative}, *digest("EMAIL", relative, absolute)} {
-		_, warning := sendWithWarning(t, set, d)
-		require.Contains(t, warning, "has a relative link")
-		require.NotContains(t, warning, "secret")
-	}
-
-	for _, d := range []notifyq.Delivery{{Channel: "EMAIL", Payload: absolute}, {Channel: "INBOX", Payload: relative}} {
-		_, warning := sendWithWarning(t, set, d)
-		require.Empty(t, warning)
-	}
 }
 
 func TestATemplatesOwnRelativeLinkIsAWarningWhateverTheSampleHas(t *testing.T) {

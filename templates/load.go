@@ -97,8 +97,14 @@ type file struct {
 	// autoText is true if the layout gives a mail without a text that of its HTML.
 	autoText bool
 
-	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
+	// wasText is true if an earlier release sent the mail without its layout, and so accepted jobs without the layout's variables.
 	wasText bool
+
+	// linkIsOptional is true if only the layout of a "body" can print the unsubscribe link, which must not hold back such jobs.
+	linkIsOptional bool
+
+	// lacksLayout is true if the layout has no part that could wrap a mail's "body".
+	lacksLayout bool
 
 	// frame is set for the built-in digest if its layout has only HTML; see addLayoutText.
 	frame *file
@@ -400,6 +406,9 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, error) {
 	base := baseOf(path.Base(name))
 	outside := fileDefs[name]
+	if outside == nil && hasUnwrappedBody(base, fileDefs, layoutDefs) {
+		return l.compileBody(name, key, fileDefs, layoutDefs)
+	}
 	if outside == nil {
 		return l.compileParts(name, key, fileDefs, layoutDefs)
 	}

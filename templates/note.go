@@ -21,6 +21,9 @@ type note struct {
 
 	// ofQuery marks an unencoded value, which scheduling also warns of. An inbox item has no job that could.
 	ofQuery bool
+
+	// ofRelativeLink marks a link that could not be resolved. Check reports those itself, and quotes them.
+	ofRelativeLink bool
 }
 
 // noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.

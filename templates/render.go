@@ -63,6 +63,7 @@ type job struct {
 	unread     func() (int, error) // nil at scheduling
 	policyZone func() string       // nil if the policy is unknown
 	findBrand  brandFinder         // nil for an empty brand
+	fileSite   string              // the tenant's URL in the brand file
 
 	language   string // of a digest's own words
 	sampleChat chat   // stands for the webhook that a sample lacks
@@ -84,7 +85,8 @@ type job struct {
 
 	notes []note
 
-	sendsRelativeLink bool // the result is a mail that has one
+	encodesQueries bool // a value in a query was encoded, so the shortened message needs that too
+	linkIsOptional bool // see file.linkIsOptional
 
 	// wrongLayouts remembers the result for each layout from a variable, which a loop may repeat many times.
 	wrongLayouts map[string]bool
@@ -98,8 +100,9 @@ type job struct {
 	// The file that is running, and the HTML that its text may be derived from.
 	file     *file
 	page     executor
-	out      *output     // of the part that started last
-	lastHTML printedHTML // in this run of the file
+	out      *output      // of the part that started last
+	lastHTML printedHTML  // in this run of the file
+	finished finishedPage // likewise
 	lastPage quotedPage
 	dates    []string // that .Date has returned in this run, if the file joins links
 
@@ -129,6 +132,7 @@ type view struct {
 	items []*view
 
 	keptSubject string // of the payload, which replaces the rendered one
+	keepsHTML   bool   // the payload has HTML, which does the same
 	derivesText bool   // its part "text" has called TextFromHTML
 
 	// forTelegram is set if the payload has the member "telegram".
@@ -148,6 +152,7 @@ func (j *job) newView(payload parsedPayload, scheduledAt time.Time) *view {
 		job:         j,
 		user:        payload.user,
 		keptSubject: stringOf(payload.kept["subject"]),
+		keepsHTML:   payload.kept.hasAny("html"),
 		forTelegram: payload.kept["telegram"] != nil,
 		chat:        cmp.Or(chatOf(payload.kept["subscription"]), j.sampleChat),
 		shared:      payload.shared,
@@ -241,7 +246,7 @@ func (v *view) TextFromHTML() (string, error) {
 		return "", nil //nolint:nilerr // the part "html" reports it, with its place
 	}
 
-	return v.shared.textOf(j.file.formats(), finishHTML(printed)), nil
+	return v.shared.textOf(j.file.formats(), j.finishPage(j.file, v, printed)), nil
 }
 
 // printedHTML is what a part "html" has printed for a view.
@@ -320,6 +325,7 @@ type draft struct {
 func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths lengths) (draft, error) {
 	j.dependOn(f.version)
 	j.lastHTML = printedHTML{}
+	j.finished = finishedPage{}
 	j.dates = nil
 	d := draft{members: members{}}
 	left := maxRenderedBytes
@@ -359,6 +365,9 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 		}
 
 		out.placeVariables(s)
+		if part == "html" && s != "" {
+			s = j.finishPage(f, v, s)
+		}
 		if err := j.setPart(&d, f, part, s); err != nil {
 			return draft{}, err
 		}
@@ -373,9 +382,16 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 		return draft{}, fmt.Errorf("%s: the rendered message is empty", f.path)
 	}
 
+	j.resolveText(d.members)
+
 	isWhole := maxLengths.byIndex == nil && maxLengths.kinds == 0 // shortening repeats a run many times
-	if f.joins.found && isWhole {
-		j.noteUnencoded(f, v, d.members)
+	if f.joins.found && (isWhole || j.encodesQueries) {
+		j.encodeQueries(f, v, d)
+	}
+
+	j.linkIsOptional = f.linkIsOptional
+	if f.lacksLayout {
+		j.addNote(note{text: f.path + lacksLayoutRule, refused: true})
 	}
 
 	if f.markup == telegram {
@@ -409,9 +425,8 @@ func (j *job) setPart(d *draft, f *file, part, s string) error {
 		}
 		d.members = extra.with(d.members)
 	case part == "html":
-		page := finishHTML(s)
-		d.members[part] = quote(page)
-		j.lastPage = quotedPage{text: page, quoted: d.members[part]}
+		d.members[part] = quote(s)
+		j.lastPage = quotedPage{text: s, quoted: d.members[part]}
 	case part == "subject" && len(s) > maxSubjectBytes:
 		j.noteShortened(size.Excess{Field: part, Rule: fmt.Sprintf("must be at most %d bytes", maxSubjectBytes)})
 		d.members[part] = quote(shorten(s, maxSubjectBytes))

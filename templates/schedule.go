@@ -5,14 +5,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/content"
-	"github.com/notifyq/notifyq/internal/wire/maillink"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -23,11 +21,12 @@ type checkResult struct {
 	listsItems bool        // its own file reads .Items
 	tooLong    error       // it does not fit its channel
 	lengths    map[int]int // of its variables, if it was shortened
-	warning    string      // of a likely mistake, such as a relative link
+	warning    string      // of a likely mistake, such as an unencoded value in a link
 }
 
 // checkNotification renders a job at scheduling. Like a worker, it uses an empty brand if a template fails with the tenant's.
 func (l *library) checkNotification(n notifyq.Notification, payload parsedPayload, options itemOptions) (checkResult, error) {
+	inFile := l.brandFile.For(n.Tenant) // Config.Brand could wait for a second connection
 	j := job{
 		library:      l,
 		channel:      n.Channel,
@@ -35,12 +34,21 @@ func (l *library) checkNotification(n notifyq.Notification, payload parsedPayloa
 		zone:         n.TimeZone,
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
+		fileSite:     inFile.URL,
 	}
 
 	branded := j
-	branded.findBrand = fixedBrand(l.brandFile.For(n.Tenant)) // Config.Brand could wait for a second connection
+	branded.findBrand = fixedBrand(inFile)
 	result, err := branded.check(n, payload, options, "")
-	if err == nil || !branded.usedBrand {
+
+	// In {{.Brand.URL}}/settings, the function may supply what the file lacks.
+	if branded.hasRelativeLink() && l.hasBrandFunc && inFile.URL == "" {
+		inFile.URL = unknownSite
+		j.findBrand = fixedBrand(inFile)
+		return j.check(n, payload, options, "")
+	}
+
+	if err == nil || !branded.usedBrand || branded.hasRelativeLink() { // a worker would not drop the brand for a link
 		return result, err
 	}
 
@@ -104,8 +112,7 @@ func (j *job) check(n notifyq.Notification, payload parsedPayload, options itemO
 	return result, nil
 }
 
-// dryRun renders a job alone, and as a digest if there are items. It updates the result's listsItems, lengths, tooLong and
-// warning.
+// dryRun renders a job alone, and as a digest if there are items. It updates the result's listsItems, lengths and tooLong.
 func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem, result *checkResult) (alone, digest members, err error) {
 	j.cachedLengths = result.lengths // the search would take most of the caller's transaction
 	j.usedItems = false
@@ -131,45 +138,10 @@ func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem,
 	if err := j.refusal(); err != nil {
 		return nil, nil, err
 	}
-	if result.warning == "" {
-		result.warning = j.linkWarning(f, v, alone, digest)
-	}
 	if result.tooLong == nil {
 		result.tooLong = j.tooLongError(f, cmp.Or(excess, j.cutSubject))
 	}
 	return alone, digest, nil
-}
-
-const relativeLinkRule = "which leads nowhere in a mail; start it with https://"
-
-// relativeLinks omits the links that start with one of the given texts.
-func relativeLinks(page string, except ...string) []string {
-	return maillink.Relative(page, append(slices.Clip(except), noLink, unfilledLink)...)
-}
-
-func (j *job) hasRelativeLink(m members) bool { return len(relativeLinks(j.pageOf(m))) > 0 }
-
-// linkWarning returns the warning for a job that has a relative link at scheduling, or "". It quotes no link, which may be secret.
-func (j *job) linkWarning(f *file, v *view, alone, digest members) string {
-	if strings.EqualFold(string(j.channel), "INBOX") { // the page that shows an item is the base of its links
-		return ""
-	}
-	if !j.hasRelativeLink(alone) && !j.hasRelativeLink(digest) {
-		return ""
-	}
-
-	// In {{.Brand.URL}}/settings, the function may supply what the file lacks.
-	if j.hasBrandFunc {
-		original := *j
-		j.findBrand = fixedBrand(completeBrand)
-		d, err := j.runFile(f, f.parts, v, lengths{})
-		*j = original // the trial must leave no note
-
-		if err == nil && j.hasRelativeLink(alone) && !j.hasRelativeLink(d.members) {
-			return ""
-		}
-	}
-	return "The template " + f.path + " has a relative link, " + relativeLinkRule + "."
 }
 
 // tooLongError returns the error for a message that breaks a limit, or nil if excess is nil.

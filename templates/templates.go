@@ -384,9 +384,6 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	for _, n := range result.notes[:min(len(result.notes), maxWarnings)] {
 		content.Warn(ctx, n.text)
 	}
-	if result.relativeLink {
-		content.Warn(ctx, "html has a relative link, "+relativeLinkRule)
-	}
 	return nil
 }
 
@@ -412,7 +409,6 @@ type prepareResult struct {
 	version      string
 	usedZone     bool
 	usedBrand    bool
-	relativeLink bool
 	untranslated error // why the default language was used
 }
 
@@ -441,6 +437,7 @@ func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery, memory content.M
 	start.library = l
 	start.channel = d.Channel
 	start.category = d.Category
+	start.fileSite = l.brandFile.For(d.Tenant).URL
 	start.userID = d.User
 	start.zone = d.TimeZone
 	start.link = link(d.UnsubscribeURL)
@@ -466,11 +463,10 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 	first := *j
 	err := first.prepare(d, m)
 	result := prepareResult{
-		notes:        first.notes,
-		version:      versionOf(first.dependencies),
-		usedZone:     first.usedZone,
-		usedBrand:    first.usedBrand,
-		relativeLink: first.sendsRelativeLink,
+		notes:     first.notes,
+		version:   versionOf(first.dependencies),
+		usedZone:  first.usedZone,
+		usedBrand: first.usedBrand,
 	}
 
 	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
@@ -495,7 +491,6 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 		notes:        append([]note{reason}, fallback.notes...),
 		version:      versionOf(fallback.dependencies),
 		usedZone:     fallback.usedZone,
-		relativeLink: fallback.sendsRelativeLink,
 		untranslated: fault,
 	}, nil
 }
@@ -528,10 +523,6 @@ func (j *job) prepare(d *notifyq.Delivery, m *parsedPayload) error {
 
 // setPayload fails if the message needs an unsubscribe link that the job lacks.
 func (j *job) setPayload(d *notifyq.Delivery, rendered members) error {
-	// Scheduling has warned too, but it lacks the worker's brand, and SQL renders nothing.
-	isMail := rendered["subject"] != nil
-	j.sendsRelativeLink = isMail && j.hasRelativeLink(rendered)
-
 	if j.link != "" { // nothing stands for the link, so attachments need not be searched
 		d.Payload = rendered.encode()
 		return nil
@@ -539,7 +530,7 @@ func (j *job) setPayload(d *notifyq.Delivery, rendered members) error {
 
 	if j.usedLink && rendered.printsNoLink() {
 		switch {
-		case d.Essential:
+		case d.Essential, j.linkIsOptional:
 		case core.Of(d).HasCC || suppression.HasCC(string(j.channel), rendered.encode()):
 			j.addNote(note{text: optout.CCWarning})
 		case !d.Sensitive:

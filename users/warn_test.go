@@ -3,7 +3,6 @@ package users_test
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -35,18 +34,16 @@ func TestNotifyWarnsOfDevicesThatPushDoesNotCover(t *testing.T) {
 	require.Contains(t, warningsAfter("IOS"), `The category "news" skips devices on "IOS"`)
 }
 
-func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
+func TestSchedulingRefusesARelativeLinkInAMail(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
 	mail := &fstest.MapFile{Data: []byte(`{{define "subject"}}Hi{{end}}<a href="{{.Data.url}}">Open</a>`)}
-	var log strings.Builder
 	open := func(file string) (*users.App, error) {
 		set, err := templates.New(templates.Config{FS: fstest.MapFS{file: mail}})
 		require.NoError(t, err)
 		return users.Open(t.Context(), a.pool, newSetup(t, a.db, func(s *users.Setup, d *users.Declaration) {
 			s.Config.Templates = set
-			s.Client.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			d.Via = []users.Via{{Channel: email}}
 		}))
 	}
@@ -59,21 +56,25 @@ func TestSchedulingWarnsOfARelativeLinkInAMail(t *testing.T) {
 	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com")))
 	require.NoError(t, app.Users.Put(t.Context(), person("bob", "bob@example.com")))
 
-	const want = "news/email.tmpl has a relative link"
+	const want = "news/email.tmpl: has a relative link"
 	data := json.RawMessage(`{"url":"/c/1"}`)
 	for key, to := range map[string][]string{"one": {"ann"}, "two": {"ann", "bob"}} {
-		result, err := app.Users.Notify(t.Context(), users.Notice{Key: key, Category: "news", To: to, Data: data})
-		require.NoError(t, err)
-		require.Contains(t, result.Warning, want)
+		_, err := app.Users.Notify(t.Context(), users.Notice{Key: key, Category: "news", To: to, Data: data})
+		require.ErrorIs(t, err, notifyq.ErrInvalid)
+		require.ErrorContains(t, err, want)
 	}
-	require.Equal(t, 1, strings.Count(log.String(), want))
 
 	payload, err := templates.Payload("news", "", data)
 	require.NoError(t, err)
-	require.Contains(t, a.warningsOf(func(ctx context.Context) error {
-		_, err := app.Queue.Schedule(ctx, notifyq.Notification{IdempotencyKey: "j", Channel: email, Recipient: "ann@example.com", Payload: payload})
-		return err
-	}), want)
+	n := notifyq.Notification{IdempotencyKey: "j", Channel: email, Recipient: "ann@example.com", Payload: payload}
+	_, err = app.Queue.Schedule(t.Context(), n)
+	require.ErrorContains(t, err, want)
+
+	_, err = a.queue.Schedule(t.Context(), n) // this client renders nothing, like SQL
+	require.NoError(t, err)
+	repeated, err := app.Queue.Schedule(t.Context(), n)
+	require.NoError(t, err)
+	require.True(t, repeated.Replayed)
 }
 
 func TestNotifyWarnsOfAnUnencodedValueInAnInboxItemsLink(t *testing.T) {
@@ -97,8 +98,8 @@ func TestNotifyWarnsOfAnUnencodedValueInAnInboxItemsLink(t *testing.T) {
 		require.NoError(t, err)
 		return result.Warning
 	}
-	require.Contains(t, warningFor("ann+shop@example.com"), "news/inbox.tmpl: .Data.email is not encoded")
-	require.Empty(t, warningFor("ann@example.com"))
+	require.Contains(t, warningFor("ann+shop"), "news/inbox.tmpl: .Data.email is not encoded")
+	require.Empty(t, warningFor("ann+shop@example.com"))
 }
 
 // warningsOf returns the warnings of a call that succeeds.

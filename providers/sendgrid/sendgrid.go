@@ -88,8 +88,7 @@ func New(cfg Config) (*Provider, error) {
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := limits.Parse(payload)
-	return err
+	return limits.Check(payload)
 }
 
 func init() { core.RegisterCheck(Check) }

@@ -51,8 +51,8 @@ func templatesCommand() command {
 			"  - a wrong date layout such as DD.MM.YYYY, with the one that was meant\n" +
 			"  - a variable that only conditions read and that the sample lacks; give it a value, or null\n" +
 			"  - a shortened message, a link whose scheme is not allowed, or HTML that Gmail would clip\n" +
-			"  - a value of the sample that is not encoded in a link's query, such as ann+shop@example.com\n" +
-			"  - a relative link in a mail, unless a variable starts it\n" +
+			"  - a value of the sample that may not be encoded in a link's query, such as Ann+Lee\n" +
+			"  - a mail's relative link that scheduling refuses, unless a variable starts it\n" +
 			"  - an SMS of several segments that is in UCS-2 only because of symbols or emoji\n" +
 			"  - a digest that needs words which the catalogue lacks in the file's language\n" +
 			"INFO shows the segments and encoding of an SMS, a missing sample, and a file that always prints .UnsubscribeURL.\n" +

@@ -1,7 +1,8 @@
-// Package members warns about the members of a payload that the built-in providers ignore.
+// Package members finds the members of a payload that the built-in providers ignore.
 package members
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -59,6 +60,49 @@ func (f Format) Ignored(payload []byte) string {
 	}
 
 	return found.warning()
+}
+
+// MisspelledInEmail returns a member of a valid payload whose content an email would lack, and the name that was meant. The value must
+// suit that name too, because "form": "contact" is the application's own member.
+func MisspelledInEmail(payload []byte) (name, meant string) {
+	for name, value := range strictjson.Members(payload) {
+		if slices.Contains(anyFormat, name) || IsEmpty(value) || !identifier.MatchString(name) {
+			continue
+		}
+
+		given := stem(name)
+		for _, member := range Email {
+			if isTypo(given, stem(member)) && suits(member, value) && !hasAnySpelling(payload, member) {
+				return name, member
+			}
+		}
+	}
+	return "", ""
+}
+
+// suits reports whether a value could be that of an email's member.
+func suits(member string, value []byte) bool {
+	switch member {
+	case "from", "cc", "bcc", "replyTo", "reply_to":
+		return bytes.ContainsRune(value, '@')
+	case "attachments":
+		return bytes.ContainsRune(value, '{') && value[0] != '"'
+	case "headers", "template":
+		return value[0] == '{'
+	default:
+		return value[0] == '"'
+	}
+}
+
+var aliases = map[string]string{"text": "body", "body": "text", "replyTo": "reply_to", "reply_to": "replyTo"}
+
+func hasAnySpelling(payload []byte, member string) bool {
+	for name, value := range strictjson.Members(payload) {
+		if (name == member || name == aliases[member]) && !IsEmpty(value) {
+			return true
+		}
+	}
+	return false
 }
 
 // LeftOut returns the warning about the members of a digest's items that its summary lacks, or "". The summary is a valid payload.

@@ -2,6 +2,7 @@ package optout
 
 import (
 	"bytes"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -99,6 +100,27 @@ func MayHavePlaceholder(payload []byte) bool {
 
 // HasPlaceholder reports whether Fill would insert a link.
 func HasPlaceholder(payload []byte) bool { return len(Fill(payload, "")) != len(payload) }
+
+// IsWholeHref reports whether a placeholder is all of a link in a JSON string of HTML.
+func IsWholeHref(page []byte) bool {
+	const mark = "\x00" // JSON cannot contain it
+	return MayHavePlaceholder(page) && markInHref().Match(Fill(page, mark))
+}
+
+var markInHref = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i:href) *(?:=|\\u003d) *` + quotePattern + `?\x00(?:` + quotePattern + `|[ >])`)
+})
+
+// ErrBrokenLink is wrapped by the error with which a provider's check refuses BrokenHTML. Such a provider sends links as they are,
+// whereas a gateway may fill in a placeholder.
+var ErrBrokenLink = errors.New("the mail has a broken link")
+
+// BrokenHTML is a JSON string with a link that leads nowhere in a mail.
+const BrokenHTML = `"<a href=\"/\">Unsubscribe</a>"`
+
+// NoCategoryRule is why a mail is refused if a placeholder would remain as its link.
+const NoCategoryRule = "links to {{" + placeholderName + "}}, which a job without a category never gets; " +
+	"set a category whose policy has unsubscribe links, or remove the link"
 
 // Escape breaks every spelling of the placeholder in text with a word joiner, which is invisible.
 func Escape(text string) string {

@@ -1,4 +1,4 @@
-// Package maillink finds the links that lead nowhere in a mail, because a mail has no base URL.
+// Package maillink finds and resolves the links that lead nowhere in a mail, because a mail has no base URL.
 package maillink
 
 import (
@@ -15,8 +15,14 @@ const spaces = " \t\n\f\r"
 // attributes are those with one URL that mail clients open or load.
 var attributes = []string{"href", "src", "background"}
 
+// ignoredElements are removed by mail clients, so their URLs do not matter.
+var ignoredElements = []string{"link", "script", "base"}
+
 // usualStarts begin most of the links that work in a mail.
 var usualStarts = []string{"https:", "http:", "mailto:", "tel:", "sms:", "cid:", "data:", "#"}
+
+// quotes open an attribute's value, in HTML or in a JSON string.
+var quotes = []string{`"`, `'`, `\"`, `\u0022`, `\u0027`}
 
 // placeholderStarts are the bytes after which vendorPlaceholder needs nothing more.
 const placeholderStarts = "{%<*[$@|"
@@ -27,31 +33,116 @@ var (
 	// vendorPlaceholder matches the start of {{url}}, %url%, <%url%>, *|URL|*, [url], ${url}, -url- and the like. A variable's
 	// delimiters are percent-encoded, which the pattern's % also covers.
 	vendorPlaceholder = lazyregexp.New(`^(?:[{%<*\[$@|]|[-_=:~!+]\S*[-_=:~!+]$)`)
+
+	// attribute captures a name, and a value without its quotes in one of three groups.
+	attribute = lazyregexp.New(`([^\s"'<>/=]+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]*))`)
+
+	conditional = lazyregexp.New(`(?i)^<!--\s*\[\s*if\b`)
+	ownBase     = lazyregexp.New(`(?i)<base\s[^>]*href\s*=\s*["']?https?://`)
 )
 
 // Relative returns the relative links and images of an HTML page. It omits fragments, vendors' placeholders, and links that start
 // with one of the caller's own placeholders.
 func Relative(page string, placeholders ...string) []string {
-	if !mayHaveRelative(page, placeholders) {
+	if !needsReading(page, placeholders) {
 		return nil
 	}
 
 	var links []string
-	tokenizer := html.NewTokenizer(strings.NewReader(page))
-	for tokenizer.Next() != html.ErrorToken {
-		for _, a := range tokenizer.Token().Attr {
-			if slices.Contains(attributes, a.Key) && isRelative(a.Val, placeholders) {
-				links = append(links, a.Val)
-			}
-		}
-	}
+	editor{
+		placeholders: placeholders,
+		link: func(link string) string {
+			links = append(links, link)
+			return link
+		},
+	}.edit(page)
 	return links
 }
 
-// mayHaveRelative spares most pages the tokenizer, because a worker checks every mail that it renders.
-func mayHaveRelative(page string, placeholders []string) bool {
+// MayHaveRelative is a quick test of a page that is still a JSON string. If it is false, the page need not be decoded.
+func MayHaveRelative(quoted string) bool {
+	return mayHaveRelative(quoted, "=", nil) || mayHaveRelative(quoted, `\u003d`, nil)
+}
+
+func needsReading(page string, placeholders []string) bool {
+	return mayHaveRelative(page, "=", placeholders) && !ownBase.MatchString(page)
+}
+
+// An editor replaces the relative links of a page, and keeps every other byte.
+type editor struct {
+	placeholders []string
+	link         func(string) string // gets and returns a link without HTML's escapes
+	text         func(string) string // gets and returns the HTML between two tags; it may be nil
+}
+
+func (e editor) edit(page string) string {
+	var edited strings.Builder
+	read := 0
+	inCode := false
+
+	tokenizer := html.NewTokenizer(strings.NewReader(page))
+	for kind := tokenizer.Next(); kind != html.ErrorToken; kind = tokenizer.Next() {
+		raw := page[read : read+len(tokenizer.Raw())]
+		read += len(raw)
+
+		element := ""
+		switch {
+		case kind == html.StartTagToken || kind == html.SelfClosingTagToken:
+			name, _ := tokenizer.TagName()
+			element = string(name)
+			if !slices.Contains(ignoredElements, element) {
+				raw = e.editTag(raw)
+			}
+		case kind == html.CommentToken && conditional.MatchString(raw):
+			raw = e.editConditional(raw)
+		case kind == html.TextToken && e.text != nil && !inCode:
+			raw = e.text(raw)
+		}
+
+		inCode = element == "style" || element == "script"
+		edited.WriteString(raw)
+	}
+	return edited.String() + page[read:]
+}
+
+// editConditional edits a comment that Outlook reads, such as its version of a button. No piece has a comment of its own, which
+// limits the recursion.
+func (e editor) editConditional(comment string) string {
+	pieces := strings.Split(comment, "<!--")
+	for i, piece := range pieces {
+		pieces[i] = e.edit(piece)
+	}
+	return strings.Join(pieces, "<!--")
+}
+
+func (e editor) editTag(tag string) string {
+	if !mayHaveRelative(tag, "=", e.placeholders) {
+		return tag
+	}
+
+	// Go backwards, so that an edit moves no offset that is still needed.
+	for _, match := range slices.Backward(attribute().FindAllStringSubmatchIndex(tag, -1)) {
+		name := strings.ToLower(tag[match[2]:match[3]])
+		start := max(match[4], match[6], match[8]) // a group that did not match has -1
+		end := max(match[5], match[7], match[9])
+
+		link := strings.TrimSpace(html.UnescapeString(tag[start:end]))
+		isColour := name == "background" && !strings.ContainsAny(link, "/.")
+		if !slices.Contains(attributes, name) || isColour || !isRelative(link, e.placeholders) {
+			continue
+		}
+
+		if replaced := e.link(link); replaced != link {
+			tag = tag[:start] + html.EscapeString(replaced) + tag[end:]
+		}
+	}
+	return tag
+}
+
+// mayHaveRelative spares most pages the tokenizer, because every mail is checked.
+func mayHaveRelative(page, equals string, placeholders []string) bool {
 	for {
-		before, after, found := strings.Cut(page, "=")
+		before, after, found := strings.Cut(page, equals)
 		if !found {
 			return false
 		}
@@ -63,13 +154,17 @@ func mayHaveRelative(page string, placeholders []string) bool {
 	}
 }
 
-// endsInAttribute is false for the parameter in ?src=mail.
+// endsInAttribute is false for the parameter in ?src=mail, and for data-src.
 func endsInAttribute(text string) bool {
-	text = strings.TrimSpace(text)
+	for text != "" && text[len(text)-1] <= ' ' {
+		text = text[:len(text)-1]
+	}
+
+	const lowerCase = 0x20
 	for _, name := range attributes {
 		start := len(text) - len(name)
-		if start >= 0 && strings.EqualFold(text[start:], name) {
-			return start == 0 || strings.IndexByte(spaces+`"'/`, text[start-1]) >= 0
+		if start >= 0 && text[start]|lowerCase == name[0] && strings.EqualFold(text[start:], name) {
+			return start == 0 || strings.IndexByte("?&;-_", text[start-1]) < 0
 		}
 	}
 	return false
@@ -77,11 +172,14 @@ func endsInAttribute(text string) bool {
 
 // mayStartRelative reads the text after an attribute's "=".
 func mayStartRelative(value string, placeholders []string) bool {
-	if strings.HasPrefix(value, `""`) || strings.HasPrefix(value, `''`) {
-		return false
-	}
-	if value != "" && (value[0] == '"' || value[0] == '\'') {
-		value = value[1:]
+	for _, quote := range quotes {
+		if rest, ok := strings.CutPrefix(value, quote); ok {
+			if strings.HasPrefix(rest, quote) {
+				return false
+			}
+			value = rest
+			break
+		}
 	}
 
 	if value == "" || strings.IndexByte(placeholderStarts, value[0]) >= 0 {
@@ -91,7 +189,6 @@ func mayStartRelative(value string, placeholders []string) bool {
 }
 
 func isRelative(link string, placeholders []string) bool {
-	link = strings.TrimSpace(link)
 	if link == "" || link[0] == '#' {
 		return false
 	}

@@ -1,6 +1,7 @@
 package maillink_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -13,7 +14,21 @@ func FuzzRelative(f *testing.F) {
 	f.Add(`=<a href=`)
 	f.Fuzz(func(t *testing.T, rest string) {
 		links := maillink.Relative(`<a href="/c/1">`+rest, "OWN")
+		if links == nil {
+			require.Contains(t, strings.ToLower(rest), "<base")
+			return
+		}
 		require.Equal(t, "/c/1", links[0])
+
+		const site = "https://a.example"
+		page, _, _ := maillink.Resolve(`<a href="/c/1">`+rest, func() string { return site }, "OWN")
+		require.True(t, strings.HasPrefix(page, `<a href="`+site+`/c/1">`))
+
+		if !strings.Contains(rest, "//") {
+			unchanged, _, _ := maillink.Resolve(`<a href="/c/1">`+rest, func() string { return "" }, "OWN")
+			require.Equal(t, `<a href="/c/1">`+rest, unchanged)
+		}
+
 		for _, link := range links {
 			require.NotRegexp(t, `^(https:|cid:|#|OWN|$)`, link)
 		}

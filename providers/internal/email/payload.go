@@ -55,7 +55,7 @@ func withoutTemplate(raw []byte) []byte {
 	return strictjson.WithoutMembers(raw, func(name string, _ []byte) bool { return name == "template" })
 }
 
-// CheckForSMTP returns the error of ParseForSMTP. No rule depends on the text of a body, so it does not decode the bodies.
+// CheckForSMTP returns the error of ParseForSMTP or CheckMistakes. It parses the payload without its bodies, which would be slow to decode.
 func CheckForSMTP(raw json.RawMessage) error {
 	shortened := strictjson.EditMembers(raw, func(name string, value []byte) []byte {
 		isBody := name == "html" || name == "text" || name == "body"
@@ -67,10 +67,11 @@ func CheckForSMTP(raw json.RawMessage) error {
 
 	if _, err := ParseForSMTP(shortened); err != nil {
 		// The original decides, because editing can merge names that are not valid UTF-8.
-		_, err = ParseForSMTP(raw)
-		return err
+		if _, err := ParseForSMTP(raw); err != nil {
+			return err
+		}
 	}
-	return nil
+	return CheckMistakes(raw)
 }
 
 // ignoredInLegacySMTP reports whether only the SMTP provider ignored a member in the releases that stored legacy jobs.

@@ -40,13 +40,16 @@ type Limits struct {
 	Other func(message.Email) error
 }
 
-// Parse is like email.Parse, and applies the limits.
-func (l Limits) Parse(raw json.RawMessage) (message.Email, error) {
+// Check validates a payload at scheduling.
+func (l Limits) Check(raw json.RawMessage) error {
 	e, err := email.Parse(raw)
 	if err != nil {
-		return e, err
+		return err
 	}
-	return e, l.check(e)
+	if err := l.check(e); err != nil {
+		return err
+	}
+	return email.CheckMistakes(raw)
 }
 
 func (l Limits) check(e message.Email) error {

@@ -1,0 +1,46 @@
+package email
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/notifyq/notifyq"
+)
+
+func TestSchedulingRefusesAMistakeButAStoredJobIsSent(t *testing.T) {
+	t.Parallel()
+	for members, want := range map[string]string{
+		`"attachements":[{"name":"a","content":"eA=="}]`:              `attachements is ignored; write "attachments"`,
+		`"attachments":[],"attachment":{"name":"a"}`:                  `attachment is ignored; write "attachments"`,
+		`"Html":"<p>canary"`:                                          `Html is ignored; write "html"`,
+		`"reply-to":"canary@example.com"`:                             `reply-to is ignored; write "replyTo"`,
+		`"CC":["canary@example.com"]`:                                 `CC is ignored; write "cc"`,
+		`"html":"<a href=\"/canary\">"`:                               "html has a relative link",
+		`"html":"<img\nsrc='canary.png'>"`:                            "html has a relative link",
+		`"html":"\u003ca href\u003d\u0022\/canary\u0022\u003e"`:       "html has a relative link",
+		`"html":"<!--[if mso]><v:rect href=\"/canary\"><![endif]-->"`: "html has a relative link",
+	} {
+		payload := []byte(`{"subject":"s","text":"t",` + members + `}`)
+		err := CheckForSMTP(payload)
+		if assert.ErrorIs(t, err, notifyq.ErrInvalid, members) {
+			assert.ErrorContains(t, err, want)
+			assert.NotContains(t, err.Error(), "canary")
+		}
+
+		_, err = PrepareForSMTP(notifyq.Delivery{Recipient: "a@example.test", Payload: payload}, Sender{})
+		assert.NoError(t, err, members)
+	}
+}
+
+func TestSchedulingAcceptsAnApplicationsOwnMembers(t *testing.T) {
+	t.Parallel()
+	for _, members := range []string{
+		`"orderId":1,"templateId":2,"date":"today","title":"t","data":{}`,
+		`"form":"contact","header":"Welcome","templates":["a"],"texts":2,"Body":"b","Subject":"S"`,
+		`"attachements":[],"_attachements":[1],"attachment":true`,
+		`"html":"<a href=\"https:\/\/example.com?src=mail\"><a href=\"{{unsubscribe_url}}\"><a href=\"\">"`,
+	} {
+		assert.NoError(t, CheckForSMTP([]byte(`{"subject":"s","text":"t",`+members+`}`)), members)
+	}
+}

@@ -1,0 +1,85 @@
+package templates
+
+// This file resolves a mail's relative links, such as /comments/981, against the brand's URL.
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/base/brand"
+	"github.com/notifyq/notifyq/internal/wire/maillink"
+)
+
+const relativeLinkRule = `which leads nowhere in a mail; start it with https://, or with "/" if ` + brand.FileName + ` has a "url"`
+
+// unknownSite stands for the URL that Config.Brand may return. Its top-level domain is reserved.
+const unknownSite = "https://brand.invalid"
+
+func relativeLinks(page string) []string { return maillink.Relative(page, noLink, unfilledLink) }
+
+// A finishedPage is the part "html" as it is sent.
+type finishedPage struct {
+	printed string
+	text    string
+	links   maillink.Resolved
+}
+
+// finishPage remembers its result, because TextFromHTML and the part "html" both need it.
+func (j *job) finishPage(f *file, v *view, printed string) string {
+	printed = strings.TrimSpace(printed)
+	if j.finished.printed == printed {
+		return j.finished.text
+	}
+
+	j.finished = finishedPage{printed: printed, text: finishHTML(printed)}
+	isInbox := strings.EqualFold(string(j.channel), "INBOX") // the page that shows an item is the base of its links
+	if !f.isMail || isInbox {
+		return j.finished.text
+	}
+
+	page, links, complete := maillink.Resolve(j.finished.text, j.site, noLink, unfilledLink)
+	j.finished.text = page
+	j.finished.links = links
+
+	// The note quotes no link, which may be secret.
+	if !complete && !v.keepsHTML && !j.hasRelativeLink() {
+		text := f.path + ": has a relative link, "
+		if f.isCombined() {
+			text = "the digest has a relative link, "
+		}
+		j.addNote(note{text: text + relativeLinkRule, refused: true, ofRelativeLink: true})
+	}
+	return page
+}
+
+// site returns the base of relative links, or "". If a worker's brand has no URL, the file's applies, because scheduling has
+// accepted the job with that.
+func (j *job) site() string {
+	if j.findBrand == nil {
+		return j.fileSite
+	}
+
+	b, _ := j.findBrand() // its warning is only for a template that reads the brand
+	if b.URL == unknownSite {
+		return ""
+	}
+	return cmp.Or(b.URL, j.fileSite)
+}
+
+func (j *job) hasRelativeLink() bool {
+	return slices.ContainsFunc(j.notes, func(n note) bool { return n.ofRelativeLink })
+}
+
+// resolveText gives a mail's text the links that its HTML has got.
+func (j *job) resolveText(m members) {
+	if len(j.finished.links) == 0 {
+		return
+	}
+
+	for _, part := range []string{"text", "body"} {
+		if text := stringOf(m[part]); text != "" {
+			m[part] = quote(j.finished.links.InText(text))
+		}
+	}
+}
