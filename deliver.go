@@ -91,21 +91,43 @@ func (w *Worker) prepareFrom(ctx context.Context, job *engine.Job, given Deliver
 		hasCC = suppression.HasCC(job.Channel, delivery.Payload)
 	}
 
-	return engine.Prepared{
+	return w.splitIfIncomplete(ctx, job, warnings.Incomplete(), engine.Prepared{
 		HasCC:     hasCC,
 		Payload:   delivery.Payload,
 		Warning:   cleanError(warnings.String()),
 		Rendering: renderingOf(job.Claimed, &delivery, items, warnings),
+	})
+}
+
+// prepareWithoutHook only splits digests.
+func (w *Worker) prepareWithoutHook(ctx context.Context, job *engine.Job) engine.Prepared {
+	return w.splitIfIncomplete(ctx, job, nil, engine.Prepared{HasCC: job.HasCC(), Payload: job.Payload, Rendering: store.SentAsStored})
+}
+
+// splitIfIncomplete gives an item its own digest if the prepared one lacks a part of it. known are the items that templates have found.
+func (w *Worker) splitIfIncomplete(ctx context.Context, job *engine.Job, known []uuid.UUID, prepared engine.Prepared) engine.Prepared {
+	items := digest.Incomplete(job.Claimed, prepared.Payload, known)
+	if items == nil {
+		return prepared
 	}
+
+	if verdict, ok := w.splitDigest(ctx, job, digest.Separate(items)); ok {
+		return engine.Prepared{Verdict: verdict}
+	}
+
+	prepared.Warning = joinWarnings(digest.NotSplitWarning, prepared.Warning)
+	return prepared
 }
 
 // handlePrepareError splits, postpones or cancels the job if the hook's error asks for that. Any other error fails the attempt.
 func (w *Worker) handlePrepareError(ctx context.Context, job *engine.Job, err error) engine.Prepared {
 	if split, ok := errors.AsType[*content.SplitError](err); ok {
-		return engine.Prepared{Verdict: w.splitDigest(ctx, job, split.Parts)}
+		if verdict, ok := w.splitDigest(ctx, job, split.Parts); ok {
+			return engine.Prepared{Verdict: verdict}
+		}
 	}
 
-	if errors.Is(err, content.ErrUnrendered) {
+	if errors.Is(err, content.ErrUnrendered) { // a SplitError is one too
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, job.Claimed)}
 	}
 
@@ -147,20 +169,20 @@ func prepareFailure(job *engine.Job, err error) engine.Prepared {
 	return engine.Prepared{Failure: &result}
 }
 
-// splitDigest replaces a digest with its parts, or makes it wait.
-func (w *Worker) splitDigest(ctx context.Context, job *engine.Job, parts [][]uuid.UUID) presend.Verdict {
+// splitDigest replaces a digest with its parts, or makes it wait for the database. It reports false if the digest must stay whole.
+func (w *Worker) splitDigest(ctx context.Context, job *engine.Job, parts [][]uuid.UUID) (presend.Verdict, bool) {
 	verdict, err := w.splitter.Split(ctx, &presend.Job{Claimed: job.Claimed, Token: job.Token}, parts)
 	if errors.Is(err, digest.ErrNotSplit) {
-		return w.hooks.Unrendered(ctx, job.Claimed)
+		return presend.Verdict{}, false
 	}
 	if err != nil {
 		if ctx.Err() == nil {
 			w.log.Warn("worker.gate_failed", "jobs", 1, "error", store.Describe(err))
 		}
-		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
+		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}, true
 	}
 
-	return verdict
+	return verdict, true
 }
 
 // resolve calls the Resolve hook, and validates its results.

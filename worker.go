@@ -693,6 +693,10 @@ func (w *Worker) installHooks(cfg *engine.Config, ownPool *pgxpool.Pool) {
 	if w.cfg.hasPrepareHook() {
 		cfg.Prepare = w.prepare
 		cfg.NeedsPrepare = w.cfg.needsPrepare()
+	} else {
+		cfg.Prepare = w.prepareWithoutHook
+		cfg.NeedsPrepare = digest.MayLoseParts
+		cfg.NoPrepareHook = true
 	}
 
 	w.splitter = digest.NewSplitter(w.store, cfg.Pool, func() { w.engine.Load().Wake() })

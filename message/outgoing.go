@@ -183,9 +183,6 @@ func (m *OutgoingEmail) warnOfMistakes(d notifyq.Delivery) {
 	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
 		m.warn(ignored)
 	}
-	if leftOut := members.LeftOut(d.Payload); leftOut != "" {
-		m.warn(leftOut)
-	}
 }
 
 // lacksImage reports whether an attribute or a CSS url() in the HTML has a cid: URL that matches no attachment.

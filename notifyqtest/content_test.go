@@ -1,19 +1,115 @@
 package notifyqtest_test
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"testing"
+	"testing/fstest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/message"
 	httpprovider "github.com/notifyq/notifyq/providers/http"
 	"github.com/notifyq/notifyq/providers/smtp"
+	"github.com/notifyq/notifyq/templates"
 )
 
 func withPayload(payload string) change {
 	return func(n *notifyq.Notification) { n.Payload = []byte(payload) }
+}
+
+func TestAnItemIsSentAloneIfItsDigestWouldLoseAPart(t *testing.T) {
+	t.Parallel()
+	const (
+		file = `"attachments":[{"name":"a.pdf","content":"YQ=="}]`
+		logo = `"attachments":[{"name":"l.png","cid":"l","content":"YQ=="}]`
+	)
+	items := []string{
+		`{"subject":"a","text":"t"}`,
+		`{"subject":"file","text":"t",` + file + `}`,
+		`{"subject":"b","text":"t","html":"<img src=cid:l>","bcc":[],` + logo + `}`,
+		`{"subject":"page","html":"<p>Hi</p>"}`,
+		`{"subject":"copy","text":"t","cc":"bob@example.com"}`,
+		`{"subject":"vendor","template":{"id":"welcome"}}`,
+	}
+	const (
+		fileMail   = "file: 1 files, 0 cc"
+		copyMail   = "copy: 0 files, 1 cc"
+		vendorMail = "vendor: 0 files, 0 cc"
+	)
+	summarized := []string{"2 new notifications: 0 files, 0 cc", fileMail, "page: 0 files, 0 cc", copyMail, vendorMail}
+
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{"t/sms.tmpl": {Data: []byte("Hi")}}})
+	require.NoError(t, err)
+
+	w := newWorld(t)
+	for _, c := range []struct {
+		name string
+		hook func(context.Context, *notifyq.Delivery) error
+		want []string
+	}{
+		{"no hook", nil, summarized},
+		{"an unrelated hook", func(context.Context, *notifyq.Delivery) error { return nil }, summarized},
+		{"templates", set.Prepare, []string{"4 new notifications: 2 files, 0 cc", copyMail, vendorMail}},
+		{"an own summary", func(_ context.Context, d *notifyq.Delivery) error {
+			d.Payload = []byte(`{"subject":"own","text":"t"}`)
+			return nil
+		}, []string{"own: 0 files, 0 cc"}},
+	} {
+		w.cfg.Prepare = c.hook
+		for i, payload := range items {
+			w.schedule(fmt.Sprint(c.name, i), hourly, withPayload(payload))
+		}
+
+		var got []string
+		for _, d := range w.after(time.Hour) {
+			mail, err := message.ParseEmail(d.Payload)
+			require.NoError(t, err)
+			got = append(got, fmt.Sprintf("%s: %d files, %d cc", mail.Subject, len(mail.Attachments), len(mail.Cc)))
+			require.Empty(t, w.job(d.Key).Warning, c.name)
+		}
+		require.ElementsMatch(t, c.want, got, c.name)
+	}
+
+	// One payload can serve several channels, and an SMS has no files to lose.
+	w.cfg.Prepare = nil
+	for i, payload := range items[:2] {
+		w.schedule(fmt.Sprint("sms", i), hourly, withPayload(payload), func(n *notifyq.Notification) {
+			n.Channel = notifyq.ChannelSMS
+			n.Recipient = "+12025550123"
+		})
+	}
+	w.expectDigests(time.Hour, "t t")
+}
+
+// A split would give the items new delivery keys, so the vendor could not recognize the retry.
+func TestADigestThatMayHaveBeenSentIsRetriedWhole(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		if d.Attempt > 1 { // the next worker retries it
+			return notifyq.Snooze(time.Now().Add(time.Minute))
+		}
+		d.Payload = []byte(`{"subject":"own","text":"t"}`)
+		return nil
+	}
+	w.cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{
+		Provider: notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+			return notifyq.Receipt{}, notifyq.Ambiguous(context.DeadlineExceeded)
+		}),
+	}
+	w.schedule("a", hourly)
+	w.schedule("b", hourly, withPayload(`{"subject":"s","text":"b","cc":"bob@example.com"}`))
+	w.after(time.Hour)
+
+	w.cfg.Prepare = nil
+	w.cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: &w.provider}
+	w.expectDigests(10*time.Minute, "a b")
+	require.Contains(t, w.job(w.provider.Deliveries()[0].Key).Warning, "could not be split")
 }
 
 func TestAMailProvidersCheckRefusesAPlaceholderThatCanGetNoLink(t *testing.T) {

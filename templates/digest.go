@@ -132,6 +132,12 @@ func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, er
 		j.keepCommonCopies(rendered, "cc", items)
 		j.keepCommonCopies(rendered, "bcc", items)
 		j.keepCommonHeaders(rendered, items)
+
+		for _, it := range items {
+			if summaries.NamesVendorTemplate(it.kept["template"]) || summaries.NamesVendorTemplate(it.rendered["template"]) {
+				j.incomplete = append(j.incomplete, it.ID)
+			}
+		}
 	}
 
 	for _, it := range items {
@@ -141,17 +147,17 @@ func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, er
 }
 
 // keepCommonCopies sets the member cc or bcc to the templates' addresses that every item has. Any other must not see all items.
-// A digest never takes copies from its items' payloads.
+// A digest never takes copies from its items' payloads. An item that loses one is incomplete, and the worker sends it alone.
 func (j *job) keepCommonCopies(digest members, name string, items []item) {
 	hasCopies := func(it item) bool { return it.kept.hasAny(name) || it.rendered.hasAny(name) }
 	if !digest.hasAny(name) && !slices.ContainsFunc(items, hasCopies) {
 		return
 	}
 
-	// Count the items that have each mailbox. If the digest has no list of its own, take one that an item's template has
+	// Find the items that have each mailbox. If the digest has no list of its own, take one that an item's template has
 	// rendered.
 	written := digest[name]
-	itemsByMailbox := map[string]int{}
+	itemsByMailbox := map[string][]item{}
 	for _, it := range items {
 		own := map[string]bool{}
 		for _, list := range j.copiesOf(it, name) {
@@ -164,7 +170,7 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 		}
 
 		for mailbox := range own {
-			itemsByMailbox[mailbox]++
+			itemsByMailbox[mailbox] = append(itemsByMailbox[mailbox], it)
 		}
 	}
 
@@ -172,14 +178,20 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 	delete(digest, name)
 	if written != nil {
 		common := suppression.WithoutCopies(members{name: written}.encode(), func(_ string, _ int, mailbox string) bool {
-			return itemsByMailbox[address.Canonical("EMAIL", mailbox)] < len(items)
+			return len(itemsByMailbox[address.Canonical("EMAIL", mailbox)]) < len(items)
 		})
 		maps.Copy(digest, membersOf(common))
 	}
 
-	for _, n := range itemsByMailbox {
-		if n < len(items) || digest[name] == nil {
-			j.addNote(note{text: "the digest left out its items' " + name + ", who must not see the other items", normalInDigest: true})
+	for _, owners := range itemsByMailbox {
+		if len(owners) == len(items) && digest[name] != nil {
+			continue
+		}
+
+		for _, it := range owners {
+			if j.digestFile == nil || hasCopies(it) { // an item's own message lacks the copies of the template "digest"
+				j.incomplete = append(j.incomplete, it.ID)
+			}
 		}
 	}
 }

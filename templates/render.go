@@ -12,6 +12,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -87,6 +89,9 @@ type job struct {
 
 	encodesQueries bool // a value in a query was encoded, so the shortened message needs that too
 	linkIsOptional bool // see file.linkIsOptional
+
+	// incomplete has the items of which the digest lacks a part, such as a cc.
+	incomplete []uuid.UUID
 
 	// wrongLayouts remembers the result for each layout from a variable, which a loop may repeat many times.
 	wrongLayouts map[string]bool

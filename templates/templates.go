@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
@@ -384,6 +386,7 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	for _, n := range result.notes[:min(len(result.notes), maxWarnings)] {
 		content.Warn(ctx, n.text)
 	}
+	content.SetIncomplete(ctx, result.incomplete)
 	return nil
 }
 
@@ -409,6 +412,7 @@ type prepareResult struct {
 	version      string
 	usedZone     bool
 	usedBrand    bool
+	incomplete   []uuid.UUID
 	untranslated error // why the default language was used
 }
 
@@ -463,10 +467,11 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 	first := *j
 	err := first.prepare(d, m)
 	result := prepareResult{
-		notes:     first.notes,
-		version:   versionOf(first.dependencies),
-		usedZone:  first.usedZone,
-		usedBrand: first.usedBrand,
+		notes:      first.notes,
+		version:    versionOf(first.dependencies),
+		usedZone:   first.usedZone,
+		usedBrand:  first.usedBrand,
+		incomplete: first.incomplete,
 	}
 
 	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
@@ -491,6 +496,7 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 		notes:        append([]note{reason}, fallback.notes...),
 		version:      versionOf(fallback.dependencies),
 		usedZone:     fallback.usedZone,
+		incomplete:   fallback.incomplete,
 		untranslated: fault,
 	}, nil
 }

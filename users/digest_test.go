@@ -435,7 +435,7 @@ func TestANoticeWithCopiesJoinsNoChosenDigest(t *testing.T) {
 	}
 }
 
-func TestARequestedDigestKeepsOnlyCommonCopies(t *testing.T) {
+func TestARequestedDigestShowsNoCopyReaderAnotherItem(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	const copies = `{{define "json"}}{"cc":["{{.Data.text}}@example.com","team@example.com"],"bcc":"{{.Data.text}}@example.org"}{{end}}`
@@ -452,10 +452,15 @@ func TestARequestedDigestKeepsOnlyCommonCopies(t *testing.T) {
 			a.notify(news("a", "ann"))
 			a.notify(news("b", "ann"))
 
-			require.Len(t, a.run(nextDay), 1)
-			require.Equal(t, []string{`["team@example.com"]`}, a.members("cc"))
-			require.Equal(t, []string{""}, a.members("bcc"))
-			require.Contains(t, a.job(a.provider.Deliveries()[0].Key).Warning, "left out")
+			a.run(nextDay)
+			if name == "digest template" { // no item has copies of its own
+				require.Equal(t, []string{`["team@example.com"]`}, a.members("cc"))
+				require.Equal(t, []string{""}, a.members("bcc"))
+				return
+			}
+
+			require.ElementsMatch(t, []string{`["a@example.com","team@example.com"]`, `["b@example.com","team@example.com"]`}, a.members("cc"))
+			require.ElementsMatch(t, []string{`"a@example.org"`, `"b@example.org"`}, a.members("bcc"))
 		})
 	}
 }

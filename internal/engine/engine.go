@@ -80,6 +80,9 @@ type Config struct {
 	// NeedsPrepare, if set, selects the jobs for Prepare. It must not block.
 	NeedsPrepare func(*store.Claimed) bool
 
+	// NoPrepareHook is set if Prepare calls no hook, so that the worker leaves the jobs that need one to others.
+	NoPrepareHook bool
+
 	// Refuses, if set, reports whether a prepared payload must pass the pre-send checks again because of its recipients.
 	Refuses func(job *store.Claimed) bool
 

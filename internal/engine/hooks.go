@@ -49,7 +49,7 @@ func (cfg *Config) Hooks() (h store.Hooks) {
 	if cfg.Resolve != nil {
 		h |= store.HookResolve
 	}
-	if cfg.Prepare != nil {
+	if cfg.Prepare != nil && !cfg.NoPrepareHook {
 		h |= store.HookPrepare
 	}
 	return h

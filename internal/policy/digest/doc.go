@@ -39,4 +39,7 @@
 // because it runs in the claimer and knows nothing of the application's hook. Instead, the Prepare hook returns a
 // content.SplitError. One transaction then ends the digest as replaced, stores a digest for each part, and points the items to
 // those. The parts pass every check and limit like any other job.
+//
+// The worker also splits a digest if the prepared payload lacks a part of an item, such as its attachment. That item gets a digest of its
+// own, whose payload is the item's.
 package digest

@@ -129,8 +129,8 @@ func contentID(file []byte) string {
 	return strings.TrimPrefix(id, "cid:")
 }
 
-// renderableItems returns the leading items that a template can combine. The others go into the next digest. The default
-// summary has no attachments, so plain items are never split.
+// renderableItems returns the leading items that a template can combine. The others go into the next digest. Plain items
+// are divided only after the Prepare hook; see Incomplete.
 func renderableItems(items []store.DigestItem) []store.DigestItem {
 	if !slices.ContainsFunc(items, func(item store.DigestItem) bool { return item.Templated }) {
 		return items
@@ -195,7 +195,8 @@ func summaryTexts(channel string, payloads []json.RawMessage, words Words) (titl
 	return title, cmp.Or(summary(payloads, limit, words), title)
 }
 
-// render returns a digest's payload: a plain summary and the items, which are sorted oldest first.
+// render returns a digest's payload: a plain summary and the items, which are sorted oldest first. A single item with parts of its own
+// replaces the summary.
 func render(bucket store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	payloads := make([]json.RawMessage, len(items))
 	for i := range items {
@@ -239,7 +240,13 @@ func render(bucket store.DigestBucket, items []store.DigestItem) ([]byte, error)
 	if err := encoder.Encode(p); err != nil {
 		return nil, err
 	}
-	return bytes.TrimSpace(out.Bytes()), nil
+	summary := bytes.TrimSpace(out.Bytes())
+
+	if len(items) == 1 && mayBeMail(bucket.Channel) && newest.ownParts() != nil {
+		own := strictjson.WithoutMembers(items[0].Payload, func(name string, _ []byte) bool { return name == "digest" })
+		return strictjson.WithMember(own, "digest", strictjson.Member(summary, "digest")), nil
+	}
+	return summary, nil
 }
 
 // copyHeaders can give a mail more recipients.

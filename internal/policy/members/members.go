@@ -3,7 +3,6 @@ package members
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -104,39 +103,6 @@ func hasAnySpelling(payload []byte, member string) bool {
 	}
 	return false
 }
-
-// LeftOut returns the warning about the members of a digest's items that its summary lacks, or "". The summary is a valid payload.
-func LeftOut(summary []byte) string {
-	var p struct {
-		Items []struct{ Payload json.RawMessage }
-	}
-
-	for name, value := range strictjson.Members(summary) {
-		if name == "digest" {
-			_ = json.Unmarshal(value, &p) // the application's own member may have any form
-		}
-	}
-
-	var found []string
-	for _, item := range p.Items {
-		for name, value := range strictjson.Members(item.Payload) {
-			if !slices.Contains(notSummarized, name) || IsEmpty(value) {
-				continue
-			}
-			if !slices.Contains(found, name) && !Has(summary, name) {
-				found = append(found, name)
-			}
-		}
-	}
-
-	if found == nil {
-		return ""
-	}
-
-	return "the digest's default summary left out its items' " + strings.Join(found, ", ")
-}
-
-var notSummarized = []string{"html", "template", "attachments", "cc", "bcc"}
 
 // IsEmpty reports whether a member's value is missing, null, or an empty string or list.
 func IsEmpty(value []byte) bool {

@@ -47,6 +47,8 @@ type Warnings struct {
 	omitted  map[uuid.UUID]Omission
 	choice   *Choice
 	locale   string
+
+	incomplete []uuid.UUID
 }
 
 // A Choice describes a digest that its user has chosen, and that must therefore show its items in full.
@@ -174,6 +176,25 @@ func SetVersion(ctx context.Context, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.version = cmp.Or(w.version, version) // a second hook sees a payload that is already rendered
+}
+
+// SetIncomplete records the items of which the rendered digest lacks a part.
+func SetIncomplete(ctx context.Context, items []uuid.UUID) {
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok || items == nil {
+		return
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.incomplete = items
+}
+
+// Incomplete returns the value of [SetIncomplete]. It may repeat an item.
+func (w *Warnings) Incomplete() []uuid.UUID {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.incomplete
 }
 
 // Version returns the value of [SetVersion], or "".

@@ -9,7 +9,6 @@ import (
 	"path"
 	"strings"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,7 +19,6 @@ import (
 	"github.com/notifyq/notifyq/providers/resend"
 	"github.com/notifyq/notifyq/providers/slack"
 	"github.com/notifyq/notifyq/suppressioncsv"
-	"github.com/notifyq/notifyq/templates"
 )
 
 func TestSystemWarningsNameTenantsOnlyToOperators(t *testing.T) {
@@ -376,37 +374,6 @@ func TestSystemCodeBehindAHeldDigestWarns(t *testing.T) {
 	}, patience, poll)
 
 	s.logs.awaitJob(t, "operation.warning", s.request(func(n *notifyq.Notification) { n.Category = "login" }))
-}
-
-func TestSystemDigestWarnsOfWhatItLeavesOut(t *testing.T) {
-	t.Parallel()
-	const rich = `{"subject":"Hi","text":"Hi","html":"<p>Hi</p>","cc":["bob@example.test"],"bcc":[]}`
-	type digested struct {
-		payload, want string
-		templates     bool
-	}
-	eachOnStage(t, map[string]digested{
-		"text":      {payload: `{"subject":"Hi","text":"Hi"}`},
-		"default":   {payload: rich, want: "the digest's default summary left out its items' html, cc"},
-		"templates": {payload: rich, want: "the digest left out its items' cc, who must not see the other items", templates: true},
-	}, func(t *testing.T, s *stage, c digested) {
-		vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"id":"1"}`) }))
-		t.Cleanup(vendor.Close)
-		mail, err := resend.New(resend.Config{Key: "re_key", From: "shop@example.test", URL: vendor.URL})
-		s.ok(err)
-		s.cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: mail}
-		if c.templates {
-			set, err := templates.New(templates.Config{FS: fstest.MapFS{"hello/email.tmpl": {Data: []byte(`{{define "subject"}}Hi{{end}}{{define "text"}}Hi{{end}}`)}}})
-			s.ok(err)
-			s.cfg.Prepare = set.Prepare
-		}
-		items := s.requests(2, func(n *notifyq.Notification) {
-			n.Payload, n.Digest = []byte(c.payload), &notifyq.Digest{Window: time.Minute}
-		})
-		s.advance(time.Minute)
-		s.startWorker()
-		require.Equal(t, c.want, s.await(s.awaitEnd(items[0]).DigestID, notifyq.StatusSent).Warning)
-	})
 }
 
 func TestSystemSkippedSubchannelsAreReported(t *testing.T) {

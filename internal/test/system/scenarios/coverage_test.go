@@ -59,8 +59,8 @@ var situations = map[string]func(*job) bool{
 	"a mail has shared variables":        func(j *job) bool { return j.called((*call).hasSharedVariables) },
 	"a chosen digest is split":           func(j *job) bool { return j.isPart && len(j.calls) > 0 },
 	"a chosen digest joins plain items":  func(j *job) bool { return j.has("chosen") && j.has("plain") && j.DigestSize > 1 && len(j.calls) > 0 },
-	"a digest has an item with a copy": func(j *job) bool {
-		return j.has("copy") && j.channel() == "EMAIL" && j.DigestSize > 1 && len(j.calls) > 0
+	"an item with a copy is sent alone": func(j *job) bool {
+		return j.has("copy") && j.channel() == "EMAIL" && j.DigestSize == 1 && len(j.calls) > 0
 	},
 	"a digest goes to a webhook":        func(j *job) bool { return j.isDigest() && isHook(j.person()) && len(j.calls) > 0 },
 	"a chosen digest has several items": func(j *job) bool { return j.has("chosen") && j.DigestSize > 1 && len(j.calls) > 0 },

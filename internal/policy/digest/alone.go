@@ -1,0 +1,126 @@
+package digest
+
+// This file finds the items of a mail's digest that must be sent alone. A summary can stand for an item's text and for its HTML version
+// of that text, but not for a file, other readers or a body that exists only as HTML or at the vendor.
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/google/uuid"
+
+	payloads "github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// NotSplitWarning is the warning of a digest that lacks a part of an item, because Split has returned ErrNotSplit.
+const NotSplitWarning = "the digest lacks an item's attachments, copies or body, because it could not be split"
+
+// mayBeMail is true on the application's own channels too. On the others, a payload's files are meant for another channel.
+func mayBeMail(channel string) bool {
+	return !store.Covers("SMS", channel) && !store.Covers("PUSH", channel) && !store.Covers("CHAT", channel)
+}
+
+var partNames = [][]byte{[]byte(`"attachments"`), []byte(`"html"`), []byte(`"template"`), []byte(`"cc"`), []byte(`"bcc"`)}
+
+// MayLoseParts is a quick test that is true whenever Incomplete would find an item in a job's stored payload.
+func MayLoseParts(job *store.Claimed) bool {
+	if job.DigestSize == 0 || !mayBeMail(job.Channel) {
+		return false
+	}
+	return job.Packed || slices.ContainsFunc(partNames, func(name []byte) bool { return bytes.Contains(job.Payload, name) })
+}
+
+// Incomplete returns the items of which a prepared payload lacks a part. known are those that the templates have found. Any other
+// payload than the default summary is the application's decision.
+func Incomplete(job *store.Claimed, prepared []byte, known []uuid.UUID) []uuid.UUID {
+	if known != nil && mayBeMail(job.Channel) {
+		return known
+	}
+	if !MayLoseParts(job) {
+		return nil
+	}
+
+	sent := membersOf(prepared)
+	if sent["digest"] == nil {
+		return nil
+	}
+	items, err := Items(prepared)
+	if err != nil { // the application's own member may have any form
+		return nil
+	}
+
+	var found, atVendor []uuid.UUID
+	for _, item := range items {
+		parts := membersOf(item.Payload).ownParts()
+		if !slices.ContainsFunc(parts, sent.lacks) {
+			continue
+		}
+
+		found = append(found, item.ID)
+		if slices.Contains(parts, "template") {
+			atVendor = append(atVendor, item.ID)
+		}
+	}
+
+	if atVendor != nil { // without these, the worker's templates may be able to join the others
+		return atVendor
+	}
+	return found
+}
+
+// Separate returns the lists for Splitter.Split that give each of the items its own digest. The first list, which gets the other
+// items, is empty.
+func Separate(items []uuid.UUID) [][]uuid.UUID {
+	items = slices.Compact(slices.SortedFunc(slices.Values(items), compareIDs))
+	return append([][]uuid.UUID{nil}, slices.Collect(slices.Chunk(items, 1))...)
+}
+
+// NamesVendorTemplate reports whether the value of an email's member "template" is one, and not the application's own.
+func NamesVendorTemplate(value []byte) bool { return membersOf(value)["id"] != nil }
+
+func (m members) lacks(name string) bool { return payloads.IsEmpty(m[name]) }
+
+// ownParts returns the members of a plain mail that the default summary cannot stand for.
+func (m members) ownParts() []string {
+	var parts []string
+	if NamesVendorTemplate(m["template"]) {
+		parts = append(parts, "template")
+	} else if m.lacks("subject") {
+		return nil
+	}
+	if m[content.TemplateMember] != nil {
+		return nil
+	}
+
+	if !m.lacks("html") && m.lacks("text") && m.lacks("body") {
+		parts = append(parts, "html")
+	}
+	if m.hasFile() {
+		parts = append(parts, "attachments")
+	}
+	for _, name := range []string{"cc", "bcc"} {
+		if bytes.ContainsRune(m[name], '@') {
+			parts = append(parts, name)
+		}
+	}
+	return parts
+}
+
+// hasFile ignores a chat's attachments, and the inline images that belong to the HTML, such as a logo.
+func (m members) hasFile() bool {
+	if m.lacks("attachments") {
+		return false
+	}
+
+	for _, file := range strictjson.Elements(m["attachments"]) {
+		id := contentID(file)
+		isInline := id != "" && bytes.Contains(m["html"], []byte("cid:"+id))
+		if !membersOf(file).lacks("content") && !isInline {
+			return true
+		}
+	}
+	return false
+}
