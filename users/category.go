@@ -40,7 +40,7 @@ type Category struct {
 	Via []Via
 
 	// Priority applies to the notices that set none. It defaults to normal. Like Sensitive, it does not apply to a
-	// [notifyq.Notification] in this category.
+	// [notifyq.Notification] in this category. A high or sensitive category cannot offer digests or quiet hours.
 	Priority notifyq.Priority `json:",omitzero"`
 
 	// Sensitive makes every notice sensitive; see [Notice]. The category then cannot have [Inbox] or a digest.
@@ -138,6 +138,7 @@ func categoryErrors(name string, cat *Category) []error {
 		checkText("Description", cat.Description, maxDescriptionBytes),
 		checkPriority(cat.Priority),
 		cat.checkSensitive(),
+		cat.checkOffers(),
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
 		return append(errs, invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia)))
@@ -168,6 +169,21 @@ func (cat *Category) checkSensitive() error {
 	keepsContent := func(via Via) bool { return via.Channel == Inbox || via.Digest != 0 || via.OfferDigestAt != "" }
 	if cat.Sensitive && slices.ContainsFunc(cat.Via, keepsContent) {
 		return invalid("Sensitive", "cannot be combined with INBOX or a digest, because those keep a notice's content")
+	}
+	return nil
+}
+
+// checkOffers refuses choices that the preference page would show, and that the category's notices would ignore.
+func (cat *Category) checkOffers() error {
+	const rule = "cannot be combined with an offer of digests or quiet hours, because such notices never wait for a user's choice"
+
+	switch {
+	case !slices.ContainsFunc(cat.Via, Via.offersTiming):
+		return nil
+	case cat.Sensitive:
+		return invalid("Sensitive", rule)
+	case cat.Priority == notifyq.PriorityHigh:
+		return invalid("Priority", "HIGH "+rule)
 	}
 	return nil
 }
@@ -229,7 +245,10 @@ const (
 	setCategorySQL = `
 insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
 	categoriesSQL     = `select c.name, c.definition::text from @user_categories c order by c.name`
-	deleteCategorySQL = `delete from @user_categories c where c.name = $1 returning true`
+	deleteCategorySQL = `delete from @user_categories c where c.name = $1 returning true, (c.definition ->> 'Sensitive' = 'true') is true`
+
+	// Without the category, a worker cannot know that its requests are sensitive.
+	eraseRequestsSQL = `update @notice_requests r set options = ` + store.ErasedOptionsSQL + ` where r.category = $1 and r.user_ids <> '{}'`
 )
 
 // SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
@@ -318,6 +337,7 @@ func (c *Client) checkUnscoped() error {
 
 // DeleteCategory removes a category for all tenants, or returns [notifyq.ErrNotFound]. It leaves the preference page, and new
 // notices are refused. Its policy, inbox items and users' choices stay. Waiting jobs are still sent, even if their item is read.
+// If it is sensitive, its requests from SQL lose their content.
 func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 	if err := cmp.Or(c.checkUnscoped(), checkCategoryName("Name", name)); err != nil {
 		return err
@@ -328,12 +348,18 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 			return err
 		}
 
-		var found bool
-		if err := c.queryRow(ctx, q, deleteCategorySQL, name).Scan(&found); err != nil {
+		var found, sensitive bool
+		if err := c.queryRow(ctx, q, deleteCategorySQL, name).Scan(&found, &sensitive); err != nil {
 			return err
 		}
 		if !found {
 			return notifyq.ErrNotFound
+		}
+
+		if sensitive {
+			if err := c.exec(ctx, q, eraseRequestsSQL, name); err != nil {
+				return err
+			}
 		}
 
 		return c.store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})

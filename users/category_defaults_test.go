@@ -121,3 +121,61 @@ func TestARoleThatReadsOnlyTheNamesOfCategoriesCanRequestNotices(t *testing.T) {
 	require.Len(t, a.run(0), 2)
 	require.Equal(t, 2, a.count("notifications where priority = 3 and sensitive"))
 }
+
+func TestARepeatMatchesAfterItsPriorityHasMovedToTheCategory(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, byMail...)
+	a.put(person("ann", home))
+
+	// A worker of the previous release also records a request's inherited priority as if its caller had named it.
+	plain, sensitive := news("plain", "ann"), news("sensitive", "ann")
+	plain.Priority, sensitive.Priority = notifyq.PriorityHigh, notifyq.PriorityHigh
+	sensitive.Sensitive = true
+	a.notify(plain)
+	a.notify(sensitive)
+
+	a.declareNews(notifyq.PriorityHigh, true)
+	for _, key := range []string{"plain", "sensitive"} {
+		repeat := news(key, "ann")
+		require.Equal(t, []string{"ann"}, a.notify(repeat).Replayed, key)
+
+		repeat.Data = []byte(`{"text": "other"}`)
+		_, err := a.Notify(t.Context(), repeat)
+		require.ErrorIs(t, err, notifyq.ErrKeyReused, key)
+	}
+}
+
+func TestAnUrgentCategoryOffersNoChoiceThatItWouldIgnore(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	set := func(cat users.Category) error { return a.SetCategory(t.Context(), "news", cat) }
+
+	for _, via := range [][]users.Via{{{Channel: email, OfferDigestAt: "08:00"}}, {{Channel: email, OfferQuietHours: true}}} {
+		requireInvalid(t, "Priority", set(users.Category{Via: via, Priority: notifyq.PriorityHigh}))
+		requireInvalid(t, "Sensitive", set(users.Category{Via: via, Sensitive: true}))
+		require.NoError(t, set(users.Category{Via: via, Priority: notifyq.PriorityLow}))
+	}
+}
+
+func TestARepeatAfterARestoreMatchesAnErasedRequest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email})
+	a.sql(`update @@user_categories set definition = definition || '{"Sensitive": true}'`)
+	a.put(person("ann", annMail))
+	a.request("hello", "ann,bob", inShop)
+	restore := a.backUp()
+
+	a.put(person("bob", bobMail))
+	require.Len(t, a.run(0), 2)
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	require.Empty(t, a.run(0))
+	require.Equal(t, 1, a.count("notice_requests where options ? 'erased'"))
+
+	a.put(person("bob", bobMail), person("cy", "cy@example.com"))
+	a.notify(news("hello", "ann", "bob", "cy"))
+	require.Len(t, a.run(0), 1, "only cy has not had it")
+}

@@ -35,9 +35,9 @@ type fanOut struct {
 	fullCaps  []store.Cap // the caps that refused earlier attempts
 	origin    origin
 
-	fingerprint       []byte
-	formerFingerprint []byte // see differsFrom
-	contentSum        []byte // an unkeyed hash of sensitive contents, which must not be stored
+	fingerprint        []byte
+	formerFingerprints [][]byte // see differsFrom
+	contentSum         []byte   // an unkeyed hash of sensitive contents, which must not be stored
 
 	now        time.Time // by the database clock
 	category   Category

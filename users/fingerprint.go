@@ -75,11 +75,13 @@ func (f *fanOut) differsFrom(user *addressee, earlier record) bool {
 		return false
 	}
 
-	// The category may have become sensitive since, or the reverse.
-	if f.formerFingerprint == nil {
-		f.formerFingerprint = f.given.fingerprintIn(!f.category.Sensitive)
+	// The category may have become sensitive since, or the reverse. The earlier call may have named the priority that is now inherited.
+	if f.formerFingerprints == nil {
+		named := *f.given
+		named.Priority = f.notice.Priority
+		f.formerFingerprints = [][]byte{f.given.fingerprintIn(!f.category.Sensitive), named.fingerprintIn(false), named.fingerprintIn(true)}
 	}
-	return !bytes.Equal(earlier.fingerprint, f.formerFingerprint)
+	return !slices.ContainsFunc(f.formerFingerprints, func(former []byte) bool { return bytes.Equal(earlier.fingerprint, former) })
 }
 
 // sensitiveHash covers the contents that a sensitive notice's fingerprint omits. Its key is the user's secret, which changes only

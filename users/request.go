@@ -30,6 +30,8 @@ var (
 	errContactLost = errors.New("to: has users who got the notice before a restore, and have no contact now")
 )
 
+var errErased = invalid("Request", "cannot be retried, because its sensitive content was erased; write a new one")
+
 var errHeld = errors.New("the request came with a copy of the database")
 
 // An application is one attempt to apply a request.
@@ -440,7 +442,7 @@ func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 	}
 
 	if options.Erased {
-		return nil, invalid("Request", "cannot be retried, because its sensitive content was erased; write a new one")
+		return nil, errErased
 	}
 
 	a.erased = options.ErasedCopies

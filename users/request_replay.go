@@ -114,7 +114,7 @@ func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(requ
 
 	return f.client.store.ReadRequests(ctx, f.unit, ids, func(request *store.NoticeRequest) error {
 		a.request = request
-		same, err := a.hasFingerprint(ctx, fingerprint)
+		same, err := a.hasNotice(ctx, f.notice.Category, fingerprint)
 		if err != nil {
 			return err
 		}
@@ -122,8 +122,12 @@ func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(requ
 	})
 }
 
-func (a *application) hasFingerprint(ctx context.Context, fingerprint []byte) (bool, error) {
+// hasNotice compares only the category of an erased request, so that its repeats are not refused.
+func (a *application) hasNotice(ctx context.Context, category string, fingerprint []byte) (bool, error) {
 	notice, err := a.decodeNotice(ctx)
+	if errors.Is(err, errErased) {
+		return a.request.Category == category, nil
+	}
 	if err == nil {
 		err = a.client.checkNotice(notice)
 	}

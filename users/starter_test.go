@@ -97,3 +97,18 @@ func TestTheStartersCodeFromSQLGoesFirstAndIsErased(t *testing.T) {
 	a.sweepAfter(8)
 	a.requireNowhere(loginCode)
 }
+
+func TestDeletingASensitiveCategoryErasesItsRequests(t *testing.T) {
+	t.Parallel()
+	a := newStarterApp(t)
+	a.put(person("ann", home))
+	require.Empty(t, a.tryRequest(a.pool, codeRequest("code", "ann", codeData)))
+	require.Empty(t, a.tryRequest(a.pool, `{"idempotencyKey": "hello", "category": "welcome", "to": ["ann"], "data": {"url": "https://a.example"}}`))
+
+	require.NoError(t, a.DeleteCategory(t.Context(), "login-code"))
+	require.NoError(t, a.DeleteCategory(t.Context(), "welcome"))
+	require.Empty(t, a.run(0))
+	require.Equal(t, 2, a.count("notice_requests where outcome = 'refused'"))
+	a.requireNowhere(loginCode)
+	require.Equal(t, 1, a.count("notice_requests where options ? 'data'"), "the other request can still be retried")
+}

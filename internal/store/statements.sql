@@ -11770,7 +11770,7 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
 select o.what, o.reason from "notifyq".operations o where o.category collate "C" = $1 and o.actor = 'users.Open' order by o.id;
 
 -- name: users.deleteCategorySQL
-delete from "notifyq".user_categories c where c.name = $1 returning true;
+delete from "notifyq".user_categories c where c.name = $1 returning true, (c.definition ->> 'Sensitive' = 'true') is true;
 
 -- name: users.dropOldestDevicesSQL
 with old as materialized (
@@ -11802,6 +11802,9 @@ with walk as materialized (
     delete from "notifyq".user_notices n using walk where n.tenant = $1 and n.ref = $2::uuid and n.key = any(array[walk.key])
 )
 select count(*) from walk;
+
+-- name: users.eraseRequestsSQL
+update "notifyq".notice_requests r set options = '{"erased": true}'::jsonb where r.category = $1 and r.user_ids <> '{}';
 
 -- name: users.essentialNamesSQL
 select p.category from "notifyq".category_policies p where p.category = any($1::text[]) and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true';
