@@ -2,12 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"os"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -48,23 +45,14 @@ func followReadme(ctx context.Context, pool *pgxpool.Pool, order purchase) (*not
 	return client, err
 }
 
-// followGoLive runs the code of docs/guides/go-live-go.md.
-func followGoLive(ctx context.Context, client *notifyq.Client, cfg *notifyq.WorkerConfig, code *notifyq.Notification) error {
+// followGoLive runs the code of docs/guides/go-live.md.
+func followGoLive(ctx context.Context, client *notifyq.Client, cfg *notifyq.WorkerConfig) error {
 	if list := os.Getenv("ALLOWED_RECIPIENTS"); list != "" {
 		cfg.AllowedRecipients = strings.Split(list, ",")
 	}
 
-	cfg.RateLimits = []notifyq.RateLimit{{Max: 20, Window: time.Hour, Reserve: 5}}
-
-	op := notifyq.Operation{Actor: "ops", Reason: "going live"}
-	err := errors.Join(
-		client.SetBudget(ctx, notifyq.ChannelEmail, notifyq.Budget{Daily: 10000, Reserve: 1000}, op),
-		client.Policies().Set(ctx, "login-code", notifyq.Policy{Essential: true, ExpireAfter: 10 * time.Minute}, op),
-	)
-
-	code.Category = "login-code" // code is your Notification or Notice
-	code.Priority = notifyq.PriorityHigh
-	code.Sensitive = true
+	op := notifyq.Operation{Actor: "ops", Reason: "about twice a busy day"}
+	err := client.SetBudget(ctx, notifyq.ChannelEmail, notifyq.Budget{Daily: 10000, Reserve: 1000}, op)
 	return err
 }
 
@@ -85,21 +73,22 @@ func TestSystemTheReadmeLeadsToASafeWorker(t *testing.T) {
 	mail := func(key, recipient string) notifyq.Notification {
 		return notifyq.Notification{IdempotencyKey: key, Recipient: recipient, Channel: notifyq.ChannelEmail, Payload: []byte(`{}`)}
 	}
-	code := mail("code", ann)
-	require.NoError(t, followGoLive(ctx, client, &cfg, &code))
+	require.NoError(t, followGoLive(ctx, client, &cfg))
 
 	must(client.Schedule(ctx, mail("customer", "customer@example.com")))
 	require.NoError(t, notifyqtest.RunDue(ctx, pool, cfg))
 	require.Len(t, provider.Deliveries(), 1, "staging mails no customer")
 	require.NoError(t, smtp.Check(provider.To(ann)[0].Payload))
 
-	for i := range 15 {
-		must(client.Schedule(ctx, mail(strconv.Itoa(i), ann)))
-	}
-	require.NoError(t, notifyqtest.RunDue(ctx, pool, cfg))
-	require.Len(t, provider.To(ann), 15)
-
+	news, code := mail("news", ann), mail("code", ann)
+	code.Priority = notifyq.PriorityHigh
+	code.Sensitive = true
+	must(client.Schedule(ctx, news))
 	must(client.Schedule(ctx, code))
+	optOut := notifyq.Suppression{Channel: notifyq.ChannelEmail, Address: ann, Reason: notifyq.SuppressionUnsubscribe}
+	must(client.Suppressions().Add(ctx, optOut, notifyq.Operation{}))
+
 	require.NoError(t, notifyqtest.RunDue(ctx, pool, cfg))
-	require.Len(t, provider.To(ann), 16, "the code uses the reserve")
+	require.Len(t, provider.To(ann), 2, "her opt-out stops the queued news")
+	require.True(t, provider.To(ann)[1].Sensitive, "but not her code")
 }

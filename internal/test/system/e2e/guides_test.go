@@ -57,8 +57,9 @@ const beforeUsers = `"$BUILT/notifyq" templates init templates
 export TEMPLATES_DIR=templates
 `
 
-// betweenGuides adds a key for users, and waits until the test has seen the first mail.
+// betweenGuides adds a key for users. It waits until the API accepts the key, and the test has seen the first mail.
 const betweenGuides = `USERS_KEY=$(notifyq-api keys create tracker -tenant '' -scopes schedule+read+users)
+curl -s --fail --retry 30 --retry-delay 1 --retry-all-errors "$NOTIFYQ_URL/notifications" -H "Authorization: Bearer $USERS_KEY"
 read -r
 `
 
@@ -75,7 +76,7 @@ func followGuides(t *testing.T, smtpURL string, log, mail *output) (base, key st
 		"0.0.0.0", "127.0.0.1", ":3000", ":"+ports[0], "3001", ports[1],
 	).Replace(service + betweenGuides + commandsOf(t, "go-live.md", "# Before you go live"))
 	recipe := commandsOf(t, "users.md", "## Notify over HTTP")
-	commands = beforeUsers + commands + strings.ReplaceAll(recipe, "ann@example.com", "ann@shop.example") // an allowed recipient
+	commands = beforeUsers + commands + recipe
 
 	shell := exec.Command("bash", "-c", guideShell+commands+beforeNode+"echo \"followed with $USERS_KEY.\"\nread -r || true") //nolint:noctx // it ends with its input
 	shell.Env = append(cloudtest.Environ(), "HOME="+home, "PATH="+home+"/go/bin:/usr/bin:/bin", "BUILT="+binaries.Dir(t), "PORT="+ports[0],
@@ -119,7 +120,7 @@ func TestSystemEmbeddingGuideConnectsTheCLI(t *testing.T) {
 
 	const migrate = `"$BUILT/notifyq-api" migrate up` + "\n" // as the service has done
 	const await = "curl -s --retry 30 --retry-delay 1 --retry-connrefused http://127.0.0.1:3000/readyz\n"
-	connect := strings.TrimSuffix(commandsOf(t, "go-live.md", "## Connect the CLI"), commandsOf(t, "go-live.md", "## Separate staging"))
+	connect := commandsOf(t, "run-service.md", "## Connect the CLI")
 	commands := migrate + commandsOf(t, "embed.md", "## Use the CLI") + await + connect
 
 	shell := exec.CommandContext(t.Context(), "bash", "-c", guideShell+strings.ReplaceAll(commands, ":3000", ":"+port))
@@ -148,7 +149,6 @@ func TestSystemGuidesWorkAsWritten(t *testing.T) {
 	}, func(message []byte) { _, _ = mail.Write(message) })
 	base, key := followGuides(t, strings.TrimPrefix(server[2], "SMTP_URL="), &log, &mail)
 	require.Contains(t, mail.String(), "Subject: notifyq test")
-	until(t, "the login code arrives", func() bool { return strings.Contains(mail.String(), "Subject: Your code") })
 	until(t, "the notice arrives", func() bool { return strings.Contains(mail.String(), "Subject: Ben mentioned you") })
 	require.NotRegexp(t, `"msg":"(settings\.\w+|api\.channels_unchecked)"`, log.String())
 
