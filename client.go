@@ -57,8 +57,8 @@ type ClientConfig struct {
 	// without a channel calls the function for every known channel and for the empty channel. Lookups also call it with
 	// the unnormalized recipient, to find jobs stored by older releases.
 	//
-	// On EMAIL and its subchannels, a key with an @ is compared without the case of its ASCII letters. Return such a key in
-	// lower case if other channels share it.
+	// On EMAIL and its subchannels, a key with an @ is compared without the case of its ASCII letters. Limits count several
+	// channels, so they compare it in this way on every channel, unless it starts with the @.
 	//
 	// A job whose recipient differs from its key takes one more index entry. Setting the function on an existing queue
 	// does not affect delivery or idempotency. Searches find the earlier jobs regardless of case or number format, but

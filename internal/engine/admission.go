@@ -227,7 +227,7 @@ func (s *starter) buildRequests(jobs []*Job, canStart int) (requests []ratelimit
 		req := ratelimit.Request{
 			JobID:    j.ID,
 			Partner:  j.Partner(),
-			Key:      s.limits.Key(j.Tenant, j.FoldedKey()),
+			Key:      s.limits.Key(j.Tenant, j.RecipientKey),
 			Channel:  j.Channel,
 			CanStart: i < canStart,
 			// On the first attempt, any earlier claim must have been released before the call.
@@ -305,7 +305,7 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 	var claims store.Claims
 	var postponed []*Job
 	for i, j := range jobs {
-		key := s.limits.Key(j.Tenant, j.FoldedKey())
+		key := s.limits.Key(j.Tenant, j.RecipientKey)
 		if slices.Contains(busy, store.RecipientLock(key)) {
 			claims.Add(j.ID, j.Token)
 			postponed = append(postponed, j)
@@ -484,7 +484,7 @@ func (f *fastAdmissions) firstPerRecipient(jobs []*Job) []store.FirstAdmission {
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	requests := make([]store.FirstAdmission, 0, len(jobs))
 	for _, j := range jobs {
-		key := f.starter.limits.Key(j.Tenant, j.FoldedKey())
+		key := f.starter.limits.Key(j.Tenant, j.RecipientKey)
 		if _, ok := seen[key]; ok {
 			continue
 		}

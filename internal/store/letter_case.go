@@ -29,8 +29,14 @@ func FoldKey(channel, key string) string {
 	return string(folded)
 }
 
-// FoldedKey returns the job's recipient key for comparisons.
-func (j *Claimed) FoldedKey() string { return FoldKey(j.Channel, j.RecipientKey) }
+// FoldLimitKey is FoldKey for limits. One limit counts several channels, so it folds an email address on each of them. A key that
+// starts with its @ is a chat's ID.
+func FoldLimitKey(key string) string {
+	if strings.HasPrefix(key, "@") {
+		return key
+	}
+	return FoldKey(emailChannel, key)
+}
 
 // isEmailSQL is true if FoldKey applies to a recipient or key.
 func isEmailSQL(channel, recipient string) string {

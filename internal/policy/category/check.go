@@ -95,7 +95,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 		// Spread the jobs that wait for the same opening, unless the extra delay could make one expire.
 		outlivesJitter := j.ExpiresIn == 0 || j.ExpiresIn > verdict.Delay+2*MaxJitter
 		if !verdict.Until.IsZero() && outlivesJitter {
-			verdict.Until = verdict.Until.Add(jitter(j.FoldedKey()))
+			verdict.Until = verdict.Until.Add(jitter(store.FoldLimitKey(j.RecipientKey)))
 			verdict.Delay = verdict.Until.Sub(now)
 		}
 

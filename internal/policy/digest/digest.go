@@ -117,7 +117,7 @@ func (c Check) nextBatch(open []*window) (batch, rest []*window) {
 
 		name := w.LockName()
 		if c.isLimited(w) {
-			name = w.Tenant + "\n" + w.FoldedKey()
+			name = w.Tenant + "\n" + store.FoldLimitKey(w.RecipientKey)
 		}
 
 		if taken[name] {

@@ -33,7 +33,7 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 	var locks []int64
 	var readings []store.Reading
 	for _, w := range limited {
-		key := limits.Key(w.Tenant, w.FoldedKey())
+		key := limits.Key(w.Tenant, w.RecipientKey)
 		locks = append(locks, store.RecipientLock(key))
 		readings = append(readings, limits.Readings(key)...)
 

@@ -242,7 +242,7 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []fallbackP
 
 		requests = append(requests, ratelimit.Request{
 			JobID: p.Primary.ID,
-			Key:   noLimits.Key(p.Tenant, p.Primary.FoldedKey()),
+			Key:   noLimits.Key(p.Tenant, p.Primary.RecipientKey),
 			Quota: &quota,
 		})
 	}

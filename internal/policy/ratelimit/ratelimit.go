@@ -259,13 +259,13 @@ func (r rule) counts(channel string) bool {
 	return r.channel == "" || store.Covers(r.channel, channel)
 }
 
-// Key hashes a tenant and a result of store.FoldKey into a short reservation key that contains no readable address.
+// Key hashes a tenant and recipient key into a short reservation key that contains no readable address.
 func (l *Limits) Key(tenant, recipientKey string) uuid.UUID {
 	h := sha256.New()
 	var size [8]byte
 	binary.BigEndian.PutUint64(size[:], uint64(len(tenant)))
 	h.Write(size[:])
 	h.Write([]byte(tenant))
-	h.Write([]byte(recipientKey))
+	h.Write([]byte(store.FoldLimitKey(recipientKey)))
 	return uuid.UUID(h.Sum(nil)[:16])
 }
