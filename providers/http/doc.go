@@ -32,7 +32,8 @@
 //	certificate verification failure                misconfigured
 //	timeout or lost connection after connecting     ambiguous
 //
-// Every 5xx is retried, even one from a proxy whose backend accepted the request, so deduplication matters here too.
+// A 5xx is retried, even one from a proxy whose backend accepted the request, so deduplication matters here too. For an
+// at-most-once job, any 5xx but 503 is ambiguous unless notifyq.ProviderConfig.Deduplicates is set.
 // For an unknown recipient, return 400, 410 or 422; a 404 is treated as a wrong URL.
 //
 // The "id" field of a 2xx JSON response, a string or a number, becomes the receipt's ProviderID. Other responses

@@ -101,7 +101,8 @@ func jobRows(s *Settings) []setting {
 		row("EMAIL_ANY_SENDER_NAME", "false", boolean(&s.anySenderName),
 			"let a tenant without a list of senders give the configured address any name").readBy(RoleWorker),
 		row("RECIPIENT_FORMS", FormsApart, enum(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
-			"recipient matching in notifyq-api, and in workers with USERS=true; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
+			"recipient matching in notifyq-api, and in workers with USERS=true; together also matches the national and international forms "+
+				"of a phone number and the spellings of a non-ASCII email address, and aliases also ignores +tags").readBy(RoleAPI),
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry),
 			"country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
 		row("TEMPLATES_DIR", "", directory(&s.TemplatesDir),
