@@ -16,22 +16,23 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/erasure"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // eraseCopies removes those of the recipients that are email addresses.
 func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *string) error {
-	var mailboxes, keys []string
+	var mailboxes []string
 	for _, recipient := range recipients {
 		if mailbox := address.Mailbox(recipient); mailbox != "" {
-			mailboxes = append(mailboxes, mailbox)
-			keys = append(keys, c.mailboxKey(mailbox))
+			mailboxes = mailsyntax.AppendSpellings(mailboxes, mailbox)
 		}
 	}
 	if len(mailboxes) == 0 {
 		return nil
 	}
 
+	keys := fromRows(mailboxes, func(mailbox *string) string { return c.mailboxKey(*mailbox) })
 	erased := erasure.Matcher(func(text string) bool {
 		return address.Mailbox(text) != "" && slices.Contains(keys, c.mailboxKey(text))
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // maxSearchSteps limits the search for a recipient's spellings to about a second in interactive calls. Typical tables need
@@ -221,7 +222,12 @@ func (c *Client) findSpellings(
 
 	clean, _ := address.Clean("", recipient)
 	if mailbox := address.Mailbox(clean); mailbox != "" {
-		return s, s.addMailbox(ctx, mailbox)
+		for _, spelling := range mailsyntax.AppendSpellings(nil, mailbox) {
+			if err := s.addMailbox(ctx, spelling); err != nil {
+				return nil, err
+			}
+		}
+		return s, nil
 	}
 	if number := address.Number(clean); number != "" {
 		return s, s.addNumber(ctx, clean, number)

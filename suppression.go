@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // Suppression stops notifications to one address on one channel. Workers check it before every attempt, and end a
@@ -553,7 +554,7 @@ func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilte
 		return found, err
 	}
 
-	found.Addresses = []string{ss.client.suppressionAddress(f.Channel, clean)}
+	found.Addresses = mailsyntax.AppendSpellings(nil, ss.client.suppressionAddress(f.Channel, clean))
 	if f.Channel == "" {
 		found.Addresses = ss.client.suppressionAddresses(clean)
 	}
@@ -564,9 +565,9 @@ func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilte
 func (c *Client) suppressionAddresses(text string) []string {
 	forms := []string{
 		c.suppressionAddress("", text),
-		c.suppressionAddress(ChannelEmail, text),
 		c.suppressionAddress(ChannelSMS, text),
 	}
+	forms = mailsyntax.AppendSpellings(forms, c.suppressionAddress(ChannelEmail, text))
 	for channel := range c.cfg.Recipients {
 		forms = append(forms, c.suppressionAddress(channel, text))
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -44,7 +45,7 @@ func reportsFor(r notifyq.Report, addresses ...string) []notifyq.Report {
 
 	reports := make([]notifyq.Report, len(addresses))
 	for i, given := range addresses {
-		r.Address = address.Bare(strings.TrimSpace(given))
+		r.Address = mailsyntax.AddQuotes(address.Bare(strings.TrimSpace(given)))
 		if isUsableAddress(r.Address) {
 			reports[i] = r
 		}

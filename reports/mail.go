@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/wire/bounce"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 const maxMailRecipients = 1000
@@ -209,7 +210,7 @@ func (m *mailReport) statusReports(common notifyq.Report, n notice) []notifyq.Re
 	// The notice is searched only if a recipient lacks a diagnostic.
 	replies := sync.OnceValue(func() []listedFailure {
 		text := withoutSubject(m.text, m.original["subject"])
-		return noticeReplies(text, groups)
+		return noticeReplies(mailsyntax.DropQuotes(text), groups)
 	})
 
 	var reports []notifyq.Report
@@ -352,7 +353,7 @@ func statusAddress(field string) string {
 		return ""
 	}
 
-	addr := address.Bare(strings.TrimSpace(text))
+	addr := mailsyntax.DropQuotes(address.Bare(strings.TrimSpace(text)))
 	return unicodeEscape().ReplaceAllStringFunc(addr, func(escape string) string {
 		code, _ := strconv.ParseInt(strings.Trim(escape, `\x{}`), 16, 32)
 		return string(rune(code))

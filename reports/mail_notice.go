@@ -3,6 +3,8 @@ package reports
 import (
 	"cmp"
 	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // Exim, qmail and several other servers write a bounce as plain text in the same order: a sentence that announces the
@@ -66,7 +68,7 @@ func parseNotice(header fields, text string) notice {
 
 	announcement, rest, _ := strings.Cut(text, "\n")
 	text = announcement + "\n" + strings.Join(noticeLines(rest), "")
-	parsed.failures = listFailures(text)
+	parsed.failures = listFailures(mailsyntax.DropQuotes(text))
 
 	// Exim may list a local address without its domain, so take the address from X-Failed-Recipients.
 	if len(parsed.failures) == 0 && strings.Count(failed, "@") == 1 {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // refusedCopy is a cc or bcc address that the server refused.
@@ -50,13 +51,17 @@ const redactedAddress = "[recipient]"
 
 // redact removes recipient and reply addresses from text.
 func (m *outgoingEmail) redact(text string) string {
-	patterns := []string{regexp.QuoteMeta(m.rawRecipient)}
+	patterns := []string{m.rawRecipient}
 	for _, to := range m.Recipients() {
-		patterns = append(patterns, regexp.QuoteMeta(to))
+		patterns = mailsyntax.AppendSpellings(patterns, to)
 	}
 
 	for _, to := range m.ReplyTo {
-		patterns = append(patterns, regexp.QuoteMeta(to.Email))
+		patterns = mailsyntax.AppendSpellings(patterns, to.Email)
+	}
+
+	for i, text := range patterns {
+		patterns[i] = regexp.QuoteMeta(text)
 	}
 
 	addresses := regexp.MustCompile("(?i)" + strings.Join(patterns, "|"))

@@ -255,6 +255,16 @@ func TestAddressThatNeedsQuotesForItsDotsIsSent(t *testing.T) {
 	}
 }
 
+func TestAddressIsRedactedIfTheServerDropsItsQuotes(t *testing.T) {
+	t.Parallel()
+	s := (&script{replies: map[string]string{"RCPT": "550 5.1.1 <first..last@example.jp>: User unknown"}}).start(t)
+	d := delivery(t)
+	d.Recipient = `"first..last"@example.jp`
+
+	_, err := newProvider(t, s.config()).Deliver(t.Context(), d)
+	require.ErrorContains(t, err, "<"+redactedAddress+">: User unknown")
+}
+
 func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/unicode15"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // minDigits is the length below which a number is a short code or an ID.
@@ -73,7 +74,7 @@ func Same(a, b string) bool {
 	}
 
 	mailbox := Mailbox(a)
-	return mailbox != "" && mailbox == Mailbox(b)
+	return mailbox != "" && mailsyntax.DropQuotes(mailbox) == mailsyntax.DropQuotes(Mailbox(b))
 }
 
 // Formats returns the ways to write a result of Number, without separators. A national number has only one.

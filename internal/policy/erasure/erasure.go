@@ -26,6 +26,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -120,8 +121,7 @@ func (erased Matcher) Mark(object []byte) []byte {
 // addressesIn returns the words that have an @ in the strings of a JSON value, which may be nil.
 func addressesIn(value []byte) []string {
 	if len(value) > 0 && value[0] == '"' {
-		words := strings.FieldsFunc(strictjson.UnquoteString(value), endsAddress)
-		return slices.DeleteFunc(words, func(word string) bool { return !strings.Contains(word, "@") })
+		return addressesInText(strictjson.UnquoteString(value))
 	}
 
 	var found []string
@@ -136,6 +136,19 @@ func addressesIn(value []byte) []string {
 			}
 		}
 		found = append(found, addressesIn(member)...)
+	}
+	return found
+}
+
+func addressesInText(text string) []string {
+	var found []string
+	for word := range strings.FieldsFuncSeq(mailsyntax.DropQuotes(text), endsAddress) {
+		if quoted := mailsyntax.AddQuotes(word); quoted != word && strings.Contains(text, quoted) {
+			word = quoted
+		}
+		if strings.Contains(word, "@") {
+			found = append(found, word)
+		}
 	}
 	return found
 }

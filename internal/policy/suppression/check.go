@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // Check cancels jobs to a suppressed address, and removes suppressed copy recipients from the others. It leaves a job to
@@ -176,7 +177,7 @@ func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 		endpoint, copies := payloadAddresses(j.Payload)
 
 		spans[i].start = len(addresses)
-		addresses = append(addresses, c.Canonical(j.Channel, j.Recipient))
+		addresses = c.appendForms(addresses, j.Channel, j.Recipient)
 
 		number, ok := c.International(j.Channel, j.Recipient)
 		if !ok {
@@ -191,12 +192,17 @@ func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 
 		spans[i].copies = len(addresses)
 		for _, address := range copies {
-			addresses = append(addresses, c.Canonical(j.Channel, address))
+			addresses = c.appendForms(addresses, j.Channel, address)
 		}
 		spans[i].end = len(addresses)
 	}
 
 	return batchLookup{addresses: addresses, spans: spans}
+}
+
+// appendForms appends the canonical forms under which an address may be suppressed.
+func (c Check) appendForms(forms []string, channel, address string) []string {
+	return mailsyntax.AppendSpellings(forms, c.Canonical(channel, address))
 }
 
 // addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
@@ -231,7 +237,7 @@ func (c Check) addUserOptOuts(ctx context.Context, found *batchLookup, jobs []*p
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
 func (c Check) dropCopies(j *presend.Job, found *batchLookup) {
 	j.Payload = WithoutCopies(j.Payload, func(member string, index int, address string) bool {
-		reason := found.blockage(j, "", c.Canonical(j.Channel, address)).reason
+		reason := found.blockage(j, "", c.appendForms(nil, j.Channel, address)...).reason
 		if reason != "" {
 			note := fmt.Sprintf("%s[%d] was dropped because it is suppressed (%s)", member, index, reason)
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+note, "; ")

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
@@ -30,9 +31,10 @@ func Join(list ...message.Address) string { return strings.Join(Addresses(list..
 
 // Mentions reports whether text contains address as a whole word, ignoring case.
 func Mentions(text, address string) bool {
-	words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" \t\r\n<>()[],;:\"", r) })
+	address = mailsyntax.DropQuotes(address)
+	words := strings.FieldsFunc(mailsyntax.DropQuotes(text), func(r rune) bool { return strings.ContainsRune(" \t\r\n<>()[],;:\"", r) })
 	return slices.ContainsFunc(words, func(word string) bool {
-		return strings.EqualFold(strings.Trim(word, "'`."), address)
+		return strings.EqualFold(strings.TrimLeft(strings.TrimRight(word, "'`."), "'`"), address)
 	})
 }
 

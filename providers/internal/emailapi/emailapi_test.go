@@ -116,6 +116,21 @@ func TestEveryAddressIsSentOnce(t *testing.T) {
 	}
 }
 
+func TestAnAddressKeepsTheQuotesThatItNeeds(t *testing.T) {
+	t.Parallel()
+	d := delivery(templated + `"cc":"\"c.\"@x.test, d@x.test",`)
+	d.Recipient = `Aki <"first..last"@x.test>`
+	for _, vendor := range vendors {
+		var f fake
+		_, err := open(t, vendor, &f).Deliver(t.Context(), d)
+		require.NoError(t, err, vendor)
+
+		body := strings.ReplaceAll(f.calls[0].body, `\"`, `"`)
+		require.Contains(t, body, `"first..last"@x.test`, vendor)
+		require.Contains(t, body, `"c."@x.test`, vendor)
+	}
+}
+
 func TestSendersAndLegacyJobs(t *testing.T) {
 	t.Parallel()
 	for _, vendor := range vendors {

@@ -214,3 +214,66 @@ func TestDigestBuilderLocksTheStoredAndTheFoldedKey(t *testing.T) {
 		require.False(t, one[bool](b, `select pg_try_advisory_xact_lock(hashtextextended($1, 0))`, name), key)
 	}
 }
+
+func TestLimitCountsAnAddressOnceAcrossChannels(t *testing.T) {
+	t.Parallel()
+	const ann = "Ann@Example.test"
+	eachOnStage(t, map[string]func(*stage){
+		"a key for all channels": func(s *stage) {
+			s.client = s.newClient(s.Pool, notifyq.ClientConfig{RecipientKey: func(notifyq.Channel, string) string { return ann }})
+			s.request(sentTo("SMS", "+442079460123"))
+		},
+		"a gateway's user ID": func(s *stage) { s.request(sentTo("PUSH", ann)) },
+	}, func(t *testing.T, s *stage, requestOther func(*stage)) {
+		s.cfg.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}}
+		requestOther(s)
+		s.request(sentTo("EMAIL", ann))
+
+		require.Len(t, s.after(0), 1)
+		require.Len(t, s.after(61*time.Minute), 1)
+	})
+}
+
+// Other systems' lists and reports often have such an address without its quotes.
+func TestSuppressionsIgnoreTheQuotesOfAnAddress(t *testing.T) {
+	t.Parallel()
+	const quoted = `"first..last"@example.jp`
+	const bare = "first..last@example.jp"
+	s := newStage(t)
+	s.suppress("EMAIL", bare, notifyq.SuppressionUnsubscribe)
+
+	blocked := s.request(sentTo("EMAIL", quoted))
+	s.request(func(n *notifyq.Notification) { n.Payload = fmt.Appendf(nil, `{"text":"Hi","bcc":[%q]}`, quoted) })
+	s.expectCalls(0, "EMAIL")
+	s.expectJob(blocked, "CANCELLED "+notifyq.ReasonSuppressed)
+	require.NotContains(t, string(s.fake.Deliveries()[0].Payload), "example.jp")
+
+	filter := notifyq.SuppressionFilter{Address: quoted, Channel: "EMAIL", Reason: notifyq.SuppressionUnsubscribe}
+	removed, err := s.client.Suppressions().Remove(t.Context(), filter, operator)
+	s.ok(err)
+	require.Equal(t, 1, removed)
+
+	sent := s.request(sentTo("EMAIL", "Aki <"+quoted+">"))
+	s.expectCalls(0, "EMAIL")
+	require.ElementsMatch(t, []uuid.UUID{blocked, sent}, s.idsOf(notifyq.ListParams{Recipient: quoted}))
+
+	bounce := reportOf(sent, notifyq.ReportBounced)
+	bounce.Address = bare
+	s.recordReports(bounce)
+	require.Equal(t, quoted, one[string](s.bundle, `select address from @suppressions`))
+}
+
+func TestErasureIgnoresTheQuotesOfAnAddress(t *testing.T) {
+	t.Parallel()
+	const quoted = `"first..last"@example.jp`
+	s := newStage(t)
+	s.sent(sentTo("EMAIL", quoted))
+	s.request(func(n *notifyq.Notification) { n.Payload = fmt.Appendf(nil, `{"text":"Hi","bcc":[%q]}`, quoted) })
+
+	done, err := s.client.Erase(t.Context(), notifyq.EraseParams{Recipient: "first..last@example.jp"})
+	s.ok(err)
+	require.Equal(t, 1, done.Erased)
+
+	s.expectCalls(0, "EMAIL")
+	require.NotContains(t, string(s.fake.Deliveries()[0].Payload), "example.jp")
+}
