@@ -356,6 +356,31 @@ func TestHoldsRequireAKeyForAllTenants(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, s.do(t, http.MethodGet, "/holds", "", bearer(acmeAll)...).status)
 }
 
+// The CLI calls these routes too.
+func TestRedriveOverHTTPSendsToARefusedAddress(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	single := s.made(t, "1", "ann@example.test")
+	bulk := s.made(t, "2", "bob@example.test")
+
+	refusing := &notifyqtest.Provider{Answer: func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Suppress(errors.New("no such user"), notifyq.SuppressionBounce)
+	}}
+	require.NoError(t, notifyqtest.RunDue(t.Context(), s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Schema:    s.db.Schema,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: refusing}},
+	})))
+	require.Len(t, s.get(t, "/suppressions").object(t)["items"], 2)
+
+	require.Equal(t, http.StatusOK, s.post(t, "/notifications/"+single+"/retry", "").status)
+	require.Equal(t, http.StatusOK, s.post(t, "/notifications/retry", `{"status":"FAILED"}`).status)
+	s.deliver(t)
+
+	for _, id := range []string{single, bulk} {
+		require.Equal(t, "SENT", s.get(t, "/notifications/"+id).object(t)["status"])
+	}
+}
+
 func TestRedriveOverHTTP(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -257,6 +257,7 @@ func (p *planTables) suppressionPlans() map[string]planned {
 		"repeat":         {sql: p.store.sql(repeatOptOutsSQL), args: repeatedOptOutColumns.args([]Suppression{{}}), reads: []string{"suppressions_pkey"}},
 		"redriven":       {sql: p.store.sql(redrivenRecipientsSQL), args: []any{uuids(p.ids())}, reads: []string{jobByID}},
 		"refusals":       {sql: p.store.sql(removeRefusalsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
+		"confirm":        {sql: p.store.sql(confirmRefusalsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
 		"erase bounces":  {sql: p.store.sql(eraseUndeliverableSQL), args: []any{hashes, "a"}, reads: byAddress},
 		"hash shared":    {sql: p.store.sql(hashSharedSuppressionsSQL), args: []any{hashes}, reads: byAddress},
 		"erase opt-outs": {sql: p.store.sql(eraseOptOutsSQL), args: []any{hashes, "a"}, reads: byAddress},

@@ -12,6 +12,25 @@ import (
 // opt-out.
 func (e *Suppression) YieldsToRedrive() bool { return e.Refused && e.Undeliverable() && !e.MayBeOptOut }
 
+var confirmRefusalsSQL = register(`update @suppressions s set refused = null where s.id = any($1::uuid[]) and s.refused`)
+
+// confirmRefusals keeps a redrive from removing the entries that a report, an operator or a possible opt-out has repeated.
+// existing are the entries that AddSuppressions has locked but not rewritten.
+func (s *Store) confirmRefusals(ctx context.Context, q Querier, existing []Suppression) error {
+	var ids []uuid.UUID
+	for i := range existing {
+		if e := &existing[i]; e.Undeliverable() && !e.YieldsToRedrive() {
+			ids = append(ids, e.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+
+	_, err := q.Exec(ctx, s.sql(confirmRefusalsSQL), uuids(ids))
+	return err
+}
+
 // AddressesOf returns the canonical forms of a job's recipient. It reads only the channel, the recipient and the payload.
 type AddressesOf func(job *Claimed) []string
 

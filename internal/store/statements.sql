@@ -2294,6 +2294,9 @@ with shared_clock as materialized (select statement_timestamp() as now), mine as
 )
 select count(*), statement_timestamp(), coalesce(max((tenant || chr(1) || id::text) collate "C"), '') from gone;
 
+-- name: store.confirmRefusalsSQL
+update "notifyq".suppressions s set refused = null where s.id = any($1::uuid[]) and s.refused;
+
 -- name: store.contactsSinceSQL
 select k.canonical, k.tenant, k.channel, k.registered_at, k.ref, u.id
   from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k

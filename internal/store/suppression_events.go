@@ -44,7 +44,7 @@ func (e *suppressionEvent) body() pgtype.Text {
 		JobID:         e.JobID,
 		Provider:      e.Provider,
 		Code:          e.Code,
-		Refused:       e.Refused,
+		Refused:       e.Refused && !e.MayBeOptOut, // a replay cannot tell such a refusal from the others
 		Timestamp:     eventTimestamp(e.CreatedAt),
 	}
 

@@ -172,12 +172,17 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 		return 0, err
 	}
 
-	// An opt-out that already existed was not rewritten, so record that it was repeated.
 	slices.SortFunc(added, bySuppressionID)
-	repeated := slices.DeleteFunc(entries, func(e Suppression) bool {
+	existing := slices.DeleteFunc(entries, func(e Suppression) bool {
 		_, isNew := slices.BinarySearchFunc(added, e, bySuppressionID)
-		return isNew || !e.isOptOut()
+		return isNew
 	})
+	if err := s.confirmRefusals(ctx, q, existing); err != nil {
+		return 0, err
+	}
+
+	// An opt-out that already existed was not rewritten, so record that it was repeated.
+	repeated := slices.DeleteFunc(existing, func(e Suppression) bool { return !e.isOptOut() })
 	if len(repeated) > 0 {
 		if _, err := q.Exec(ctx, s.sql(repeatOptOutsSQL), repeatedOptOutColumns.args(repeated)...); err != nil {
 			return 0, err
@@ -279,6 +284,8 @@ func prepareSuppressions(secret *Secret, entries []Suppression) []Suppression {
 			merged = append(merged, entry)
 		} else if entry.isOptOut() {
 			merged[last].merge(&entry)
+		} else if !entry.YieldsToRedrive() {
+			merged[last].Refused = false
 		}
 	}
 	return merged

@@ -141,3 +141,52 @@ func TestRefusalFailsADigestInsteadOfItsItems(t *testing.T) {
 	f.redrive(f.client, item.DigestID)
 	f.await(item.DigestID, notifyq.StatusSent)
 }
+
+func TestRedriveKeepsARefusalThatWasConfirmedOnTheSameDay(t *testing.T) {
+	t.Parallel()
+
+	for name, confirm := range map[string]func(f *fixture){
+		"report": func(f *fixture) {
+			f.report(notifyq.Report{Kind: notifyq.ReportBounced, Channel: notifyq.ChannelEmail, Address: ann, JobID: f.send(loginCode(email(ann, "sent"))).ID})
+		},
+		"operator": func(f *fixture) {
+			f.suppress(notifyq.Suppression{
+				Channel:   notifyq.ChannelEmail,
+				Address:   ann,
+				Reason:    notifyq.SuppressionBounce,
+				ExpiresAt: time.Now().Add(24 * time.Hour),
+			})
+		},
+		"possible complaint": func(f *fixture) { f.await(f.schedule(loginCode(email(ann, "inactive"))), notifyq.StatusFailed) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t)
+
+			answers := map[string]error{
+				string(payload("refused")):  errNoMailbox,
+				string(payload("inactive")): notifyq.Suppress(mayBeOptOut{errors.New("inactive")}, notifyq.SuppressionBounce),
+			}
+			f.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, answers[string(d.Payload)] }
+			f.startWorker(f.workerConfig())
+			refused := f.await(f.schedule(email(ann, "refused")), notifyq.StatusFailed)
+
+			confirm(f)
+			f.redrive(f.client, refused.ID)
+			require.Equal(t, notifyq.StatusCancelled, f.awaitEnd(refused.ID).Status)
+		})
+	}
+}
+
+func TestEventOfAPossibleComplaintIsNoRefusalForAReplay(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+
+	f.failFor(ann, notifyq.Suppress(mayBeOptOut{errors.New("inactive")}, notifyq.SuppressionBounce))
+	cfg := f.workerConfig()
+	cfg.Publisher = f.publisher
+	f.startWorker(cfg)
+	f.schedule(email(ann, "inactive"))
+
+	require.NotContains(t, string(f.awaitEvents(notifyq.TopicSuppressionAdded, 1)[0].Body), `"refused"`)
+}
