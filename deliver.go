@@ -111,7 +111,7 @@ func (w *Worker) splitIfIncomplete(ctx context.Context, job *engine.Job, known [
 		return prepared
 	}
 
-	if verdict, ok := w.splitDigest(ctx, job, digest.Separate(items)); ok {
+	if verdict, ok := w.splitDigest(ctx, job, digest.Separate(job.Payload, items)); ok {
 		return engine.Prepared{Verdict: verdict}
 	}
 

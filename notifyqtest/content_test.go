@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -84,6 +86,53 @@ func TestAnItemIsSentAloneIfItsDigestWouldLoseAPart(t *testing.T) {
 		})
 	}
 	w.expectDigests(time.Hour, "t t")
+}
+
+func TestADigestKeepsTheCopiesThatItsItemsShare(t *testing.T) {
+	t.Parallel()
+	const (
+		archive = `,"bcc":"archive@example.com"`
+		listed  = `,"bcc":["Archive <archive@example.com>"]`
+		gone    = `,"bcc":"gone@example.com"`
+		bob     = `,"cc":"bob@example.com"`
+		file    = `,"attachments":[{"name":"a.pdf","content":"YQ=="}]`
+	)
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{"t/sms.tmpl": {Data: []byte("Hi")}}})
+	require.NoError(t, err)
+
+	w := newWorld(t)
+	block := notifyq.Suppression{Channel: notifyq.ChannelEmail, Address: "gone@example.com", Reason: notifyq.SuppressionBounce}
+	_, err = w.client.Suppressions().Add(t.Context(), block, notifyq.Operation{Actor: "test", Reason: "test"})
+	require.NoError(t, err)
+
+	for h, hook := range []func(context.Context, *notifyq.Delivery) error{nil, set.Prepare} {
+		w.cfg.Prepare = hook
+		for i, c := range []struct{ items, want []string }{
+			{[]string{archive, listed, archive}, []string{"3 new notifications: 0 cc, 1 bcc"}},
+			{[]string{bob, bob}, []string{"2 new notifications: 1 cc, 0 bcc"}},
+			{[]string{archive, archive + bob, archive}, []string{"2 new notifications: 0 cc, 1 bcc", "s: 1 cc, 1 bcc"}},
+			{[]string{archive, "", archive, ""}, []string{"2 new notifications: 0 cc, 1 bcc", "2 new notifications: 0 cc, 0 bcc"}},
+			{[]string{gone, gone}, []string{"2 new notifications: 0 cc, 0 bcc"}},
+			{[]string{gone}, []string{"s: 0 cc, 0 bcc"}},
+			{[]string{archive + file, archive + file}, []string{"s: 0 cc, 1 bcc", "s: 0 cc, 1 bcc"}},
+		} {
+			if hook != nil && strings.Contains(c.items[0], file) { // templates join files
+				c.want = []string{"2 new notifications: 0 cc, 1 bcc"}
+			}
+			for k, members := range c.items {
+				w.schedule(fmt.Sprint(h, i, k), hourly, withPayload(`{"subject":"s","text":"t"`+members+`}`))
+			}
+
+			var got []string
+			for _, d := range w.after(time.Hour) {
+				mail, err := message.ParseEmail(d.Payload)
+				require.NoError(t, err)
+				got = append(got, fmt.Sprintf("%s: %d cc, %d bcc", mail.Subject, len(mail.Cc), len(mail.Bcc)))
+				assert.NotContains(t, w.job(d.Key).Warning, "could not be split", c.items)
+			}
+			assert.ElementsMatch(t, c.want, got, "%v with hook %d", c.items, h)
+		}
+	}
 }
 
 // A split would give the items new delivery keys, so the vendor could not recognize the retry.

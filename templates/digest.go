@@ -146,16 +146,15 @@ func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, er
 	return rendered, nil
 }
 
-// keepCommonCopies sets the member cc or bcc to the templates' addresses that every item has. Any other must not see all items.
-// A digest never takes copies from its items' payloads. An item that loses one is incomplete, and the worker sends it alone.
+// keepCommonCopies sets the member cc or bcc to the addresses that every item has. Any other must not see all items.
+// An item that loses one is incomplete, and the worker takes it out of the digest.
 func (j *job) keepCommonCopies(digest members, name string, items []item) {
 	hasCopies := func(it item) bool { return it.kept.hasAny(name) || it.rendered.hasAny(name) }
 	if !digest.hasAny(name) && !slices.ContainsFunc(items, hasCopies) {
 		return
 	}
 
-	// Find the items that have each mailbox. If the digest has no list of its own, take one that an item's template has
-	// rendered.
+	// Find the items that have each mailbox. If the digest has no list of its own, take an item's.
 	written := digest[name]
 	itemsByMailbox := map[string][]item{}
 	for _, it := range items {
@@ -164,7 +163,7 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 			for _, mailbox := range suppression.Copies(members{name: list}.encode()) {
 				own[address.Canonical("EMAIL", mailbox)] = true
 			}
-			if payloads.IsEmpty(written) && !it.kept.hasAny(name) {
+			if payloads.IsEmpty(written) {
 				written = list
 			}
 		}

@@ -5,6 +5,8 @@ package digest
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"slices"
 
 	"github.com/google/uuid"
@@ -52,10 +54,28 @@ func Incomplete(job *store.Claimed, prepared []byte, known []uuid.UUID) []uuid.U
 		return nil
 	}
 
+	// The summary had the common copies. It lacks one now only if that is suppressed, or a hook has removed it.
+	all := make([]json.RawMessage, len(items))
+	for i := range items {
+		all[i] = items[i].Payload
+	}
+	copies := map[string][]string{}
+	for _, name := range copyMembers {
+		copies[name] = append(commonMailboxes(name, all), mailboxes(sent[name])...)
+	}
+
 	var found, atVendor []uuid.UUID
 	for _, item := range items {
-		parts := membersOf(item.Payload).ownParts()
-		if !slices.ContainsFunc(parts, sent.lacks) {
+		own := membersOf(item.Payload)
+		isLost := func(part string) bool {
+			if kept, isCopy := copies[part]; isCopy {
+				return slices.ContainsFunc(mailboxes(own[part]), func(mailbox string) bool { return !slices.Contains(kept, mailbox) })
+			}
+			return sent.lacks(part)
+		}
+
+		parts := own.ownParts()
+		if !slices.ContainsFunc(parts, isLost) {
 			continue
 		}
 
@@ -71,11 +91,30 @@ func Incomplete(job *store.Claimed, prepared []byte, known []uuid.UUID) []uuid.U
 	return found
 }
 
-// Separate returns the lists for Splitter.Split that give each of the items its own digest. The first list, which gets the other
-// items, is empty.
-func Separate(items []uuid.UUID) [][]uuid.UUID {
-	items = slices.Compact(slices.SortedFunc(slices.Values(items), compareIDs))
-	return append([][]uuid.UUID{nil}, slices.Collect(slices.Chunk(items, 1))...)
+// Separate returns the lists for Splitter.Split that take the incomplete items out of a stored digest. The first list, which gets the
+// other items, is empty. Items with the same copies share a list, and are split again if their digest is still incomplete.
+func Separate(stored []byte, incomplete []uuid.UUID) [][]uuid.UUID {
+	items, _ := Items(stored) // Split reports the error
+
+	lists := [][]uuid.UUID{nil}
+	listOf := map[string]int{}
+	for _, item := range items {
+		if !slices.Contains(incomplete, item.ID) {
+			continue
+		}
+
+		key := cmp.Or(membersOf(item.Payload).copiesKey(), item.ID.String())
+		if listOf[key] == 0 {
+			listOf[key] = len(lists)
+			lists = append(lists, nil)
+		}
+		lists[listOf[key]] = append(lists[listOf[key]], item.ID)
+	}
+
+	if len(lists) == 2 && len(lists[1]) == len(items) { // their copies are not the cause
+		return slices.Collect(slices.Chunk(lists[1], 1))
+	}
+	return lists
 }
 
 // NamesVendorTemplate reports whether the value of an email's member "template" is one, and not the application's own.
@@ -101,7 +140,7 @@ func (m members) ownParts() []string {
 	if m.hasFile() {
 		parts = append(parts, "attachments")
 	}
-	for _, name := range []string{"cc", "bcc"} {
+	for _, name := range copyMembers {
 		if bytes.ContainsRune(m[name], '@') {
 			parts = append(parts, name)
 		}

@@ -36,6 +36,8 @@ type payload struct {
 	Title        string          `json:"title"`
 	Text         string          `json:"text"`
 	From         json.RawMessage `json:"from,omitempty"`
+	Cc           json.RawMessage `json:"cc,omitempty"`
+	Bcc          json.RawMessage `json:"bcc,omitempty"`
 	ReplyTo      json.RawMessage `json:"replyTo,omitempty"`
 	Headers      json.RawMessage `json:"headers,omitempty"`
 	Subscription json.RawMessage `json:"subscription,omitempty"`
@@ -217,6 +219,11 @@ func render(bucket store.DigestBucket, items []store.DigestItem) ([]byte, error)
 
 	if p.ReplyTo == nil {
 		p.ReplyTo = newest["reply_to"]
+	}
+
+	if mayBeMail(bucket.Channel) {
+		p.Cc = commonCopies("cc", payloads)
+		p.Bcc = commonCopies("bcc", payloads)
 	}
 
 	if len(CopyHeaders(p.Headers)) > 0 {

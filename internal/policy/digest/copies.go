@@ -1,0 +1,72 @@
+package digest
+
+// This file compares the cc and bcc of items. A digest may go to an address that every item has, such as an archive.
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+var copyMembers = []string{"cc", "bcc"}
+
+// asCopies returns a payload for package suppression, which reads cc and bcc alike.
+func asCopies(list []byte) []byte { return strictjson.AppendMember([]byte(`{}`), "cc", list) }
+
+// mailboxes returns the sorted, canonical addresses in the value of cc or bcc. A gateway's own format counts as one address.
+func mailboxes(list []byte) []string {
+	if !bytes.ContainsRune(list, '@') {
+		return nil
+	}
+
+	var found []string
+	for _, written := range suppression.Copies(asCopies(list)) {
+		found = append(found, address.Canonical("EMAIL", written))
+	}
+	if found == nil {
+		return []string{string(list)}
+	}
+
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
+// commonMailboxes returns the addresses that every payload has in the named member.
+func commonMailboxes(name string, payloads []json.RawMessage) []string {
+	var common []string
+	for i, payload := range payloads {
+		own := mailboxes(membersOf(payload)[name])
+		if i == 0 {
+			common = own
+		}
+
+		common = slices.DeleteFunc(common, func(mailbox string) bool { return !slices.Contains(own, mailbox) })
+		if len(common) == 0 {
+			return nil
+		}
+	}
+	return common
+}
+
+// commonCopies returns the value of cc or bcc for the payloads' summary, or nil.
+func commonCopies(name string, payloads []json.RawMessage) []byte {
+	common := commonMailboxes(name, payloads)
+	if common == nil {
+		return nil
+	}
+
+	kept := suppression.WithoutCopies(asCopies(membersOf(payloads[0])[name]), func(_ string, _ int, written string) bool {
+		return !slices.Contains(common, address.Canonical("EMAIL", written))
+	})
+	return strictjson.Member(kept, "cc")
+}
+
+// copiesKey is the same for payloads with the same copies, and empty if there are none.
+func (m members) copiesKey() string {
+	return strings.Join(slices.Concat(mailboxes(m["cc"]), []string{""}, mailboxes(m["bcc"])), "\n")
+}
