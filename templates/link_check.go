@@ -395,8 +395,9 @@ func (s *querySearch) encodeValue(places []queryPlace, value string, needed esca
 			continue
 		}
 
-		// A script may read a fragment without decoding it.
-		if p.inFragment || !isCertainlyUnencoded(value) || !needed.add(p, value) {
+		// A script may read a fragment without decoding it. In a whole query, "&" may separate parameters without values.
+		isWholeQuery := strings.HasSuffix(p.before, "?") && strings.Contains(value, "&")
+		if p.inFragment || isWholeQuery || !isCertainlyUnencoded(value) || !needed.add(p, value) {
 			isRight = false
 		}
 	}

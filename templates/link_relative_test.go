@@ -113,6 +113,8 @@ func TestWorkingLinksKeepTheirBytes(t *testing.T) {
 		`<a href="#top"><a href=""><img src="cid:l">`,
 		`<a href="%unsubscribe_url%"><a href="*|A|*"><a href="[unsubscribe]"><a href="-url-">`,
 		`<a href="<%asm_preferences_raw_url%>"><a href="{{{RESEND_UNSUBSCRIBE_URL}}}">`,
+		`<a href="CONFIRM_URL"><a href="BASE_URL/orders"><a href="__BASE__/orders"><a href="-site-/o?id=1"><a href=":url"><a href="((url))">`,
+		`<img src="https://a.example/l.png" srcset="/l2.png 2x"><p style="background:url(/b.png)">`,
 		`<p>href="/c/1"</p><!-- <a href="/old"> --><code>&lt;a href="/c"&gt;</code>`,
 		`<link rel="stylesheet" href="app.css"><td background="white">`,
 		`<base href="https://b.example/"><a href="/c/1">`,
@@ -150,4 +152,11 @@ func TestOnlyTheBrandFileLetsSchedulingAcceptARelativeLink(t *testing.T) {
 	set = loadWithBrands(t, find, brandName, siteBrand, "t/email.tmpl", source)
 	assert.Contains(t, mailOf(t, set, notifyq.Delivery{Channel: "EMAIL", Tenant: "x", Payload: relative}).HTML, "https://own.example/c/1")
 	assert.Contains(t, mailOf(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: relative}).HTML, "https://a.example/c/1")
+}
+
+func TestAWholeQueryKeepsItsBytes(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", `«subject:s»«text:{{print "https://a.example/?" .Data.query}}»`)
+	sent := send(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: payloadOf(t, variables{"query": "preview&print"})})
+	assert.JSONEq(t, `{"subject":"s","text":"https://a.example/?preview&print"}`, sent)
 }

@@ -613,3 +613,20 @@ func TestReplaceNeedsNoPrivilegeOnRequests(t *testing.T) {
 	require.NoError(t, tx.Commit(t.Context()))
 	require.Equal(t, []string{"ann@example.com [new]"}, a.run(0))
 }
+
+// An upgrade can make scheduling stricter while a request waits.
+func TestARequestWithABrokenLinkIsKeptUntilItsTemplateIsRepaired(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	const page = `{{define "subject"}}s{{end}}{{define "text"}}{{.Data.text}}{{end}}{{define "html"}}<a href="/c/1">Open</a>{{end}}`
+	a := newApp(t, users.Via{Channel: email})
+	a.restart(files{"news/email.tmpl": page})
+	a.request("old", "ann", newAnn)
+
+	require.Empty(t, a.run(0))
+	require.Regexp(t, `^old refused .*has a relative link`, a.requests()[0])
+
+	a.restart(files{"news/email.tmpl": page, "notifyq-brand.json": `{"url":"https://example.com"}`})
+	a.sql("update @@notice_requests set outcome = null, ended_at = null, failures = 0")
+	require.Len(t, a.run(0), 1)
+}

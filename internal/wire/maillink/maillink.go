@@ -32,7 +32,10 @@ var (
 
 	// vendorPlaceholder matches the start of {{url}}, %url%, <%url%>, *|URL|*, [url], ${url}, -url- and the like. A variable's
 	// delimiters are percent-encoded, which the pattern's % also covers.
-	vendorPlaceholder = lazyregexp.New(`^(?:[{%<*\[$@|]|[-_=:~!+]\S*[-_=:~!+]$)`)
+	vendorPlaceholder = lazyregexp.New(`^(?:[{%<*\[$@|]|[-_=:~!+]\S*[-_=:~!+](?:$|[/?#])|:\w|\(\()`)
+
+	// capitalName matches the start of CONFIRM_URL or BASE_URL/orders, which a Prepare hook or a vendor replaces.
+	capitalName = lazyregexp.New(`^[A-Z][A-Z0-9_]{2,}(?:$|[/?#])`)
 
 	// attribute captures a name, and a value without its quotes in one of three groups.
 	attribute = lazyregexp.New(`([^\s"'<>/=]+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]*))`)
@@ -192,7 +195,9 @@ func isRelative(link string, placeholders []string) bool {
 	if link == "" || link[0] == '#' {
 		return false
 	}
-	return !hasScheme.MatchString(link) && !vendorPlaceholder.MatchString(link) && !hasAnyPrefix(link, placeholders)
+
+	isPlaceholder := vendorPlaceholder.MatchString(link) || capitalName.MatchString(link) || hasAnyPrefix(link, placeholders)
+	return !isPlaceholder && !hasScheme.MatchString(link)
 }
 
 func hasAnyPrefix(s string, prefixes []string) bool {
