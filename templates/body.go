@@ -28,7 +28,9 @@ func (l *library) compileBody(name, key string, fileDefs, layoutDefs trees) (*fi
 		return nil, err
 	}
 
-	f.lacksLayout = fileDefs["html"] == nil
+	if fileDefs["html"] == nil {
+		f.refusals = append(f.refusals, note{text: name + lacksLayoutRule, refused: true})
+	}
 	return f, nil
 }
 

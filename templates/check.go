@@ -48,9 +48,8 @@ const (
 )
 
 var (
-	topVariable   = regexp.MustCompile(`^\$?\.Data\.(\w+)$`)
-	encodedAction = regexp.MustCompile(`(?i)%7B%7B|(href|src)\s*=\s*["']?[^"'\s>]*(&#0*123;|&#x0*7B;|&lbrace;|&lcub;){2}`)
-	svgImage      = regexp.MustCompile(`(?i)<img\b[^>]*\ssrc\s*=\s*["'][^"'?#>]*\.svgz?["'?#]`)
+	topVariable = regexp.MustCompile(`^\$?\.Data\.(\w+)$`)
+	svgImage    = regexp.MustCompile(`(?i)<img\b[^>]*\ssrc\s*=\s*["'][^"'?#>]*\.svgz?["'?#]`)
 )
 
 // Check renders every file with the variables in its directory's sample.json, as scheduling would: with and without an
@@ -151,8 +150,7 @@ func (c *checker) checkSources() {
 
 		for i, line := range strings.Split(source, "\n") {
 			if encodedAction.MatchString(line) {
-				fault := fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1)
-				c.addFinding(slog.LevelError, name, fault)
+				c.addFinding(slog.LevelError, name, fmt.Sprintf("%s:%d%s", name, i+1, encodedActionRule))
 			}
 		}
 
@@ -364,7 +362,7 @@ func missingVariable(err error) string {
 
 func (c *checker) addNotes(f *file, notes []note) {
 	for _, n := range notes {
-		if n.ofRelativeLink { // see checkLinks
+		if n.ofRelativeLink || n.ofDeadAction { // see checkLinks, checkSources and checkStrings
 			continue
 		}
 

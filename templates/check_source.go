@@ -311,8 +311,8 @@ func (in *inspection) checkLayout(layout knownValue, isDate bool, whole parse.No
 		return
 	}
 
-	if fault := layoutNote(text, isDate); fault != "" {
-		in.addFinding(slog.LevelWarn, in.file.path, fault)
+	if fault := layoutNote(text, isDate); fault.text != "" {
+		in.addNotes(in.file, []note{fault})
 		return
 	}
 

@@ -26,8 +26,21 @@ var (
 	bracePrinters = append([]string{"raw"}, printers...)
 )
 
-// checkStrings skips the strings that are only printed, as in {{"{{.Data.id}}"}}. printed is true if the pipeline's result is output.
 func (in *inspection) checkStrings(pipe *parse.PipeNode, printed bool, vars bindings) {
+	in.eachUnprintedString(pipe, printed, func(literal *parse.StringNode) {
+		severity := slog.LevelWarn
+		if stringFault(literal, ownNames) != "" { // scheduling refuses it
+			severity = slog.LevelError
+		}
+
+		if fault := stringFault(literal, vars); fault != "" {
+			in.addFinding(severity, in.file.path, fault)
+		}
+	})
+}
+
+// eachUnprintedString skips the strings that are only printed, as in {{"{{.Data.id}}"}}. printed is true if the pipeline's result is output.
+func (l *library) eachUnprintedString(pipe *parse.PipeNode, printed bool, visit func(*parse.StringNode)) {
 	if pipe == nil {
 		return
 	}
@@ -35,7 +48,7 @@ func (in *inspection) checkStrings(pipe *parse.PipeNode, printed bool, vars bind
 	printed = printed && len(pipe.Decl) == 0
 	for _, command := range slices.Backward(pipe.Cmds) {
 		if function, ok := command.Args[0].(*parse.IdentifierNode); ok {
-			if in.funcs[function.Ident] != nil { // the application's function may run its arguments as templates
+			if l.funcs[function.Ident] != nil { // the application's function may run its arguments as templates
 				return
 			}
 			printed = printed && slices.Contains(bracePrinters, function.Ident)
@@ -43,16 +56,17 @@ func (in *inspection) checkStrings(pipe *parse.PipeNode, printed bool, vars bind
 
 		for _, arg := range command.Args {
 			if inner, ok := arg.(*parse.PipeNode); ok {
-				in.checkStrings(inner, printed, vars)
+				l.eachUnprintedString(inner, printed, visit)
 			}
 			if literal, ok := arg.(*parse.StringNode); ok && !printed {
-				in.checkString(literal, vars)
+				visit(literal)
 			}
 		}
 	}
 }
 
-func (in *inspection) checkString(literal *parse.StringNode, vars bindings) {
+// stringFault describes an action in a string that reads one of vars, or returns "".
+func stringFault(literal *parse.StringNode, vars bindings) string {
 	var args []string
 	addText := func(text string) {
 		if text != "" {
@@ -67,8 +81,7 @@ func (in *inspection) checkString(literal *parse.StringNode, vars bindings) {
 			continue
 		}
 		if controlAction.MatchString(action) {
-			in.addStringFinding(literal, `move it out, and join values as in (print "https://example.com/?q=" (urlquery .Data.q))`)
-			return
+			return describeString(literal, `move it out, and join values as in (print "https://example.com/?q=" (urlquery .Data.q))`)
 		}
 
 		before := quotedAction.ReplaceAllString(literal.Text[:match[0]], "x")
@@ -85,16 +98,15 @@ func (in *inspection) checkString(literal *parse.StringNode, vars bindings) {
 		end = match[1]
 	}
 	if len(args) == 0 {
-		return
+		return ""
 	}
 
 	addText(literal.Text[end:])
-	in.addStringFinding(literal, "write (print "+strings.Join(args, " ")+")")
+	return describeString(literal, "write (print "+strings.Join(args, " ")+")")
 }
 
-func (in *inspection) addStringFinding(literal *parse.StringNode, advice string) {
-	fault := fmt.Sprintf("%s: %.200q has an action inside a string, where it never runs; %s", location(nil, literal), literal.Text, advice)
-	in.addFinding(slog.LevelWarn, in.file.path, fault)
+func describeString(literal *parse.StringNode, advice string) string {
+	return fmt.Sprintf("%s: %.200q has an action inside a string, where it never runs; %s", location(nil, literal), literal.Text, advice)
 }
 
 // areReadBy reports whether an action reads something in scope. Placeholders such as {{unsubscribe_url}} and {{contact.name}} do not.

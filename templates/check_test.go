@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -243,7 +244,8 @@ func TestCheckFindsActionsInsideStrings(t *testing.T) {
 		}
 
 		require.Len(t, found, 1, source)
-		assert.Equal(t, slog.LevelWarn, found[0].Severity)
+		_, err = set.Render(notifyq.Notification{Channel: "EMAIL", Payload: payload("a", "", `{"id": 7, "list": []}`)})
+		assert.Equal(t, err != nil, found[0].Severity == slog.LevelError, source)
 		assert.Contains(t, found[0].Message, want)
 	}
 }

@@ -21,7 +21,7 @@ var guards = template.FuncMap{
 	"_list":      requireList,
 	"_printable": printable,
 	"_optional":  optional,
-	"_warned":    withWarning,
+	"_noted":     withNote,
 }
 
 // guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
@@ -75,15 +75,15 @@ func spaceOf(pipe *parse.PipeNode) string {
 func guardAction(part string, pipe *parse.PipeNode) {
 	source := sourceOf(pipe.Cmds[0])
 	last := functionOf(pipe, len(pipe.Cmds)-1)
-	warning := formatNote(pipe.Cmds[len(pipe.Cmds)-1])
+	fault := formatNote(pipe.Cmds[len(pipe.Cmds)-1])
 
 	guardPipe(pipe, false)
 	if len(pipe.Decl) > 0 { // an assignment prints nothing
 		return
 	}
 
-	if warning != "" { // only at the end, because another function could cut the note
-		pipe.Cmds = append(pipe.Cmds, callNode("_warned", stringNode(warning, pipe)))
+	if fault.text != "" { // only at the end, because another function could cut the note
+		pipe.Cmds = append(pipe.Cmds, callNode("_noted", stringNode(fault.String(), pipe)))
 	}
 
 	switch {

@@ -103,8 +103,8 @@ type file struct {
 	// linkIsOptional is true if only the layout of a "body" can print the unsubscribe link, which must not hold back such jobs.
 	linkIsOptional bool
 
-	// lacksLayout is true if the layout has no part that could wrap a mail's "body".
-	lacksLayout bool
+	// refusals are the mistakes in the source for which scheduling refuses every job. The file loads, so that stored jobs are sent.
+	refusals []note
 
 	// frame is set for the built-in digest if its layout has only HTML; see addLayoutText.
 	frame *file
@@ -418,6 +418,7 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 
 	// Text outside the definitions is the message's body. In a mail, it becomes the part "html" if it looks like HTML.
 	isMail := base == "email" || (fileDefs["subject"] != nil && m == plain && defaultMarkup[base] == "")
+	var htmlErr error
 	if isMail && fileDefs["html"] == nil && isHTML(outside, fileDefs, layoutDefs) {
 		asHTML := maps.Clone(fileDefs)
 		asHTML["html"] = outside
@@ -430,9 +431,7 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 			f.wasText = true
 			return f, nil
 		}
-
-		// It loaded as text in earlier releases.
-		l.warnings = append(l.warnings, fmt.Sprintf("%s: is sent as plain text, because its HTML has a mistake: %v", name, err))
+		htmlErr = err // it still loads as text, for stored jobs
 	}
 
 	switch {
@@ -444,7 +443,16 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 		fileDefs["text"] = outside
 	}
 
-	return l.compileParts(name, key, fileDefs, layoutDefs)
+	f, err := l.compileParts(name, key, fileDefs, layoutDefs)
+	if err != nil {
+		return nil, err
+	}
+
+	if htmlErr != nil {
+		const fault = `%s: its HTML has a mistake: %v; if the mail is plain text, put it inside {{define "text"}}`
+		f.refusals = append(f.refusals, note{text: fmt.Sprintf(fault, name, htmlErr), refused: true})
+	}
+	return f, nil
 }
 
 func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*file, error) {
@@ -485,6 +493,7 @@ func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*f
 
 	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, allDefs)
 	f.setVersion(fileDefs, layoutDefs, allDefs)
+	f.refusals = l.deadActions(f, fileDefs, layoutDefs, allDefs)
 	f.dates = dateCallsIn(allDefs)
 	f.joins = l.linkJoinsIn(fileDefs, layoutDefs)
 	build := func(f *file) error { return l.buildParts(f, fileDefs, layoutDefs, allDefs) }

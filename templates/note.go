@@ -24,6 +24,9 @@ type note struct {
 
 	// ofRelativeLink marks a link that could not be resolved. Check reports those itself, and quotes them.
 	ofRelativeLink bool
+
+	// ofDeadAction marks an action that never runs. Check finds those in the source itself.
+	ofDeadAction bool
 }
 
 // noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.

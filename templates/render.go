@@ -395,8 +395,8 @@ func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths le
 	}
 
 	j.linkIsOptional = f.linkIsOptional
-	if f.lacksLayout {
-		j.addNote(note{text: f.path + lacksLayoutRule, refused: true})
+	for _, refusal := range f.refusals {
+		j.addNote(refusal)
 	}
 
 	if f.markup == telegram {

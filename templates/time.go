@@ -204,8 +204,8 @@ type dateCalls struct {
 	// texts has each call by its location. The errors of text/template lack a method's arguments, and a piped value.
 	texts map[string]string
 
-	// faults has the warning for each literal layout, or "" if it is right.
-	faults map[string]string
+	// faults has the note for each literal layout, which is empty if that is right.
+	faults map[string]note
 }
 
 func dateCallsIn(allDefs trees) dateCalls {
@@ -254,7 +254,7 @@ func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
 
 		if c.texts == nil {
 			c.texts = map[string]string{}
-			c.faults = map[string]string{}
+			c.faults = map[string]note{}
 		}
 
 		upToCall := &parse.PipeNode{Cmds: pipe.Cmds[:i+1]}
@@ -263,28 +263,29 @@ func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
 			continue
 		}
 
-		if layout, ok := args[1].(*parse.StringNode); ok && c.faults[layout.Text] == "" {
+		if layout, ok := args[1].(*parse.StringNode); ok && c.faults[layout.Text].text == "" {
 			c.faults[layout.Text] = layoutNote(layout, true)
 		}
 	}
 }
 
-// layoutNote returns the warning for a literal layout, or "".
-func layoutNote(layout *parse.StringNode, hasStyles bool) string {
+// layoutNote returns the note for a literal layout, which is empty if that is right.
+func layoutNote(layout *parse.StringNode, hasStyles bool) note {
 	if fault := layoutFault(layout.Text, hasStyles); fault != "" {
-		return location(nil, layout) + ": " + fault
+		return note{text: location(nil, layout) + ": " + fault, refused: !printsDifferently(layout.Text, unlikeTime)}
 	}
-	return ""
+	return note{}
 }
 
-// checkLayout warns the job of a wrong layout. It does not repeat one that may come from a variable.
+// checkLayout notes a wrong layout. It does not repeat one that may come from a variable.
 func (j *job) checkLayout(layout string) {
 	fault, isLiteral := j.file.dates.faults[layout]
 	if !isLiteral && j.isWrongLayout(layout) {
-		fault = j.file.path + `: a variable gave .Date a wrong layout; use a style such as "long date", or a Go layout such as "2 January 2006"`
+		const rule = `: a variable gave .Date a wrong layout; use a style such as "long date", or a Go layout such as "2 January 2006"`
+		fault = note{text: j.file.path + rule}
 	}
-	if fault != "" {
-		j.addNote(note{text: fault})
+	if fault.text != "" {
+		j.addNote(fault)
 	}
 }
 
@@ -301,16 +302,16 @@ func (j *job) isWrongLayout(layout string) bool {
 	return wrong
 }
 
-// formatNote returns the warning for a command such as .ScheduledAt.Format "DD.MM.", or "".
-func formatNote(command *parse.CommandNode) string {
+// formatNote returns the note for a command such as .ScheduledAt.Format "DD.MM.", or an empty one.
+func formatNote(command *parse.CommandNode) note {
 	if len(command.Args) != 2 || !scheduledFormat.MatchString(command.Args[0].String()) {
-		return ""
+		return note{}
 	}
 	if layout, ok := command.Args[1].(*parse.StringNode); ok {
 		return layoutNote(layout, false)
 	}
-	return ""
+	return note{}
 }
 
-// withWarning adds a warning to a result.
-func withWarning(warning, result string) string { return note{text: warning}.String() + result }
+// withNote adds a printed note to a result.
+func withNote(printed, result string) string { return printed + result }

@@ -19,6 +19,9 @@ const maxLayoutBytes = 500
 // exampleTime shows what a layout prints. All its parts differ.
 var exampleTime = time.Date(2030, time.March, 19, 16, 45, 27, 0, time.UTC)
 
+// unlikeTime differs from exampleTime in everything that a layout can print.
+var unlikeTime = time.Date(2041, time.November, 2, 5, 6, 8, 123456789, time.FixedZone("CET", 3600))
+
 // layoutFault describes the mistake in a layout, or returns "". hasStyles is false for time.Time's own Format.
 func layoutFault(layout string, hasStyles bool) string {
 	if (hasStyles && isStyle(layout)) || len(layout) > maxLayoutBytes {

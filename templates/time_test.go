@@ -108,7 +108,7 @@ func TestCheckShowsTheLayoutThatWasMeant(t *testing.T) {
 		}
 	}
 	require.Equal(t,
-		[]string{`WARN t/push.tmpl:1:27: the layout "DD.MM.YYYY" prints "DD.MM.YYYY" for 19 March 2030 at 16:45; did you mean "02.01.2006", or the style "short date"?`},
+		[]string{`ERROR t/push.tmpl:1:27: the layout "DD.MM.YYYY" prints "DD.MM.YYYY" for 19 March 2030 at 16:45; did you mean "02.01.2006", or the style "short date"?`},
 		sourceFindings(t, `{{.Date "DD.MM.YYYY" .Data.v}}`))
 }
 
@@ -144,13 +144,13 @@ func TestCheckFindsMistakesThatTheSampleDoesNotReach(t *testing.T) {
 		`{{.Date .Data.v}}`:                              `^ERROR .*wrong number of arguments`,
 		`{{.Date .Data.v "Jan 2"}}`:                      `^ERROR .*needs a time`,
 		`{{.Date "Jan 2" "01/02/2030"}}`:                 `^ERROR .*needs a time`,
-		`{{.Date "soon" .Data.v}}`:                       `^WARN .*use a Go layout`,
+		`{{.Date "soon" .Data.v}}`:                       `^ERROR .*use a Go layout`,
 		`{{range .Data.l}}{{.Date "Jan 2" .due}}{{end}}`: `^ERROR .*write \$.Date`,
 		`{{.name}}`:                                          `^ERROR .*has no field name`,
 		`{{range .Items}}{{.User.Email}}{{end}}`:             `^ERROR .*has no field Email`,
-		`{{$l := "HH:mm"}}{{.Data.v | $.Date $l}}`:           `^WARN .*did you mean "15:04"`,
-		`{{.ScheduledAt.Format "DD.MM."}}`:                   `^WARN .*did you mean "02.01."\?`,
-		`{{with .ScheduledAt.UTC}}{{.Format "date"}}{{end}}`: `^WARN .*only .Date has styles`,
+		`{{$l := "HH:mm"}}{{.Data.v | $.Date $l}}`:           `^ERROR .*did you mean "15:04"`,
+		`{{.ScheduledAt.Format "DD.MM."}}`:                   `^ERROR .*did you mean "02.01."\?`,
+		`{{with .ScheduledAt.UTC}}{{.Format "date"}}{{end}}`: `^ERROR .*only .Date has styles`,
 		`{{.ScheduledAt.Format "15:04"}}`:                    `^WARN .*prints the time in UTC`,
 	} {
 		if found := sourceFindings(t, source); assert.Len(t, found, 1, source) {
@@ -175,7 +175,7 @@ func TestCheckReadsLayoutsAndPartials(t *testing.T) {
 	found := sourceFindings(t, `{{template "due" .}}`, "layout.tmpl", "«due:{{.Date \"HH:mm\" .Data.v}}»\n«spare:{{money \"EURO\" .}}»")
 	require.Len(t, found, 2)
 	assert.Regexp(t, `^ERROR layout.tmpl:2:\d+: money "EURO"`, found[0])
-	assert.Regexp(t, `^WARN t/push.tmpl: layout.tmpl:1:\d+: the layout "HH:mm"`, found[1])
+	assert.Regexp(t, `^ERROR t/push.tmpl: layout.tmpl:1:\d+: the layout "HH:mm"`, found[1])
 }
 
 func TestCheckReportsAReachedMistakeOnce(t *testing.T) {
@@ -190,12 +190,12 @@ func TestCheckReportsAReachedMistakeOnce(t *testing.T) {
 func TestAWrongLayoutIsSentWithAWarning(t *testing.T) {
 	t.Parallel()
 	for source, want := range map[string]string{
-		`{{.Date "DD.MM." .ScheduledAt}}`:  `did you mean "02.01."`,
-		`{{.ScheduledAt.Format "DD.MM."}}`: `did you mean "02.01."`,
+		`{{.Date "DD.01." .ScheduledAt}}`:  `did you mean "02.01."`,
+		`{{.ScheduledAt.Format "DD.01."}}`: `did you mean "02.01."`,
 		`{{.Date .Data.v .ScheduledAt}}`:   `a variable gave .Date a wrong layout`,
 	} {
-		sent, warning := prepareSMS(t, source, "DD.MM.", "", "")
-		assert.JSONEq(t, `{"text":"DD.MM."}`, sent)
+		sent, warning := prepareSMS(t, source, "DD.01.", "", "")
+		assert.JSONEq(t, `{"text":"DD.07."}`, sent)
 		assert.Contains(t, warning, want)
 		_, err := load(t, "t/sms.tmpl", source).Render(notifyq.Notification{Channel: "SMS", Payload: payload("t", "", `{"v":"DD.MM."}`)})
 		assert.NoError(t, err)
