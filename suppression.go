@@ -25,7 +25,7 @@ import (
 
 // Suppression stops notifications to one address on one channel. Workers check it before every attempt, and end a
 // matching job as CANCELLED with the reason "suppressed". The job is FAILED instead if a redrive would remove the entry.
-// See [docs/guides/suppressions.md].
+// An unsubscribe, a complaint or a manual entry also covers the channel's subchannels. See [docs/guides/suppressions.md].
 //
 // [docs/guides/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/suppressions.md
 type Suppression struct {
@@ -217,7 +217,7 @@ func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, entry *s
 	var target diagnose.Target
 	ss.addTarget(&target, s)
 
-	if entry.Address != "" {
+	if entry.Address != "" && !target.Covering {
 		key := ss.client.recipientKey(s.Channel, s.Address)
 		target.Exact = store.Filter{Channel: &entry.Channel, RecipientKey: &key}
 		if !entry.AllTenants {
@@ -241,6 +241,8 @@ func (ss Suppressions) addTarget(target *diagnose.Target, s *Suppression) {
 		}
 	}
 
+	isFirst := len(target.Channels) == 0
+	target.Covering = (isFirst || target.Covering) && store.CoversSubchannels(string(cmp.Or(s.Reason, SuppressionManual)))
 	target.Stored = store.HasSuppressions
 	add(&target.Tenants, cmp.Or(s.Tenant, ss.client.tenantName()))
 	add(&target.Channels, string(s.Channel))
@@ -500,8 +502,10 @@ func listedSuppression(secret *store.Secret, entry *store.Suppression) Suppressi
 
 // SuppressionFilter selects the unexpired entries that match every field that is set.
 type SuppressionFilter struct {
-	ID      uuid.UUID
-	Tenant  string
+	ID     uuid.UUID
+	Tenant string
+
+	// Channel also matches the entries of its parent channels that cover it, except in a removal.
 	Channel Channel
 
 	// Address matches in any spelling, and also finds entries whose address was erased.
@@ -554,7 +558,9 @@ func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilte
 		return found, err
 	}
 
-	found.Addresses = mailsyntax.AppendSpellings(nil, ss.client.suppressionAddress(f.Channel, clean))
+	for channel := range store.Covering(found.Channel) {
+		found.Addresses = mailsyntax.AppendSpellings(found.Addresses, ss.client.suppressionAddress(Channel(channel), clean))
+	}
 	if f.Channel == "" {
 		found.Addresses = ss.client.suppressionAddresses(clean)
 	}
@@ -593,6 +599,7 @@ func (ss Suppressions) List(
 		return nil, "", err
 	}
 
+	filter.Inherited = true
 	rows, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, filter, before, limit+1)
 	if err != nil {
 		return nil, "", databaseError("list suppressions", err)
@@ -617,7 +624,7 @@ func (ss Suppressions) List(
 // Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
 //
 // Without an ID or a Reason, it removes only [SuppressionBounce] and [SuppressionInvalid] entries. If only other entries
-// match, it returns an [InvalidError] that names their reasons.
+// match, it returns an [InvalidError] that names their reasons. It also returns one if only the entries of a parent channel match.
 //
 // Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved] event, and resets a stored user's preference.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
@@ -683,10 +690,31 @@ func (ss Suppressions) removeMatching(ctx context.Context, q store.Querier, filt
 		return 0, err
 	}
 	if removed == 0 {
-		return 0, nil
+		return 0, ss.checkNotInherited(ctx, q, removal)
 	}
 
 	return removed, ss.client.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
+}
+
+// checkNotInherited refuses a removal that found nothing on its subchannel, if a parent channel has such an entry. Removing that
+// one would also unblock other subchannels.
+func (ss Suppressions) checkNotInherited(ctx context.Context, q store.Querier, removal store.Removal) error {
+	subchannel := removal.Channel
+	for parent := range store.Covering(subchannel) {
+		if parent == subchannel {
+			break
+		}
+
+		removal.Channel = parent
+		types, err := ss.client.store.RemovableTypes(ctx, q, removal)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(types, store.CoversSubchannels) {
+			return invalid("Channel", "must be "+parent+", because the entry is on that channel and covers all of its subchannels")
+		}
+	}
+	return nil
 }
 
 // removeNamed is for a removal that has an ID or a type.
@@ -746,7 +774,7 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 	if err != nil {
 		return Subscription{}, err
 	}
-	found, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, optOutsLike(&entry), store.Cursor{}, 1)
+	found, err := ss.optOutsCovering(ctx, &entry)
 	return subscriptionOf(&entry, len(found) > 0), databaseError("read subscription", err)
 }
 
@@ -806,14 +834,15 @@ func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, entry *
 }
 
 // Resubscribe reverses [Suppressions.Unsubscribe], and is safe to repeat. It keeps the recipient's other suppressions, such
-// as a complaint. It also keeps the preferences of users with that address, and the result is then still Unsubscribed.
+// as a complaint. It also keeps an opt-out on a parent channel, and the preferences of users with that address. The result is then
+// still Unsubscribed.
 func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscription, error) {
 	entry, err := ss.entryFromToken(ctx, token)
 	if err != nil {
 		return Subscription{}, err
 	}
 
-	stored, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, optOutsLike(&entry), store.Cursor{}, 1)
+	stored, err := ss.optOutsCovering(ctx, &entry)
 	if err != nil {
 		return Subscription{}, databaseError("resubscribe", err)
 	}
@@ -825,6 +854,7 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 			if err != nil {
 				return Subscription{}, err
 			}
+			kept = kept || slices.ContainsFunc(stored, func(s store.Suppression) bool { return s.Channel != entry.Channel })
 
 			removal := store.Removal{SuppressionFilter: optOutsLike(&entry), Event: ss.client.cfg.ReportEvents, Silent: kept}
 			if _, err := ss.client.store.RemoveSuppressions(ctx, q, removal); err != nil {
@@ -860,7 +890,9 @@ func (ss Suppressions) userOptedOut(
 	job.Channel = entry.Channel
 	job.Category = entry.Category
 
-	blocksJob := func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }
+	blocksJob := func(o store.Suppression) bool {
+		return suppression.Blocks(&o, &job, false) && !o.OverriddenOn(job.Channel, optOuts)
+	}
 	return slices.ContainsFunc(optOuts, blocksJob), nil
 }
 
@@ -898,6 +930,13 @@ func (ss Suppressions) entryFromToken(ctx context.Context, token string) (store.
 		JobCategory: t.Category,
 		Automatic:   true,
 	}, nil
+}
+
+// optOutsCovering returns the stored opt-outs of a link's category, on its channel and on the parent channels.
+func (ss Suppressions) optOutsCovering(ctx context.Context, entry *store.Suppression) ([]store.Suppression, error) {
+	filter := optOutsLike(entry)
+	filter.Inherited = true
+	return ss.client.store.ListSuppressions(ctx, ss.client.pool, filter, store.Cursor{}, defaultPageSize)
 }
 
 // optOutsLike selects entry, and the entries that differ from it only in the case of their category.

@@ -294,7 +294,7 @@ func (c *Client) blocksOf(user *UserSummary, contacts []contactSuppressions) []B
 
 		for _, entry := range contact.entries {
 			inTenant := entry.AllTenants || entry.Tenant == c.tenant
-			if !inTenant || entry.Channel != string(contact.channel) {
+			if !inTenant || !entry.CoversChannel(string(contact.channel)) {
 				continue
 			}
 

@@ -66,9 +66,12 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	return all, nil
 }
 
-// removedByOptIn reports whether opting in to a category removes entry. The name is empty for a whole channel. A wider entry stays,
-// unless it was a user's own choice, which then becomes a preference again.
-func (c *Client) removedByOptIn(entry *store.Suppression, name string) bool {
+// removedByOptIn reports whether opting in to a category on a channel removes entry. The name is empty for a whole channel. An entry
+// of a parent channel stays. So does one for all categories, unless it was a user's own choice, which becomes a preference again.
+func (c *Client) removedByOptIn(entry *store.Suppression, name string, channel notifyq.Channel) bool {
+	if !covers(channel, notifyq.Channel(entry.Channel)) {
+		return false
+	}
 	if entry.Reason != store.SuppressUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
 		return false
 	}
@@ -102,10 +105,10 @@ func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressi
 			if entry.Reason == store.SuppressUnsubscribe {
 				result.Enabled = false
 			}
-			if c.removedByOptIn(&entry, "") {
+			if c.removedByOptIn(&entry, "", pref.Channel) {
 				result.ChannelOff = true
 			}
-			if !c.removedByOptIn(&entry, pref.Category) {
+			if !c.removedByOptIn(&entry, pref.Category, pref.Channel) {
 				result.Blocked = notifyq.SuppressionReason(entry.Reason)
 			}
 		}
@@ -122,8 +125,8 @@ func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressi
 func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions, entry *store.Suppression) bool {
 	return pref.Enabled &&
 		covers(pref.Channel, contact.channel) &&
-		entry.Channel == string(contact.channel) &&
-		c.removedByOptIn(entry, pref.Category)
+		entry.CoversChannel(string(contact.channel)) &&
+		c.removedByOptIn(entry, pref.Category, pref.Channel)
 }
 
 // shareOptOuts turns the entries that wanted will remove into preferences of their addresses' users, because any of them may have
@@ -229,7 +232,7 @@ func (c *Client) updateContactSuppressions(
 	changed bool,
 ) (bool, error) {
 	shared := slices.ContainsFunc(contact.others, func(entry store.Suppression) bool {
-		return entry.Channel == string(contact.channel) && strings.EqualFold(entry.Category, pref.Category)
+		return entry.CoversChannel(string(contact.channel)) && strings.EqualFold(entry.Category, pref.Category)
 	})
 
 	announce := changed && !contact.device && !contact.past && !shared
@@ -238,7 +241,7 @@ func (c *Client) updateContactSuppressions(
 	}
 
 	for _, entry := range contact.entries {
-		if entry.Channel != string(contact.channel) || entry.Reason != store.SuppressUnsubscribe {
+		if !entry.CoversChannel(string(contact.channel)) || entry.Reason != store.SuppressUnsubscribe {
 			continue
 		}
 

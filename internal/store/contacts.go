@@ -109,7 +109,7 @@ func (e *Suppression) IsOptOutOf(ref uuid.UUID, tenant, channel string, until ti
 		at = e.repeatedAt
 	}
 
-	inScope := e.Channel == channel && (e.Tenant == tenant || e.AllTenants)
+	inScope := e.CoversChannel(channel) && (e.Tenant == tenant || e.AllTenants)
 	isOwn := whileOwned(e.CreatedAt) && !e.Spares(ref)
 	return at, e.Reason == SuppressUnsubscribe && inScope && isOwn
 }

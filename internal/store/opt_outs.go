@@ -193,6 +193,17 @@ func (e *Suppression) SameScope(other *Suppression) bool {
 		strings.EqualFold(e.Category, other.Category)
 }
 
+// OverriddenOn reports whether e is derived for a parent of channel, and entries have the same opt-out for channel itself. Only
+// that one knows what the user has turned on there since.
+func (e *Suppression) OverriddenOn(channel string, entries []Suppression) bool {
+	if e.Owner == uuid.Nil || e.Channel == channel {
+		return false
+	}
+	return slices.ContainsFunc(entries, func(own Suppression) bool {
+		return own.Owner == e.Owner && own.Channel == channel && own.Category == e.Category
+	})
+}
+
 // hasScopeOf reports whether one of the entries has the same scope as e.
 func hasScopeOf(entries []Suppression, e *Suppression) bool {
 	return slices.ContainsFunc(entries, func(other Suppression) bool { return other.SameScope(e) })
@@ -398,7 +409,7 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 		_, err := pgx.ForEachRow(rows, targets, func() error {
 			for i := range byAddress[address] {
 				e := &byAddress[address][i]
-				inScope := e.Tenant == tenant && e.Channel == channel
+				inScope := e.Tenant == tenant && e.CoversChannel(channel)
 				if e.ofErasedUser() && inScope && since.Before(e.CreatedAt) {
 					e.spared = append(e.spared, user)
 				}

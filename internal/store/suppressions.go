@@ -78,6 +78,20 @@ func (e *Suppression) Undeliverable() bool {
 // isOptOut reports whether e records the recipient's own decision.
 func (e *Suppression) isOptOut() bool { return !e.Undeliverable() && e.Reason != SuppressManual }
 
+// CoversSubchannels reports whether an entry with the reason also applies to its channel's subchannels. A dead address or a STOP
+// can depend on the provider or the sender, and each subchannel has its own.
+func CoversSubchannels(reason string) bool {
+	return reason == SuppressUnsubscribe || reason == SuppressComplaint || reason == SuppressManual
+}
+
+// coversSubchannelsSQL mirrors CoversSubchannels.
+const coversSubchannelsSQL = `s.reason in ('unsubscribe', 'complaint', 'manual')`
+
+// CoversChannel reports whether e applies to the jobs of a channel.
+func (e *Suppression) CoversChannel(channel string) bool {
+	return e.Channel == channel || (CoversSubchannels(e.Reason) && Covers(e.Channel, channel))
+}
+
 // StopsFallback reports whether e, which blocks a primary, also applies to its fallback. A dead address does not say what the
 // person wants, and an essential message must still reach a person who has blocked one channel.
 func (e *Suppression) StopsFallback(essential bool) bool {
@@ -462,6 +476,9 @@ type SuppressionFilter struct {
 	Reason    string
 	Since     time.Time // created at or after
 	Until     time.Time // created before
+
+	// Inherited makes Channel also match the entries of parent channels that cover it. A removal must not set it.
+	Inherited bool
 }
 
 // isLookup reports whether f names a few rows.
@@ -478,7 +495,7 @@ func (s *Store) suppressionSource(
 	addCondition := func(to *strings.Builder, given bool, condition string, arg any) {
 		if given {
 			args = append(args, arg)
-			to.WriteString(" and " + strings.Replace(condition, "?", "$"+strconv.Itoa(len(args)), 1))
+			to.WriteString(" and " + strings.ReplaceAll(condition, "?", "$"+strconv.Itoa(len(args))))
 		}
 	}
 
@@ -504,7 +521,12 @@ func (s *Store) suppressionSource(
 		others.WriteString(` and s.channel <> ''`) // selects suppressions_created
 	}
 
-	addCondition(&others, filter.Channel != "", `s.channel = ?::text`, filter.Channel)
+	onChannel := `s.channel = ?::text`
+	if filter.Inherited && strings.Contains(filter.Channel, ".") {
+		onChannel = `(` + onChannel + ` or ` + coversSubchannelsSQL + ` and ` + coversSQL("s.channel", "?::text") + `)`
+	}
+
+	addCondition(&others, filter.Channel != "", onChannel, filter.Channel)
 	addCondition(&others, filter.Category != "", `lower(s.category collate "C") = ?::text`, strings.ToLower(filter.Category))
 	addCondition(&others, filter.Reason != "", `s.reason = ?::text`, filter.Reason)
 	addCondition(&others, !filter.Since.IsZero(), `s.created_at >= ?::timestamptz`, optionalTime(filter.Since))
@@ -546,12 +568,20 @@ func (s *Store) ListSuppressions(
 		filter.Since = page[limit-1].CreatedAt
 	}
 
-	derived, err := s.listOptOuts(ctx, pool, &filter, before, limit)
-	if err != nil {
-		return page, err
+	channels := []string{filter.Channel}
+	if filter.Inherited {
+		channels = slices.Collect(Covering(filter.Channel))
 	}
 
-	page = append(page, derived...)
+	for _, channel := range channels {
+		filter.Channel = channel
+		derived, err := s.listOptOuts(ctx, pool, &filter, before, limit)
+		if err != nil {
+			return nil, err
+		}
+		page = append(page, derived...)
+	}
+
 	slices.SortFunc(page, newestFirst)
 	return page[:min(limit, len(page))], nil
 }

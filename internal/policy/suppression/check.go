@@ -177,17 +177,11 @@ func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 		endpoint, copies := payloadAddresses(j.Payload)
 
 		spans[i].start = len(addresses)
-		addresses = c.appendForms(addresses, j.Channel, j.Recipient)
 
-		number, ok := c.International(j.Channel, j.Recipient)
-		if !ok {
+		var complete bool
+		addresses, complete = c.appendRecipient(addresses, j.Claimed, endpoint)
+		if !complete {
 			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: unconvertedWait}
-		}
-		if number != "" {
-			addresses = append(addresses, number)
-		}
-		if endpoint != "" {
-			addresses = append(addresses, c.Canonical(j.Channel, endpoint))
 		}
 
 		spans[i].copies = len(addresses)
@@ -200,9 +194,36 @@ func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 	return batchLookup{addresses: addresses, spans: spans}
 }
 
-// appendForms appends the canonical forms under which an address may be suppressed.
+// appendRecipient appends the forms of a job's recipient and its Web Push endpoint. It returns false if a conversion has panicked.
+func (c Check) appendRecipient(forms []string, j *store.Claimed, endpoint string) ([]string, bool) {
+	forms = c.appendForms(forms, j.Channel, j.Recipient)
+
+	complete := true
+	for channel := range store.Covering(j.Channel) {
+		number, ok := c.International(channel, j.Recipient)
+		complete = complete && ok
+		if number != "" {
+			forms = append(forms, number)
+		}
+	}
+
+	if endpoint != "" {
+		forms = append(forms, c.Canonical(j.Channel, endpoint))
+	}
+	return forms, complete
+}
+
+// appendForms appends the canonical forms under which an address may be suppressed. An entry of a parent channel has that
+// channel's form, as SMS adds a number's plus sign.
 func (c Check) appendForms(forms []string, channel, address string) []string {
-	return mailsyntax.AppendSpellings(forms, c.Canonical(channel, address))
+	var previous string
+	for name := range store.Covering(channel) {
+		if form := c.Canonical(name, address); form != previous {
+			forms = mailsyntax.AppendSpellings(forms, form)
+			previous = form
+		}
+	}
+	return forms
 }
 
 // addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
@@ -280,7 +301,7 @@ func (l *batchLookup) blockage(j *presend.Job, user string, addresses ...string)
 	exemption := l.exemptions[j]
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
-			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) {
+			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) || e.OverriddenOn(j.Channel, l.entries[address]) {
 				continue
 			}
 

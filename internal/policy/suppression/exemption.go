@@ -70,7 +70,7 @@ func covers(e *store.Suppression, j *store.Claimed) bool {
 	isOwn := func(name string) bool { return strings.EqualFold(name, j.Category) }
 	coversCategory := e.Category == "" || isOwn(e.Category)
 	coversTenant := e.Tenant == j.Tenant || e.AllTenants
-	return e.Channel == j.Channel && coversTenant && coversCategory && !slices.ContainsFunc(e.Except, isOwn)
+	return e.CoversChannel(j.Channel) && coversTenant && coversCategory && !slices.ContainsFunc(e.Except, isOwn)
 }
 
 // stopsFallback reports whether e, which blocks a primary, also applies to its fallback. A STOP closes only one channel to a

@@ -31,14 +31,13 @@ func (RefusalCheck) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) 
 // RefusedForms returns the function that finds the addresses which a refusal of a job may have suppressed. international
 // returns the canonical international form of a national phone number, or "".
 func RefusedForms(canonical, international func(channel, address string) string) store.AddressesOf {
+	check := Check{
+		Canonical:     canonical,
+		International: func(channel, address string) (string, bool) { return international(channel, address), true },
+	}
+
 	return func(j *store.Claimed) []string {
-		forms := []string{canonical(j.Channel, j.Recipient)}
-		if number := international(j.Channel, j.Recipient); number != "" {
-			forms = append(forms, number)
-		}
-		if endpoint := Endpoint(j.Payload); endpoint != "" {
-			forms = append(forms, canonical(j.Channel, endpoint))
-		}
+		forms, _ := check.appendRecipient(nil, j, Endpoint(j.Payload))
 		return forms
 	}
 }

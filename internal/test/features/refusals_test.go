@@ -167,7 +167,9 @@ func TestRedriveKeepsARefusalThatWasConfirmedOnTheSameDay(t *testing.T) {
 				string(payload("refused")):  errNoMailbox,
 				string(payload("inactive")): notifyq.Suppress(mayBeOptOut{errors.New("inactive")}, notifyq.SuppressionBounce),
 			}
-			f.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, answers[string(d.Payload)] }
+			f.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+				return notifyq.Receipt{}, answers[string(d.Payload)]
+			}
 			f.startWorker(f.workerConfig())
 			refused := f.await(f.schedule(email(ann, "refused")), notifyq.StatusFailed)
 
@@ -189,4 +191,18 @@ func TestEventOfAPossibleComplaintIsNoRefusalForAReplay(t *testing.T) {
 	f.schedule(email(ann, "inactive"))
 
 	require.NotContains(t, string(f.awaitEvents(notifyq.TopicSuppressionAdded, 1)[0].Body), `"refused"`)
+}
+
+func TestRedriveRemovesTheRefusalOfAnotherSpelling(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+
+	const quoted = `"first..last"@example.jp`
+	f.failFor(quoted, errNoMailbox)
+	f.startWorker(f.workerConfig())
+	f.await(f.schedule(email(quoted, "refused")), notifyq.StatusFailed)
+	stopped := f.await(f.schedule(email("first..last@example.jp", "stopped")), notifyq.StatusFailed)
+
+	f.redrive(f.client, stopped.ID)
+	require.Empty(t, f.suppressionTypes())
 }

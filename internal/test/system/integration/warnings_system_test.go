@@ -398,15 +398,17 @@ func TestSystemSkippedSubchannelsAreReported(t *testing.T) {
 	s.request(asSMS, marketing, later)
 	require.Contains(t, cancel(), want)
 
-	suppress := func(channel notifyq.Channel, address string) string {
+	suppress := func(channel notifyq.Channel, address string, reason notifyq.SuppressionReason) string {
 		ctx, warnings := s.client.WithWarnings(t.Context())
-		s.ok(errorOf(s.client.Suppressions().Add(ctx, notifyq.Suppression{Tenant: "shop", Channel: channel, Address: address}, operator)))
+		entry := notifyq.Suppression{Tenant: "shop", Channel: channel, Address: address, Reason: reason}
+		s.ok(errorOf(s.client.Suppressions().Add(ctx, entry, operator)))
 		return warnings()
 	}
-	require.Empty(t, suppress("SMS", "+14155550199"))
-	require.Contains(t, suppress("SMS", annPhone), want)
-	require.Empty(t, suppress("SMS.marketing", annPhone))
-	require.Empty(t, suppress("SMS", annPhone))
+	require.Empty(t, suppress("SMS", "+14155550199", notifyq.SuppressionStop))
+	require.Empty(t, suppress("SMS", annPhone, notifyq.SuppressionManual))
+	require.Contains(t, suppress("SMS", annPhone, notifyq.SuppressionStop), want)
+	require.Empty(t, suppress("SMS.marketing", annPhone, notifyq.SuppressionStop))
+	require.Empty(t, suppress("SMS", annPhone, notifyq.SuppressionStop))
 }
 
 func TestSystemBudgetWarnsOfUnlimitedSMSFallbacks(t *testing.T) {
