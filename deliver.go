@@ -808,13 +808,6 @@ func (w *Worker) suppressRefused(result *engine.Result, job *engine.Job, receipt
 	w.suppress(result, job, refused, reason, invalidSince(callErr))
 }
 
-// warnOnce logs a warning the first time that it applies to a channel.
-func (w *Worker) warnOnce(job *engine.Job, warning string) {
-	if _, warned := w.warned.LoadOrStore([2]string{job.Channel, warning}, true); !warned {
-		w.log.Warn("operation.warning", "action", "deliver", "channel", job.Channel, "jobId", job.ID, "warning", warning)
-	}
-}
-
 // invalidSince returns when the vendor found the recipient invalid, or zero if its response did not include the time.
 func invalidSince(err error) time.Time {
 	var dated interface{ InvalidSince() time.Time }

@@ -81,7 +81,6 @@ type Worker struct {
 	listener    atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
 	stopped     atomic.Bool
 	started     atomic.Bool
-	warned      sync.Map // see warnOnce
 }
 
 // NewWorker validates cfg and returns a worker. It does not connect to the database.
