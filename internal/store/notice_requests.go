@@ -93,7 +93,7 @@ const (
 	RequestIsSensitiveSQL = `exists (select from @user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)`
 
 	// ErasedOptionsSQL replaces the options of a sensitive request that has ended. Every release refuses to apply it.
-	ErasedOptionsSQL = `'{"erased": true}'::jsonb`
+	ErasedOptionsSQL = `jsonb_build_object('erased', true)`
 )
 
 // noticeRequestSQL has the columns of the request n for scanNoticeRequest.

@@ -341,7 +341,7 @@ func (p *planTables) healthPlans() map[string]planned {
 		}},
 		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
 		"may have tenants": {
-			sql: p.store.sql(mayHaveTenantsSQL), free: true, most: 1,
+			sql: p.store.sql(mayHaveTenantsSQL), most: 1,
 			reads: []string{"notifications_tenant", "users_pkey", "tenant_limits_pkey", "api_keys_tenant"},
 		},
 		"served channels": {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},

@@ -6100,7 +6100,7 @@ select set_config('notifyq.datestyle', current_setting('datestyle'), true),
 update "notifyq".notice_requests r
    set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
-       options = case when $8::boolean then '{"erased": true}'::jsonb else r.options end
+       options = case when $8::boolean then jsonb_build_object('erased', true) else r.options end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
           from "notifyq".notice_requests r
@@ -11807,7 +11807,7 @@ with walk as materialized (
 select count(*) from walk;
 
 -- name: users.eraseRequestsSQL
-update "notifyq".notice_requests r set options = '{"erased": true}'::jsonb where r.category = $1 and r.user_ids <> '{}';
+update "notifyq".notice_requests r set options = jsonb_build_object('erased', true) where r.category = $1 and r.user_ids <> '{}';
 
 -- name: users.essentialNamesSQL
 select p.category from "notifyq".category_policies p where p.category = any($1::text[]) and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true';
@@ -12270,7 +12270,7 @@ with overdue as materialized (
      order by n.created_at limit $1 for update skip locked
 ), refused as (
     update "notifyq".notice_requests r set outcome = 'refused', ended_at = o.now, postponed = false,
-           options = case when o.sensitive then '{"erased": true}'::jsonb else r.options end
+           options = case when o.sensitive then jsonb_build_object('erased', true) else r.options end
       from (select overdue.*, statement_timestamp() as now from overdue offset 0) o where r.id = any(array[o.id])
 ), old as materialized (
     select r.id from "notifyq".notice_requests r where r.ended_at < statement_timestamp() - interval '14 days'

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -38,7 +40,9 @@ func (s *Store) MayHaveTenants(ctx context.Context, q Querier) (bool, error) {
 		sql = s.sql(mayHaveTenantsSQL)
 	}
 
-	var found bool
-	err := q.QueryRow(ctx, sql).Scan(&found)
-	return found, err
+	var found []bool
+	if err := s.Query(ctx, q, sql, nil, collectInto(&found, pgx.RowTo[bool])); err != nil {
+		return false, err
+	}
+	return found[0], nil
 }
