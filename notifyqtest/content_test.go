@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -190,4 +191,48 @@ func TestAMailProvidersCheckRefusesAPlaceholderThatCanGetNoLink(t *testing.T) {
 	}
 
 	require.NoError(t, schedule("quoted", withPayload(`{"subject":"s","html":"<p>Write {{unsubscribe_url}} in your footer</p>"}`)))
+}
+
+func TestASplitRestoresNoErasedCopy(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	erase := sync.OnceValue(func() error {
+		_, err := w.client.Erase(t.Context(), notifyq.EraseParams{Recipient: "eve@example.com"})
+		return err
+	})
+	w.cfg.Prepare = func(context.Context, *notifyq.Delivery) error { return erase() } // while the digest is claimed
+
+	w.schedule("a", hourly)
+	w.schedule("b", hourly, withPayload(`{"subject":"s","text":"b","cc":"eve@example.com"}`))
+	sent := append(w.after(time.Hour), w.after(time.Minute)...)
+
+	require.NotEmpty(t, sent)
+	for _, d := range sent {
+		assert.NotContains(t, string(d.Payload), "eve@")
+	}
+}
+
+func TestADigestLosesNoCopyThatAllItsItemsHave(t *testing.T) {
+	t.Parallel()
+	const source = `{{define "subject"}}All{{end}}{{define "text"}}{{len .Items}}{{end}}{{define "json"}}{"bcc":"archive@example.com"}{{end}}`
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{"digest/email.tmpl": {Data: []byte(source)}}})
+	require.NoError(t, err)
+
+	w := newWorld(t)
+	for h, hook := range []func(context.Context, *notifyq.Delivery) error{nil, set.Prepare} {
+		w.cfg.Prepare = hook
+		for i, bcc := range []string{`"bob@example.com"`, `{"emails":["bob@example.com"]}`} { // the second is for a gateway
+			for k := range 2 {
+				w.schedule(fmt.Sprint(h, i, k), hourly, withPayload(`{"subject":"s","text":"t","bcc":`+bcc+`}`))
+			}
+
+			sent := w.after(time.Hour)
+			require.NotEmpty(t, sent)
+			for _, d := range sent {
+				var mail struct{ Bcc json.RawMessage }
+				require.NoError(t, json.Unmarshal(d.Payload, &mail))
+				assert.Equal(t, bcc, string(mail.Bcc), "hook %d", h)
+			}
+		}
+	}
 }

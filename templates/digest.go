@@ -160,8 +160,8 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 	for _, it := range items {
 		own := map[string]bool{}
 		for _, list := range j.copiesOf(it, name) {
-			for _, mailbox := range suppression.Copies(members{name: list}.encode()) {
-				own[address.Canonical("EMAIL", mailbox)] = true
+			for _, mailbox := range summaries.Mailboxes(list) {
+				own[mailbox] = true
 			}
 			if payloads.IsEmpty(written) {
 				written = list
@@ -182,8 +182,9 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 		maps.Copy(digest, membersOf(common))
 	}
 
-	for _, owners := range itemsByMailbox {
-		if len(owners) == len(items) && digest[name] != nil {
+	kept := summaries.Mailboxes(digest[name])
+	for mailbox, owners := range itemsByMailbox {
+		if slices.Contains(kept, mailbox) {
 			continue
 		}
 

@@ -455,14 +455,15 @@ func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDig
 	return s.insertDigests(ctx, tx, digests)
 }
 
-// ErrDigestEnded means that a digest was not split, because it was cancelled, has expired or has lost its claim.
+// ErrDigestEnded means that a digest was not split, because it was cancelled, has expired, or its claim is lost or outdated.
 var ErrDigestEnded = errors.New("the digest has ended")
 
 // The claim made no call, so its attempt is refunded. A digest without any attempt leaves its slots to its parts.
+// The parts of an outdated claim would restore an erased copy; see outdateClaimSQL.
 var endSplitDigestSQL = register(`
 with {end}
 select count(*) from gone`, "{end}", ending{
-	rows: `where q.id = $1 and q.claim_token = $2`,
+	rows: `where q.id = $1 and q.claim_token = $2 and q.updated_at <= q.locked_at`,
 	set: outcomeValues{
 		"status":           `{cancelled}`,
 		"reason":           `'replaced'`,

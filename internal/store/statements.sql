@@ -3430,7 +3430,7 @@ insert into "notifyq".console_signouts (session, expires_at) values ($1, $2) on 
 -- name: store.endSplitDigestSQL
 with gone as (
     delete from "notifyq".notification_queue q
-     where q.id = $1 and q.claim_token = $2
+     where q.id = $1 and q.claim_token = $2 and q.updated_at <= q.locked_at
     returning q.id as id, q.tenant as tenant, q.attempt_count - 1 as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, case when q.attempt_count > 1 or q.redrive_count > 0 then q.first_attempt_at end as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
@@ -3448,7 +3448,7 @@ select count(*) from gone;
 -- name: store.endSplitDigestSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), gone as (
     delete from "notifyq".notification_queue q
-     where q.id = $1 and q.claim_token = $2
+     where q.id = $1 and q.claim_token = $2 and q.updated_at <= q.locked_at
     returning q.id as id, q.tenant as tenant, q.attempt_count - 1 as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, case when q.attempt_count > 1 or q.redrive_count > 0 then q.first_attempt_at end as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider) as materialized (
     select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, 'replaced', last_error, error_code, provider

@@ -61,7 +61,7 @@ func Incomplete(job *store.Claimed, prepared []byte, known []uuid.UUID) []uuid.U
 	}
 	copies := map[string][]string{}
 	for _, name := range copyMembers {
-		copies[name] = append(commonMailboxes(name, all), mailboxes(sent[name])...)
+		copies[name] = append(commonMailboxes(name, all), Mailboxes(sent[name])...)
 	}
 
 	var found, atVendor []uuid.UUID
@@ -69,7 +69,7 @@ func Incomplete(job *store.Claimed, prepared []byte, known []uuid.UUID) []uuid.U
 		own := membersOf(item.Payload)
 		isLost := func(part string) bool {
 			if kept, isCopy := copies[part]; isCopy {
-				return slices.ContainsFunc(mailboxes(own[part]), func(mailbox string) bool { return !slices.Contains(kept, mailbox) })
+				return slices.ContainsFunc(Mailboxes(own[part]), func(mailbox string) bool { return !slices.Contains(kept, mailbox) })
 			}
 			return sent.lacks(part)
 		}

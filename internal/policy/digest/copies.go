@@ -18,8 +18,8 @@ var copyMembers = []string{"cc", "bcc"}
 // asCopies returns a payload for package suppression, which reads cc and bcc alike.
 func asCopies(list []byte) []byte { return strictjson.AppendMember([]byte(`{}`), "cc", list) }
 
-// mailboxes returns the sorted, canonical addresses in the value of cc or bcc. A gateway's own format counts as one address.
-func mailboxes(list []byte) []string {
+// Mailboxes returns the sorted, canonical addresses in the value of cc or bcc. A gateway's own format counts as one address.
+func Mailboxes(list []byte) []string {
 	if !bytes.ContainsRune(list, '@') {
 		return nil
 	}
@@ -40,7 +40,7 @@ func mailboxes(list []byte) []string {
 func commonMailboxes(name string, payloads []json.RawMessage) []string {
 	var common []string
 	for i, payload := range payloads {
-		own := mailboxes(membersOf(payload)[name])
+		own := Mailboxes(membersOf(payload)[name])
 		if i == 0 {
 			common = own
 		}
@@ -60,7 +60,12 @@ func commonCopies(name string, payloads []json.RawMessage) []byte {
 		return nil
 	}
 
-	kept := suppression.WithoutCopies(asCopies(membersOf(payloads[0])[name]), func(_ string, _ int, written string) bool {
+	list := membersOf(payloads[0])[name]
+	if common[0] == string(list) { // a gateway's own format
+		return list
+	}
+
+	kept := suppression.WithoutCopies(asCopies(list), func(_ string, _ int, written string) bool {
 		return !slices.Contains(common, address.Canonical("EMAIL", written))
 	})
 	return strictjson.Member(kept, "cc")
@@ -68,5 +73,5 @@ func commonCopies(name string, payloads []json.RawMessage) []byte {
 
 // copiesKey is the same for payloads with the same copies, and empty if there are none.
 func (m members) copiesKey() string {
-	return strings.Join(slices.Concat(mailboxes(m["cc"]), []string{""}, mailboxes(m["bcc"])), "\n")
+	return strings.Join(slices.Concat(Mailboxes(m["cc"]), []string{""}, Mailboxes(m["bcc"])), "\n")
 }

@@ -57,7 +57,7 @@ func (s *Splitter) Split(ctx context.Context, j *presend.Job, lists [][]uuid.UUI
 
 	err = store.InTx(ctx, s.pool, func(tx store.Querier) error { return s.replace(ctx, tx, j, parts) })
 	if errors.Is(err, store.ErrDigestEnded) {
-		// If the digest has not ended yet, its next claim ends it.
+		// If the digest has not ended yet, its next claim ends or splits it.
 		return presend.Verdict{Action: presend.Release, Delay: retryAfter}, nil
 	}
 	if err != nil {
