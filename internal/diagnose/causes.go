@@ -585,12 +585,16 @@ func describeFailed(state *jobState) Cause {
 	if toUserWebhook && state.Job.ErrorCode != "" {
 		rejected = "The user's chat webhook permanently rejected the job with the code " + state.Job.ErrorCode
 	}
-	return Cause{
-		Text: state.redrivePrefix() + rejected + " at " + formatTime(state.Job.FinishedAt) + ".",
-		// A redrive sends the same payload to the same recipient, so the advice covers both cases.
-		Advice: state.redriveAdvice("If the recipient or payload is wrong, schedule a corrected notification. " +
-			"Otherwise, fix the error and redrive it."),
+
+	// A redrive sends the same payload to the same recipient, so the advice covers both cases.
+	advice := state.redriveAdvice("If the recipient or payload is wrong, schedule a corrected notification. " +
+		"Otherwise, fix the error and redrive it.")
+
+	// No redrive removes the refusal's entry for a sensitive job, and only a login code passes it.
+	if advice == scheduleAgain && state.Job.Sensitive && state.Job.Priority != store.HighPriority {
+		advice.Do = "If the refusal has suppressed a working address, remove the suppression. " + advice.Do
 	}
+	return Cause{Text: state.redrivePrefix() + rejected + " at " + formatTime(state.Job.FinishedAt) + ".", Advice: advice}
 }
 
 func describeDeadLettered(state *jobState) Cause {

@@ -206,3 +206,28 @@ func TestRedriveRemovesTheRefusalOfAnotherSpelling(t *testing.T) {
 	f.redrive(f.client, stopped.ID)
 	require.Empty(t, f.suppressionTypes())
 }
+
+// A redrive cannot send a sensitive job, so nothing else removes its address's suppression.
+func TestAdviceForARefusedPasswordResetWorks(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+
+	reset := func(text string) uuid.UUID {
+		n := email(ann, text)
+		n.Sensitive = true
+		return f.schedule(n)
+	}
+
+	repair := f.failFor(ann, errNoMailbox)
+	f.startWorker(f.workerConfig())
+	require.Contains(t, f.awaitCause(reset("refused"), notifyq.CauseFailed).Do, "remove the suppression")
+
+	repair()
+	stopped := f.awaitCause(reset("stopped"), notifyq.CauseSuppressed)
+	require.Contains(t, stopped.Do, "remove the suppression")
+	require.Empty(t, stopped.Command)
+
+	_, err := f.client.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: ann}, byOperator)
+	require.NoError(t, err)
+	f.await(reset("sent"), notifyq.StatusSent)
+}
