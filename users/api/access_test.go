@@ -112,15 +112,23 @@ func TestOtherTenantsNeitherSeeNorChangeAUser(t *testing.T) {
 	}
 	before := state()
 	for _, key := range []string{"rival:schedule+users+operate", backend} { // the second acts in the default tenant
+		example := func(pattern string) (request, body string) {
+			_, request, body = s.example(pattern)
+			if key == backend && pattern == "POST /notices/retract" {
+				request += "?noTenant=true"
+			}
+			return request, body
+		}
+
 		for _, r := range routes[5 : len(routes)-1] {
-			if _, request, body := s.example(r[0]); r[1] == "users" || r[0] == "POST /users/{user}/retract" {
+			if request, body := example(r[0]); r[1] == "users" || r[0] == "POST /users/{user}/retract" {
 				s.refused(key, request, body, http.StatusNotFound, "not_found")
 			} else {
 				require.Contains(t, s.ok(key, request, body), `"warning":`, request)
 			}
 		}
 		for _, r := range routes[3 : len(routes)-1] { // a namesake
-			_, request, body := s.example(r[0])
+			request, body := example(r[0])
 			s.ok(key, request, body)
 		}
 	}

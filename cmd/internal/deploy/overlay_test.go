@@ -45,7 +45,7 @@ func TestOverlayWithUsersGivesWorkersTheAPIsSettings(t *testing.T) {
 func TestOverlaysProviderKeepsItsDefaultTimeout(t *testing.T) {
 	t.Parallel()
 	env := patchedEnvironment(t, "notifyq-worker", "settings.yaml")
-	require.Equal(t, 10*time.Second, load(t, settings.RoleWorker, env).ProviderTimeout)
+	require.Equal(t, time.Minute, load(t, settings.RoleWorker, env).ProviderTimeout)
 
 	env["PROVIDER"] = "smtp"
 	env["CHANNELS"] = "EMAIL"

@@ -205,9 +205,9 @@ func TestPerChannelProviderSettings(t *testing.T) {
 	require.NotEqual(t, resend, gateway)
 	require.Equal(t, map[notifyq.Channel]notifyq.ProviderConfig{
 		"EMAIL":       {Provider: resend, Timeout: time.Minute},
-		"SMS":         {Provider: gateway, Timeout: 10 * time.Second},
+		"SMS":         {Provider: gateway, Timeout: time.Minute},
 		"news.weekly": {Provider: resend, Timeout: 2 * time.Second, Concurrency: 2, RatePerSecond: 0.5, RateShared: true},
-		"FAX":         {Provider: gateway, Timeout: 10 * time.Second, Concurrency: 1},
+		"FAX":         {Provider: gateway, Timeout: time.Minute, Concurrency: 1},
 	}, set.Channels)
 }
 

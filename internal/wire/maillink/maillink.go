@@ -2,6 +2,7 @@
 package maillink
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
@@ -63,12 +64,34 @@ func Relative(page string, placeholders ...string) []string {
 }
 
 // MayHaveRelative is a quick test of a page that is still a JSON string. If it is false, the page need not be decoded.
-func MayHaveRelative(quoted string) bool {
-	return mayHaveRelative(quoted, "=", nil) || mayHaveRelative(quoted, `\u003d`, nil)
+func MayHaveRelative(quoted []byte) bool {
+	return mayHaveRelativeAfter(quoted, "=") || mayHaveRelativeAfter(quoted, `\u003d`)
+}
+
+// mayHaveRelativeAfter is like mayHaveRelative, but copies only the bytes around each equals sign.
+func mayHaveRelativeAfter(page []byte, equals string) bool {
+	const window = 32 // holds an attribute's name, or the start of a link
+	for {
+		before, after, found := bytes.Cut(page, []byte(equals))
+		if !found {
+			return false
+		}
+
+		page = after
+		before = bytes.TrimRight(before, spaces)
+		if !endsInAttribute(string(before[max(0, len(before)-window):])) {
+			continue
+		}
+
+		after = bytes.TrimLeft(after, spaces)
+		if mayStartRelative(string(after[:min(len(after), window)]), nil) {
+			return true
+		}
+	}
 }
 
 func needsReading(page string, placeholders []string) bool {
-	return mayHaveRelative(page, "=", placeholders) && !ownBase.MatchString(page)
+	return mayHaveRelative(page, placeholders) && !ownBase.MatchString(page)
 }
 
 // An editor replaces the relative links of a page, and keeps every other byte.
@@ -119,7 +142,7 @@ func (e editor) editConditional(comment string) string {
 }
 
 func (e editor) editTag(tag string) string {
-	if !mayHaveRelative(tag, "=", e.placeholders) {
+	if !mayHaveRelative(tag, e.placeholders) {
 		return tag
 	}
 
@@ -143,9 +166,9 @@ func (e editor) editTag(tag string) string {
 }
 
 // mayHaveRelative spares most pages the tokenizer, because every mail is checked.
-func mayHaveRelative(page, equals string, placeholders []string) bool {
+func mayHaveRelative(page string, placeholders []string) bool {
 	for {
-		before, after, found := strings.Cut(page, equals)
+		before, after, found := strings.Cut(page, "=")
 		if !found {
 			return false
 		}

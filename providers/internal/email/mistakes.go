@@ -28,7 +28,7 @@ func CheckMistakes(raw json.RawMessage) error {
 	}
 
 	page := strictjson.Member(raw, "html")
-	if len(page) == 0 || page[0] != '"' || !maillink.MayHaveRelative(string(page)) {
+	if len(page) == 0 || page[0] != '"' || !maillink.MayHaveRelative(page) {
 		return nil
 	}
 	if maillink.Relative(strictjson.UnquoteString(page)) != nil {
