@@ -215,7 +215,7 @@ func TestAUsersPageMasksPastAndErasedAddresses(t *testing.T) {
 	b, path, _ := openWithUsers(t)
 	people, err := users.New(b.db.Pool, b.client, users.Config{})
 	require.NoError(t, err)
-	require.NoError(t, people.ForTenant("acme").Put(t.Context(), users.User{ID: "u42"}))
+	require.NoError(t, people.ForTenant("acme").Put(t.Context(), users.User{ID: "u42", Addresses: map[notifyq.Channel]string{}}))
 	require.NotContains(t, b.get(path), "wlee")
 	b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
 	_, page := b.post(path+"/reveal", url.Values{"reason": {"r"}})

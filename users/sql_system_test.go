@@ -262,6 +262,11 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 					continue
 				}
 
+				// It runs only when a sensitive category is deleted. An index would slow down every request.
+				if name == "users.eraseRequestsSQL" {
+					continue
+				}
+
 				for _, scan := range plan.Scans() {
 					column := first[scan.Index]
 					if name == "users.hasManyNoticesSQL" { // it reads a fixed number of the tenant's entries

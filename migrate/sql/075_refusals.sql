@@ -150,9 +150,12 @@ alter table {{.Schema}}.suppressions add column if not exists refused boolean;
 
 ---- step: mark the earlier refusals ----
 -- A vendor reports nothing about a job that it has refused. OFFSET 0 looks up each job, instead of reading all outcomes.
-update {{.Schema}}.suppressions s set refused = true
- where s.refused is null and s.job_id is not null and s.repeated_at is null and s.reason in ('bounce', 'invalid', 'stop')
-   and exists (select from {{.Schema}}.notification_outcomes o where o.id = s.job_id and o.status + 0 = 3 and o.reason = 'refused' offset 0);
+do $$
+begin
+    update {{.Schema}}.suppressions s set refused = true
+     where s.refused is null and s.job_id is not null and s.repeated_at is null and s.reason in ('bounce', 'invalid', 'stop')
+       and exists (select from {{.Schema}}.notification_outcomes o where o.id = s.job_id and o.status + 0 = 3 and o.reason = 'refused' offset 0);
+end $$;
 
 ---- create above / drop below ----
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
@@ -95,8 +96,12 @@ func TestSystemCancellingAMisspelledChannelSparesTheCorrectOne(t *testing.T) {
 	require.NoError(t, err)
 	l.Server = httptest.NewServer(api)
 	t.Cleanup(l.Close)
+
+	// This client stands for one that stored the job before any worker ran.
+	lenient, err := notifyq.NewClient(l.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: l.db.Schema, Channels: []notifyq.Channel{"email"}}))
+	require.NoError(t, err)
 	schedule := func(channel notifyq.Channel) {
-		_, err := l.client.Schedule(t.Context(), notifyq.Notification{
+		_, err := lenient.Schedule(t.Context(), notifyq.Notification{
 			IdempotencyKey: string(channel), Channel: channel, Recipient: "ann@example.com", Payload: []byte(`{}`),
 		})
 		require.NoError(t, err)

@@ -38,6 +38,7 @@ func TestSystemRealProvidersFailOverOnlyIfNothingWasAccepted(t *testing.T) {
 		{kind: "resend", status: 401, failsOver: true},
 		{kind: "resend", status: 500, setting: "PROVIDER_EMAIL_ALLOW_DUPLICATES=true", failsOver: true},
 		{kind: "http", status: 504},
+		{kind: "http", status: 504, setting: "PROVIDER_URL_DEDUPLICATES=true"},
 		{kind: "http", status: 503, failsOver: true},
 		{kind: "http", status: 503, setting: "PROVIDER_EMAIL_TENANTS=acme=http"},
 	} {
@@ -63,7 +64,8 @@ func TestSystemRealProvidersFailOverOnlyIfNothingWasAccepted(t *testing.T) {
 			require.NoError(t, err)
 			defer set.Close()
 			policy, want := notifyq.AmbiguousPark, c.kind // a response that is safe to retry must not dead-letter the job
-			if c.status == disconnect {
+			mayDuplicate := c.status == disconnect || (c.status == http.StatusGatewayTimeout && c.setting == "")
+			if mayDuplicate {
 				policy = notifyq.AmbiguousRetry
 			}
 			if c.failsOver {
