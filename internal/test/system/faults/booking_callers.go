@@ -199,7 +199,7 @@ func (c bookingCallers) submitSQL(ctx context.Context, i int) (id uuid.UUID, err
 
 func (c bookingCallers) changeGroup(ctx context.Context, group, action string) {
 	c.retry(ctx, action+" "+group, func(ctx context.Context) error {
-		_, err := c.post(ctx, "/groups/"+group+"/"+action, "{}")
+		_, err := c.post(ctx, "/groups/"+group+"/"+action+"?noTenant=true", "{}")
 		return err
 	})
 }
