@@ -8,8 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -18,7 +19,13 @@ var copyMembers = []string{"cc", "bcc"}
 // asCopies returns a payload for package suppression, which reads cc and bcc alike.
 func asCopies(list []byte) []byte { return strictjson.AppendMember([]byte(`{}`), "cc", list) }
 
-// Mailboxes returns the sorted, canonical addresses in the value of cc or bcc. A gateway's own format counts as one address.
+// mailboxOf returns an address without its display name, in lower case.
+func mailboxOf(written string) string {
+	_, address := mailsyntax.Split(strings.TrimSpace(written))
+	return store.FoldKey("EMAIL", address)
+}
+
+// Mailboxes returns the sorted addresses in the value of cc or bcc. A gateway's own format counts as one address.
 func Mailboxes(list []byte) []string {
 	if !bytes.ContainsRune(list, '@') {
 		return nil
@@ -26,7 +33,7 @@ func Mailboxes(list []byte) []string {
 
 	var found []string
 	for _, written := range suppression.Copies(asCopies(list)) {
-		found = append(found, address.Canonical("EMAIL", written))
+		found = append(found, mailboxOf(written))
 	}
 	if found == nil {
 		return []string{string(list)}
@@ -66,7 +73,7 @@ func commonCopies(name string, payloads []json.RawMessage) []byte {
 	}
 
 	kept := suppression.WithoutCopies(asCopies(list), func(_ string, _ int, written string) bool {
-		return !slices.Contains(common, address.Canonical("EMAIL", written))
+		return !slices.Contains(common, mailboxOf(written))
 	})
 	return strictjson.Member(kept, "cc")
 }
