@@ -42,14 +42,14 @@ func (s *site) redriveBlockingEvent(req *request) error {
 	if err := req.changeEvent(req.client.RedriveEvent); err != nil {
 		return err
 	}
-	return req.redirectWithNotice(blockedKeysURL, "event-redriven")
+	return req.done(blockedKeysURL, "Event redriven.")
 }
 
 func (s *site) discardBlockingEvent(req *request) error {
 	if err := req.changeEvent(req.client.DiscardEvent); err != nil {
 		return err
 	}
-	return req.redirectWithNotice(blockedKeysURL, "event-discarded")
+	return req.done(blockedKeysURL, "Event discarded.")
 }
 
 // changeEvent applies an action to the event that the path names.

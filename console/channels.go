@@ -112,11 +112,11 @@ func (s *site) serveChannels(req *request) error {
 }
 
 func (s *site) pauseChannel(req *request) error {
-	return s.changeChannel(req, req.client.PauseChannel, "paused")
+	return s.changeChannel(req, req.client.PauseChannel, "Channel paused. Jobs that are already processing will finish.")
 }
 
 func (s *site) resumeChannel(req *request) error {
-	return s.changeChannel(req, req.client.ResumeChannel, "resumed")
+	return s.changeChannel(req, req.client.ResumeChannel, "Channel resumed.")
 }
 
 func (s *site) changeChannel(
@@ -133,5 +133,5 @@ func (s *site) changeChannel(
 		return err
 	}
 
-	return req.redirectWithNotice("channels", notice)
+	return req.done("channels", notice)
 }

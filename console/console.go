@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/server/form"
 )
 
 // Options configures a [Handler].
@@ -156,10 +157,10 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 		"GET /find":                s.searchForm,
 		"POST /find":               s.serveSearch,
 		"GET /jobs/{id}":           s.serveJob,
-		"POST /jobs/{id}/reveal":   s.revealJob,
-		"POST /jobs/{id}/redrive":  requireOperator(s.redriveJob),
-		"POST /jobs/{id}/cancel":   requireOperator(s.cancelJob),
-		"POST /jobs/{id}/send-now": requireOperator(s.sendJobNow),
+		"POST /jobs/{id}/reveal":   withPage(s.serveJob, s.revealJob),
+		"POST /jobs/{id}/redrive":  action(s.serveJob, s.redriveJob),
+		"POST /jobs/{id}/cancel":   action(s.serveJob, s.cancelJob),
+		"POST /jobs/{id}/send-now": action(s.serveJob, s.sendJobNow),
 		"POST /jobs/{id}/erase":    requireOperator(s.eraseJobRecipient),
 		"GET /jobs/{id}/{action}":  redirectUp(1),
 
@@ -172,9 +173,9 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 		"GET /redrives/new":           requireOperator(s.newRedrive),
 		"POST /redrives/new":          requireOperator(s.countRedrive),
 		"POST /redrives":              requireOperator(s.startRedrive),
-		"POST /redrives/{id}/pause":   requireOperator(s.pauseRedrive),
-		"POST /redrives/{id}/resume":  requireOperator(s.resumeRedrive),
-		"POST /redrives/{id}/cancel":  requireOperator(s.cancelRedrive),
+		"POST /redrives/{id}/pause":   action(s.serveRedrive, s.pauseRedrive),
+		"POST /redrives/{id}/resume":  action(s.serveRedrive, s.resumeRedrive),
+		"POST /redrives/{id}/cancel":  action(s.serveRedrive, s.cancelRedrive),
 		"GET /redrives/{id}/{action}": redirectUp(1),
 	}
 }
@@ -183,28 +184,28 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 func (s *site) controlRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /groups":          s.serveGroup,
-		"POST /groups/pause":   requireOperator(s.pauseGroup),
-		"POST /groups/resume":  requireOperator(s.resumeGroup),
-		"POST /groups/cancel":  requireOperator(s.cancelGroup),
+		"POST /groups/pause":   action(s.serveGroup, s.pauseGroup),
+		"POST /groups/resume":  action(s.serveGroup, s.resumeGroup),
+		"POST /groups/cancel":  action(s.serveGroup, s.cancelGroup),
 		"GET /groups/{action}": redirectToGroup,
 		"GET /policies":        s.servePolicies,
 
 		"GET /tenants":          s.serveTenants,
-		"POST /tenants/limits":  requireAllTenants(requireOperator(s.saveLimits)),
-		"POST /tenants/pause":   requireAllTenants(requireOperator(setTenantPaused(true, "tenant-paused"))),
-		"POST /tenants/resume":  requireAllTenants(requireOperator(setTenantPaused(false, "tenant-resumed"))),
+		"POST /tenants/limits":  requireAllTenants(action(s.serveTenants, s.saveLimits)),
+		"POST /tenants/pause":   requireAllTenants(action(s.serveTenants, setTenantPaused(true, "Tenant paused. Attempts that have already started will finish."))),
+		"POST /tenants/resume":  requireAllTenants(action(s.serveTenants, setTenantPaused(false, "Tenant resumed."))),
 		"GET /tenants/{action}": redirectToTenant,
 
 		"GET /suppressions":              s.serveSuppressions,
 		"POST /suppressions":             s.serveSuppressions,
 		"GET /suppressions/new":          requireOperator(s.suppressionForm),
 		"POST /suppressions/new":         requireOperator(s.addSuppression),
-		"POST /suppressions/{id}/remove": requireOperator(s.removeSuppression),
+		"POST /suppressions/{id}/remove": action(s.serveSuppressions, s.removeSuppression),
 		"GET /suppressions/{id}/remove":  redirectUp(2),
 
 		"GET /channels":                    requireAllTenants(s.serveChannels),
-		"POST /channels/{channel}/pause":   requireAllTenants(requireOperator(s.pauseChannel)),
-		"POST /channels/{channel}/resume":  requireAllTenants(requireOperator(s.resumeChannel)),
+		"POST /channels/{channel}/pause":   requireAllTenants(action(s.serveChannels, s.pauseChannel)),
+		"POST /channels/{channel}/resume":  requireAllTenants(action(s.serveChannels, s.resumeChannel)),
 		"GET /channels/{channel}/{action}": redirectUp(2),
 	}
 }
@@ -227,32 +228,32 @@ func userRoutes() map[string]func(*request) error {
 func (s *site) webhookRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /webhooks":                 s.serveWebhooks,
-		"POST /webhooks":                requireOperator(s.createWebhook),
+		"POST /webhooks":                action(s.serveWebhooks, s.createWebhook),
 		"GET /webhooks/{name}":          onWebhook(showWebhook),
-		"POST /webhooks/{name}":         requireOperator(onWebhook(updateWebhook)),
-		"POST /webhooks/{name}/enable":  requireOperator(onWebhook(enableWebhook)),
-		"POST /webhooks/{name}/disable": requireOperator(onWebhook(disableWebhook)),
-		"POST /webhooks/{name}/rotate":  requireOperator(onWebhook(rotateWebhookSecret)),
-		"POST /webhooks/{name}/test":    requireOperator(onWebhook(testWebhook)),
-		"POST /webhooks/{name}/replay":  requireOperator(onWebhook(replayWebhook)),
-		"POST /webhooks/{name}/delete":  requireOperator(onWebhook(deleteWebhook)),
+		"POST /webhooks/{name}":         action(onWebhook(showWebhook), onWebhook(updateWebhook)),
+		"POST /webhooks/{name}/enable":  action(onWebhook(showWebhook), onWebhook(enableWebhook)),
+		"POST /webhooks/{name}/disable": action(onWebhook(showWebhook), onWebhook(disableWebhook)),
+		"POST /webhooks/{name}/rotate":  action(onWebhook(showWebhook), onWebhook(rotateWebhookSecret)),
+		"POST /webhooks/{name}/test":    action(onWebhook(showWebhook), onWebhook(testWebhook)),
+		"POST /webhooks/{name}/replay":  action(onWebhook(showWebhook), onWebhook(replayWebhook)),
+		"POST /webhooks/{name}/delete":  action(onWebhook(showWebhook), onWebhook(deleteWebhook)),
 		"GET /webhooks/{name}/{action}": redirectToWebhook,
 
 		"GET /receivers":                     requireAllTenants(s.serveEndpoints),
 		"GET /receivers/events":              requireAllTenants(s.serveParkedEvents),
-		"POST /receivers/enable":             requireAllTenants(requireOperator(s.enableEndpoint)),
-		"POST /receivers/events/resend":      requireAllTenants(requireOperator(s.redriveEvents)),
-		"POST /receivers/events/{id}/resend": requireAllTenants(requireOperator(s.redriveEvent)),
+		"POST /receivers/enable":             requireAllTenants(action(s.serveParkedEvents, s.enableEndpoint)),
+		"POST /receivers/events/resend":      requireAllTenants(action(s.serveParkedEvents, s.redriveEvents)),
+		"POST /receivers/events/{id}/resend": requireAllTenants(action(s.serveParkedEvents, s.redriveEvent)),
 
 		"GET /receivers/blocked":               requireAllTenants(s.serveBlockedKeys),
-		"POST /receivers/blocked/{id}/resend":  requireAllTenants(requireOperator(s.redriveBlockingEvent)),
-		"POST /receivers/blocked/{id}/discard": requireAllTenants(requireOperator(s.discardBlockingEvent)),
+		"POST /receivers/blocked/{id}/resend":  requireAllTenants(action(s.serveBlockedKeys, s.redriveBlockingEvent)),
+		"POST /receivers/blocked/{id}/discard": requireAllTenants(action(s.serveBlockedKeys, s.discardBlockingEvent)),
 		"GET /receivers/blocked/{id}/{action}": redirectUp(2),
 
 		"GET /receivers/topic":          requireAllTenants(s.serveTopic),
-		"POST /receivers/topic/resend":  requireAllTenants(requireOperator(onTopic(redriveTopic))),
-		"POST /receivers/topic/count":   requireAllTenants(requireOperator(onTopic(countTopic))),
-		"POST /receivers/topic/discard": requireAllTenants(requireOperator(onTopic(discardTopic))),
+		"POST /receivers/topic/resend":  requireAllTenants(action(s.serveTopic, onTopic(redriveTopic))),
+		"POST /receivers/topic/count":   requireAllTenants(action(s.serveTopic, onTopic(countTopic))),
+		"POST /receivers/topic/discard": requireAllTenants(action(s.serveTopic, onTopic(discardTopic))),
 		"GET /receivers/topic/{action}": redirectToTopic,
 
 		"GET /receivers/enable":             redirectUp(1),
@@ -314,7 +315,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		ctx, req.warnings = req.client.WithWarnings(ctx)
 		req.r = r.WithContext(ctx)
 
-		if r.URL.Query().Has("done") { // another process may have made the change
+		if form.FollowsRedirect(r) { // another process may have made the change
 			s.shared.invalidate()
 		}
 		if err := serve(req); err != nil {

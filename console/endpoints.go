@@ -147,7 +147,7 @@ func (s *site) enableEndpoint(req *request) error {
 	}
 
 	if redriven == maxRedrivenOnEnable {
-		return req.redirectWithNotice(parkedEventsURL(params.Name), "enabled-partly")
+		return req.done(parkedEventsURL(params.Name), "Endpoint enabled. 10,000 parked events were redriven; any others are listed below.")
 	}
-	return req.redirectWithNotice(parkedEventsURL(params.Name), "enabled")
+	return req.done(parkedEventsURL(params.Name), "Endpoint enabled. Its parked events were redriven.")
 }

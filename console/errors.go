@@ -17,8 +17,10 @@ type pageError struct {
 
 func (f *pageError) Error() string { return f.title }
 
-// NeedsReason reports whether the form can be resubmitted with a different reason.
-func (f *pageError) NeedsReason() bool { return f == errNoReason || f == errLongReason }
+// Retriable reports whether the same form can succeed later, or with a different reason.
+func (f *pageError) Retriable() bool {
+	return f == errNoReason || f == errLongReason || f.status >= http.StatusInternalServerError
+}
 
 var (
 	errRefused = &pageError{
@@ -94,13 +96,19 @@ func (s *site) renderError(req *request, err error) {
 		return // the client has disconnected
 	}
 
+	page := req.explain(err)
+	req.failure = nil // this page is the message
+	req.render(page.status, "failure", page.title, page)
+}
+
+// explain returns the message for err, and logs an unexpected one.
+func (req *request) explain(err error) *pageError {
 	page := asPageError(err)
 	if page == nil {
-		s.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
-		page = errDatabase
+		req.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
+		return errDatabase
 	}
-
-	req.render(page.status, "failure", page.title, page)
+	return page
 }
 
 // asPageError returns the message for an expected error, or nil.

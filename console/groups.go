@@ -182,7 +182,7 @@ func (s *site) pauseGroup(req *request) error {
 		if _, err := g.SetPaused(ctx, true, op); err != nil {
 			return "", err
 		}
-		return "group-paused", nil
+		return "Group paused. Attempts that have already started will finish.", nil
 	})
 }
 
@@ -194,9 +194,9 @@ func (s *site) resumeGroup(req *request) error {
 		}
 
 		if done.Paused {
-			return "group-held", nil
+			return "The group stays paused, because an operator paused it in all tenants.", nil
 		}
-		return "group-resumed", nil
+		return "Group resumed.", nil
 	})
 }
 
@@ -208,9 +208,9 @@ func (s *site) cancelGroup(req *request) error {
 		}
 
 		if done.Cancelled+done.InFlight+done.InboxItems == 0 && !done.More {
-			return "group-finished", nil
+			return "Nothing was cancelled, because the group has no unfinished jobs.", nil
 		}
-		return "group-cancelled", nil
+		return "Group cancelled. Attempts that have already started will finish, but will not be retried.", nil
 	})
 }
 
@@ -230,7 +230,7 @@ func (req *request) changeGroup(change func(context.Context, notifyq.Group, noti
 		return err
 	}
 
-	return req.redirectWithNotice("groups"+page.Query(), notice)
+	return req.done("groups"+page.Query(), notice)
 }
 
 // Query identifies the page's group.

@@ -201,14 +201,16 @@ func (s *site) revealJob(req *request) error {
 }
 
 func (s *site) redriveJob(req *request) error {
-	return req.changeJob(req.client.Redrive, "redriven")
+	return req.changeJob(req.client.Redrive, "Job redriven.")
 }
 
 func (s *site) cancelJob(req *request) error {
-	return req.changeJob(req.client.Cancel, "cancelled")
+	return req.changeJob(req.client.Cancel, "Job cancelled.")
 }
 
-func (s *site) sendJobNow(req *request) error { return req.changeJob(req.client.SendNow, "due") }
+func (s *site) sendJobNow(req *request) error {
+	return req.changeJob(req.client.SendNow, "The job is now due.")
+}
 
 func (req *request) changeJob(
 	change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Job, error),
@@ -228,7 +230,7 @@ func (req *request) changeJob(
 		return err
 	}
 
-	return req.redirectWithNotice("jobs/"+id.String(), notice)
+	return req.done("jobs/"+id.String(), notice)
 }
 
 func (req *request) jobID() (uuid.UUID, error) {

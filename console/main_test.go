@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"regexp"
@@ -60,6 +61,8 @@ func open(t *testing.T, o console.Options, webhookTopics ...string) *browser {
 	mux.Handle("/x/y/", http.StripPrefix("/x/y", console.Handler(b.client, o)))
 	b.server = httptest.NewServer(mux)
 	t.Cleanup(b.server.Close)
+	b.server.Client().Jar, err = cookiejar.New(nil)
+	require.NoError(t, err)
 	return b
 }
 
@@ -104,7 +107,7 @@ func (b *browser) follow(page, text string) string {
 // hiddenFields returns a page's hidden inputs, plus name-value pairs.
 func hiddenFields(page string, pairs ...string) url.Values {
 	form := url.Values{}
-	for _, field := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
+	for _, field := range regexp.MustCompile(`type="hidden" name="([\w.]+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
 		form.Set(field[1], html.UnescapeString(field[2]))
 	}
 	for i := 0; i < len(pairs); i += 2 {

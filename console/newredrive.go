@@ -52,7 +52,7 @@ func (s *site) startRedrive(req *request) error {
 		return previewRedrive(req, form, params)
 	}
 
-	return req.redirectWithNotice("redrives/"+started.ID.String(), "started")
+	return req.done("redrives/"+started.ID.String(), "Redrive started.")
 }
 
 // redriveParams converts the form to redrive parameters.

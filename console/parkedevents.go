@@ -112,7 +112,7 @@ func (s *site) redriveEvent(req *request) error {
 	if err := req.changeEvent(req.client.RedriveEvent); err != nil {
 		return err
 	}
-	return req.redirectWithNotice(parkedEventsURL(endpointName(req)), "event-redriven")
+	return req.done(parkedEventsURL(endpointName(req)), "Event redriven.")
 }
 
 func (s *site) redriveEvents(req *request) error {
@@ -147,7 +147,7 @@ func (s *site) redriveEvents(req *request) error {
 		return s.showParkedEvents(req, form)
 	}
 
-	return req.redirectWithNotice(parkedEventsURL(params.Endpoint)+"&left="+strconv.Itoa(result.Remaining), "events-redriven")
+	return req.done(parkedEventsURL(params.Endpoint)+"&left="+strconv.Itoa(result.Remaining), "Events redriven (up to 1,000 at a time).")
 }
 
 // Job returns the ID of the event's job, or "" if it has none.

@@ -57,15 +57,15 @@ func (s *site) serveRedrive(req *request) error {
 }
 
 func (s *site) pauseRedrive(req *request) error {
-	return changeRedrive(req, req.client.PauseRedrive, "redrive-paused")
+	return changeRedrive(req, req.client.PauseRedrive, "Redrive paused.")
 }
 
 func (s *site) resumeRedrive(req *request) error {
-	return changeRedrive(req, req.client.ResumeRedrive, "redrive-resumed")
+	return changeRedrive(req, req.client.ResumeRedrive, "Redrive resumed.")
 }
 
 func (s *site) cancelRedrive(req *request) error {
-	return changeRedrive(req, req.client.CancelRedrive, "redrive-cancelled")
+	return changeRedrive(req, req.client.CancelRedrive, "Redrive cancelled. Jobs that were already requeued stay in the queue.")
 }
 
 func changeRedrive(
@@ -87,7 +87,7 @@ func changeRedrive(
 		return replaceNotFound(err, errNoRedrive)
 	}
 
-	return req.redirectWithNotice("redrives/"+id.String(), notice)
+	return req.done("redrives/"+id.String(), notice)
 }
 
 // Chosen formats the number of matching jobs.

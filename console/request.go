@@ -3,7 +3,7 @@ package console
 import (
 	"bytes"
 	"context"
-	"encoding/base64"
+	"errors"
 	"net/http"
 	"net/url"
 	"strings"
@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/server/scheme"
+	"github.com/notifyq/notifyq/internal/server/form"
 )
 
 const (
@@ -33,6 +33,8 @@ type request struct {
 
 	// warnings returns the warnings of this request's actions. It is nil if the viewer was refused.
 	warnings func() string
+	// failure is the error of the action whose page is shown again.
+	failure *pageError
 }
 
 func (req *request) ctx() context.Context { return req.r.Context() }
@@ -55,10 +57,11 @@ type view struct {
 	Navigation  []navGroup
 	Viewer      Viewer
 	SignOut     string
-	Users       bool // the viewer can open users' pages
-	NeedsReason bool // changes require a reason
-	Notice      string
-	Warning     string // the last action probably missed its target
+	Users       bool        // the viewer can open users' pages
+	NeedsReason bool        // changes require a reason
+	Result      form.Result // of the last action
+	Failure     *pageError  // of the posted form
+	posted      *url.URL    // nil unless the request is a POST
 	Now         time.Time
 	Submitted   url.Values // the posted form
 	Data        any        // specific to the page
@@ -72,6 +75,18 @@ func (v view) WithReason() view {
 	return v
 }
 
+// Posted reports whether the page answers a POST. Its URL is then the form's, so the script cannot refresh it.
+func (v view) Posted() bool { return v.posted != nil }
+
+// Failed reports whether the form with the given action was posted and has failed.
+func (v view) Failed(action string) bool {
+	target, err := url.Parse("/" + action)
+	if err != nil || v.Failure == nil {
+		return false
+	}
+	return target.Path == v.posted.Path && target.Query().Encode() == v.posted.Query().Encode()
+}
+
 // render writes a page. Page names appear in the console.page_broken log event, so they must not change.
 func (req *request) render(status int, page, title string, data any) {
 	section, _, _ := strings.Cut(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
@@ -83,14 +98,21 @@ func (req *request) render(status int, page, title string, data any) {
 		Viewer:      req.viewer,
 		SignOut:     req.options.SignOut,
 		NeedsReason: req.options.RequireReason,
-		Notice:      notices[req.r.URL.Query().Get("done")],
+		Result:      req.result(),
+		Failure:     req.failure,
 		Now:         time.Now(),
 		Data:        data,
 		Submitted:   req.r.PostForm,
-		Warning:     req.warning(),
 		Users:       req.directory() != nil,
 		Navigation:  req.navigation(),
 		tagger:      sync.OnceValue(req.loadTagger),
+	}
+
+	if req.r.Method == http.MethodPost {
+		shown.posted = req.r.URL
+	}
+	if req.failure != nil {
+		status = req.failure.status
 	}
 
 	var body bytes.Buffer
@@ -112,100 +134,48 @@ func (req *request) loadTagger() tagger {
 	return loadOne(req.ctx(), req.parts, req.client.RecipientTagger)
 }
 
-// notices holds the confirmation messages. URLs carry only the key, so a crafted link cannot inject text.
-var notices = map[string]string{
-	"paused":            "Channel paused. Jobs that are already processing will finish.",
-	"resumed":           "Channel resumed.",
-	"cancelled":         "Job cancelled.",
-	"redriven":          "Job redriven.",
-	"due":               "The job is now due.",
-	"started":           "Redrive started.",
-	"redrive-paused":    "Redrive paused.",
-	"redrive-resumed":   "Redrive resumed.",
-	"redrive-cancelled": "Redrive cancelled. Jobs that were already requeued stay in the queue.",
-	"group-paused":      "Group paused. Attempts that have already started will finish.",
-	"group-resumed":     "Group resumed.",
-	"group-held":        "The group stays paused, because an operator paused it in all tenants.",
-	"group-finished":    "Nothing was cancelled, because the group has no unfinished jobs.",
-	"group-cancelled":   "Group cancelled. Attempts that have already started will finish, but will not be retried.",
-	"limits-saved":      "Limits saved.",
-	"tenant-paused":     "Tenant paused. Attempts that have already started will finish.",
-	"tenant-resumed":    "Tenant resumed.",
-	"user-erased":       "User erased.",
-	"suppressed":        "Address suppressed.",
-	"unsuppressed":      "Suppression removed.",
-	"enabled":           "Endpoint enabled. Its parked events were redriven.",
-	"enabled-partly":    "Endpoint enabled. 10,000 parked events were redriven; any others are listed below.",
-	"webhook-updated":   "Endpoint updated.",
-	"webhook-disabled":  "Endpoint disabled.",
-	"webhook-deleted":   "Endpoint deleted.",
-	"webhook-tested":    "Test event queued.",
-	"webhook-replayed":  "The deliveries will be resent.",
-	"replayed-partly":   "1,000 deliveries will be resent. More are still parked.",
-	"replayed-none":     "Nothing was resent, because no delivery is parked or the selected one is being sent.",
-	"event-discarded":   "Event discarded.",
-	"event-redriven":    "Event redriven.",
-	"events-redriven":   "Events redriven (up to 1,000 at a time).",
-}
-
-// warningCookie carries a warning across the redirect that follows an action. In the URL, a crafted link could set the text.
-const warningCookie = "notifyq_warning"
-
-func (req *request) setWarningCookie(text string, maxAge int) {
-	http.SetCookie(req.w, &http.Cookie{
-		Name:     warningCookie,
-		Value:    base64.RawURLEncoding.EncodeToString([]byte(text)),
-		Path:     "/",
-		MaxAge:   maxAge,
-		HttpOnly: true,
-		Secure:   scheme.IsHTTPS(req.r),
-		SameSite: http.SameSiteStrictMode,
-	})
-}
-
-// keepWarnings shows this request's warnings on the page to which it redirects.
-func (req *request) keepWarnings() {
-	if text := req.warnings(); text != "" {
-		const maxAgeSeconds = 60
-		req.setWarningCookie(text, maxAgeSeconds)
-	}
-}
-
-// warning returns the warnings of this request, or else those of the action that redirected to it.
-func (req *request) warning() string {
+// result returns the warnings of this request, or else the result of the action that redirected to it.
+func (req *request) result() form.Result {
 	if req.warnings == nil {
-		return ""
+		return form.Result{}
 	}
-
 	if own := req.warnings(); own != "" {
-		return own
+		return form.Result{Warning: own}
 	}
-	if !req.r.URL.Query().Has("done") {
-		return ""
-	}
-
-	cookie, err := req.r.Cookie(warningCookie)
-	if err != nil {
-		return ""
-	}
-
-	req.setWarningCookie("", -1)
-
-	// A damaged cookie only shortens the warning, so the error is ignored.
-	text, _ := base64.RawURLEncoding.DecodeString(cookie.Value)
-	return string(text)
+	return form.TakeResult(req.w, req.r)
 }
 
-// redirectWithNotice redirects to a page that shows the given notice.
-func (req *request) redirectWithNotice(to, notice string) error {
-	req.keepWarnings()
+// done ends an action that changed something. The given page shows the message once.
+func (req *request) done(page, message string) error {
+	form.Redirect(req.w, req.r, req.root()+page, form.Result{Text: message, Warning: req.warnings()})
+	return nil
+}
 
-	sign := "?"
-	if strings.Contains(to, "?") {
-		sign = "&"
+// unchanged is like done, for an action that changed nothing. Its message does not look like a success.
+func (req *request) unchanged(page, message string) error {
+	form.Redirect(req.w, req.r, req.root()+page, form.Result{Text: message, Warning: req.warnings(), Unchanged: true})
+	return nil
+}
+
+// action returns the handler of a form on the given page. If act fails, the page is shown again with the error and the entries.
+func action(page, act func(*request) error) func(*request) error {
+	return requireOperator(withPage(page, act))
+}
+
+// withPage is like action, for a form that read-only viewers may submit too.
+func withPage(page, act func(*request) error) func(*request) error {
+	return func(req *request) error {
+		err := act(req)
+		if err == nil || errors.Is(err, context.Canceled) {
+			return err
+		}
+
+		req.failure = req.explain(err)
+		if page(req) != nil {
+			return req.failure
+		}
+		return nil
 	}
-
-	return req.redirect(to + sign + "done=" + notice)
 }
 
 // redirect redirects to a console page. http.Redirect would make the URL absolute and lose the mount prefix.

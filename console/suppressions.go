@@ -113,7 +113,7 @@ func (s *site) addSuppression(req *request) error {
 		return req.showSuppressionForm(page)
 	}
 
-	return req.redirectWithNotice("suppressions", "suppressed")
+	return req.done("suppressions", "Address suppressed.")
 }
 
 func (s *site) removeSuppression(req *request) error {
@@ -135,5 +135,5 @@ func (s *site) removeSuppression(req *request) error {
 		return errNoSuppression
 	}
 
-	return req.redirectWithNotice("suppressions", "unsuppressed")
+	return req.done("suppressions", "Suppression removed.")
 }

@@ -208,7 +208,7 @@ func (s *site) saveLimits(req *request) error {
 		core.WarningsOf(req.ctx()).Add(warning)
 	}
 
-	return req.redirectWithNotice("tenants"+tenantQuery(name), "limits-saved")
+	return req.done("tenants"+tenantQuery(name), "Limits saved.")
 }
 
 func setTenantPaused(paused bool, notice string) func(*request) error {
@@ -224,7 +224,7 @@ func setTenantPaused(paused bool, notice string) func(*request) error {
 			return err
 		}
 
-		return req.redirectWithNotice("tenants"+tenantQuery(name), notice)
+		return req.done("tenants"+tenantQuery(name), notice)
 	}
 }
 

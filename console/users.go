@@ -390,9 +390,8 @@ func (u *userRequest) eraseUser() error {
 		return err
 	}
 	if erased.InFlight > 0 { // the page says that the erasure is incomplete
-		u.keepWarnings()
-		return redirectUp(1)(u.request)
+		return u.done("users/"+u.r.PathValue("ref"), "")
 	}
 
-	return u.redirectWithNotice("users", "user-erased")
+	return u.done("users", "User erased.")
 }

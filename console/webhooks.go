@@ -191,7 +191,7 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 
 // finish returns to the endpoint's page, which shows the notice.
 func (w *webhookRequest) finish(notice string) error {
-	return w.redirectWithNotice(w.hook.Path(""), notice)
+	return w.done(w.hook.Path(""), notice)
 }
 
 // webhookPage is the template data for a tenant's endpoint.
@@ -238,7 +238,7 @@ func updateWebhook(hookReq *webhookRequest) error {
 	if _, err := hookReq.endpoints.Update(hookReq.ctx(), hookReq.hook.ID, settings, hookReq.op); err != nil {
 		return err
 	}
-	return hookReq.finish("webhook-updated")
+	return hookReq.finish("Endpoint updated.")
 }
 
 func enableWebhook(hookReq *webhookRequest) error {
@@ -248,23 +248,23 @@ func enableWebhook(hookReq *webhookRequest) error {
 	}
 
 	if more {
-		return hookReq.finish("enabled-partly")
+		return hookReq.finish("Endpoint enabled. 10,000 parked events were redriven; any others are listed below.")
 	}
-	return hookReq.finish("enabled")
+	return hookReq.finish("Endpoint enabled. Its parked events were redriven.")
 }
 
 func disableWebhook(hookReq *webhookRequest) error {
 	if _, err := hookReq.endpoints.Disable(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
 		return err
 	}
-	return hookReq.finish("webhook-disabled")
+	return hookReq.finish("Endpoint disabled.")
 }
 
 func testWebhook(hookReq *webhookRequest) error {
 	if _, err := hookReq.endpoints.SendTest(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
 		return err
 	}
-	return hookReq.finish("webhook-tested")
+	return hookReq.finish("Test event queued.")
 }
 
 func rotateWebhookSecret(hookReq *webhookRequest) error {
@@ -302,11 +302,11 @@ func replayWebhook(hookReq *webhookRequest) error {
 
 	switch {
 	case next != "":
-		return hookReq.finish("replayed-partly")
+		return hookReq.finish("1,000 deliveries will be resent. More are still parked.")
 	case replayed == 0:
-		return hookReq.finish("replayed-none")
+		return hookReq.finish("Nothing was resent, because no delivery is parked or the selected one is being sent.")
 	default:
-		return hookReq.finish("webhook-replayed")
+		return hookReq.finish("The deliveries will be resent.")
 	}
 }
 
@@ -314,5 +314,5 @@ func deleteWebhook(hookReq *webhookRequest) error {
 	if err := hookReq.endpoints.Delete(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
 		return err
 	}
-	return hookReq.redirectWithNotice("webhooks", "webhook-deleted")
+	return hookReq.done("webhooks", "Endpoint deleted.")
 }

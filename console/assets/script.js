@@ -54,12 +54,12 @@ async function refresh() {
 	inFlight = AbortSignal.timeout(every)
 	try {
 		const fresh = await parse(await fetch(location.href, { signal: inFlight, headers: { Accept: 'text/html' } }))
+		stale.hidden = parts().some(part => fresh.getElementById(part.id)) // error and sign-in pages have none
 		for (const part of parts()) {
 			const next = fresh.getElementById(part.id)
 			if (busy(part)) part.classList.toggle('skipped', part.querySelector('.ask[open]') === null)
 			else if (next) part.replaceWith(document.adoptNode(next))
 		}
-		stale.hidden = fresh.querySelector('[data-live]') !== null // error and sign-in pages have none
 	} catch {
 		stale.hidden = false
 	} finally {
@@ -90,7 +90,7 @@ async function continueScan() {
 }
 
 function startRefreshing() {
-	if (parts().length === 0) return
+	if (parts().length === 0 || 'posted' in document.body.dataset) return
 	toggle.parentElement.hidden = false
 	setInterval(refresh, every)
 	document.addEventListener('visibilitychange', refresh)
