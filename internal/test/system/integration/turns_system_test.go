@@ -20,11 +20,14 @@ import (
 
 const replicasInTurn = 3
 
-// requireShares sends a trickle of work that lasts for about ten turns, and returns how much each replica took. None may take
+// requireShares sends a trickle of work that lasts for about thirty turns, and returns how much each replica took. None may take
 // more than twice its share.
 func requireShares(t *testing.T, send func(), taken func(replica int) int64) []int64 {
 	t.Helper()
-	const total = 30
+
+	// After a slow claim, such as the first on a new connection, all replicas claim for a second. The quickest can win all 20 items
+	// of that second. The total leaves room for two such seconds.
+	const total = 90
 
 	pace := time.NewTicker(50 * time.Millisecond)
 	defer pace.Stop()
