@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
@@ -35,7 +36,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 				return Job{}, err
 			}
 			if !done {
-				return job, notRedrivable(&rows[0])
+				return job, &core.RefusalError{Err: ErrNotRedrivable, Cause: whyNotRedrivable(&rows[0])}
 			}
 			return job, nil
 		},
@@ -49,22 +50,25 @@ func (c *Client) refusedForms() store.AddressesOf {
 	return suppression.RefusedForms(address.Canonical, c.internationalNumber)
 }
 
-func notRedrivable(job *store.Job) error {
-	failed := job.Status == store.StatusFailed || job.Status == store.StatusDeadLettered
-	usesPolicyExpiry := job.Category != "" && job.ExpiresAt.IsZero()
-
+func whyNotRedrivable(job *store.Job) string {
 	switch {
+	case job.Status != store.StatusFailed && job.Status != store.StatusDeadLettered:
+		return "The job has not failed. It may already have been redriven."
 	case job.Withdrawn != "":
-		return fmt.Errorf("%w, and this job was cancelled or replaced after it failed", ErrNotRedrivable)
+		return "The job was cancelled or replaced after it failed."
 	case job.Sensitive:
-		return fmt.Errorf("%w, and a sensitive payload is erased when its job ends", ErrNotRedrivable)
+		return "The job is sensitive, so its payload was erased when it ended."
+	case !job.ErasedAt.IsZero():
+		return "The job's recipient and payload were erased."
 	case job.Superseded():
-		return fmt.Errorf("%w, and only until its fallback starts", ErrNotRedrivable)
-	case failed && usesPolicyExpiry && job.ErasedAt.IsZero():
-		return fmt.Errorf("%w, and only until the expiry that its category's policy sets", ErrNotRedrivable)
+		return "A job can be redriven only until its fallback starts."
+	case job.RedriveCount >= store.MaxRedrives:
+		return fmt.Sprintf("A job can be redriven only %d times.", store.MaxRedrives)
+	case job.Category != "" && job.ExpiresAt.IsZero():
+		return "The job has passed the expiry that its category's policy sets."
+	default:
+		return "The job has expired."
 	}
-
-	return ErrNotRedrivable
 }
 
 // RedriveParams selects jobs for [Client.RedriveMany]. The zero value redrives the 100 oldest dead letters immediately.

@@ -402,12 +402,16 @@ func (c *Client) StoreContent(ctx context.Context, text string) (id string, err 
 		return "", invalid("Content", "must be UTF-8 text without U+0000; encode a file as base64")
 	}
 
-	return perform(ctx, c, ownTx, action[string]{
+	id, err = perform(ctx, c, ownTx, action[string]{
 		name: "store content",
 		run: func(q store.Querier) (string, error) {
 			return c.store.StoreContent(ctx, q, c.tenantName(), text)
 		},
 	})
+	if errors.Is(err, ErrCapReached) { // the refusal has aborted the transaction, so the cap's value is read outside it
+		return "", c.store.CapReached(ctx, c.pool, store.CapContentBytes, c.tenantName())
+	}
+	return id, err
 }
 
 // PayloadLimit returns the size in bytes of the largest payload that the client accepts on a channel. For the empty

@@ -171,7 +171,7 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 				return Suppression{}, err
 			}
 			if refused > 0 {
-				return Suppression{}, &store.CapError{Cap: store.CapSuppressions}
+				return Suppression{}, ss.client.store.CapReached(ctx, q, store.CapSuppressions, entry.Tenant)
 			}
 
 			return ss.readBack(ctx, q, &secret, entry)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 )
 
 // pageError is an error with a status code and a message for the user.
@@ -78,11 +80,6 @@ var (
 		title:  "This job is sensitive",
 		Do:     "Sensitive jobs cannot be revealed.",
 	}
-	errTimeout = &pageError{
-		status: http.StatusServiceUnavailable,
-		title:  "The database query timed out",
-		Do:     "Try again in a moment.",
-	}
 	errDatabase = &pageError{
 		status: http.StatusServiceUnavailable,
 		title:  "The database request failed",
@@ -101,58 +98,50 @@ func (s *site) renderError(req *request, err error) {
 	req.render(page.status, "failure", page.title, page)
 }
 
-// explain returns the message for err, and logs an unexpected one.
+// explain returns the message for err, and logs the server's faults.
 func (req *request) explain(err error) *pageError {
-	page := asPageError(err)
-	if page == nil {
+	if page, ok := errors.AsType[*pageError](err); ok {
+		return page
+	}
+	if missing := notFoundBySection[req.section()]; missing != nil && errors.Is(err, notifyq.ErrNotFound) {
+		return missing
+	}
+
+	m := errormap.Of(err)
+	page := &pageError{status: m.Status, title: m.Title, Do: m.Detail}
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		if invalid.Field == "Reason" {
+			return errLongReason
+		}
+		page.Do = invalid.Field + ": " + invalid.Rule
+	}
+
+	if m.IsServerFault() {
 		req.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
-		return errDatabase
+		page.Do += " See the service logs for details."
 	}
 	return page
 }
 
-// asPageError returns the message for an expected error, or nil.
-func asPageError(err error) *pageError {
-	if page, ok := errors.AsType[*pageError](err); ok {
-		return page
-	}
+// notFoundBySection names what ErrNotFound means on the pages that are about one kind of thing. Others use replaceNotFound.
+var notFoundBySection = map[string]*pageError{
+	"jobs": errNoJob,
+	"groups": {
+		status: http.StatusNotFound,
+		title:  "Group not found",
+		Do:     "Check its name and tenant. Its jobs may have been deleted after their retention period.",
+	},
+	"tenants": {
+		status: http.StatusNotFound,
+		title:  "Tenant not found",
+		Do:     "Check its name. It may have been purged.",
+	},
+}
 
-	var invalid *notifyq.InvalidError
-	switch {
-	case errors.Is(err, notifyq.ErrNotFound):
-		return errNoJob
-	case errors.As(err, &invalid):
-		if invalid.Field == "Reason" {
-			return errLongReason
-		}
-		return &pageError{
-			status: http.StatusBadRequest,
-			title:  "Invalid input",
-			Do:     invalid.Field + ": " + invalid.Rule,
-		}
-	case errors.Is(err, notifyq.ErrEventInFlight):
-		return &pageError{
-			status: http.StatusConflict,
-			title:  "A relay is sending the event",
-			Do:     "Try again when the attempt has ended.",
-		}
-	case errors.Is(err, notifyq.ErrTenantMoved):
-		return &pageError{
-			status: http.StatusConflict,
-			title:  "The tenant has moved",
-			Do:     "Repeat the action in the console of the tenant's new database.",
-		}
-	case isConflict(err):
-		return &pageError{
-			status: http.StatusConflict,
-			title:  "The state has changed",
-			Do:     "This action is no longer possible: " + err.Error() + ".",
-		}
-	case errors.Is(err, context.DeadlineExceeded):
-		return errTimeout
-	default:
-		return nil
-	}
+// section returns the first segment of the path.
+func (req *request) section() string {
+	section, _, _ := strings.Cut(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
+	return section
 }
 
 func isInvalid(err error) bool { return errors.Is(err, notifyq.ErrInvalid) }
@@ -163,14 +152,4 @@ func replaceNotFound(err error, what *pageError) error {
 		return what
 	}
 	return err
-}
-
-// isConflict reports whether an action failed because the state changed after the page was loaded.
-func isConflict(err error) bool {
-	return errors.Is(err, notifyq.ErrNotCancellable) ||
-		errors.Is(err, notifyq.ErrNotRedrivable) ||
-		errors.Is(err, notifyq.ErrNotParked) ||
-		errors.Is(err, notifyq.ErrNotDiscardable) ||
-		errors.Is(err, notifyq.ErrRedriveOver) ||
-		errors.Is(err, notifyq.ErrNotPending)
 }

@@ -55,7 +55,7 @@ func TestRevealRequiresAuditEntry(t *testing.T) {
 	_, err := b.db.Pool.Exec(t.Context(), "alter table "+b.db.Schema+".operations add constraint full_up check (what <> 'reveal') not valid")
 	require.NoError(t, err)
 	status, page = b.post(at+"/reveal", url.Values{"reason": {"again"}})
-	require.Equal(t, http.StatusServiceUnavailable, status, "no reveal without an audit entry")
+	require.Equal(t, http.StatusInternalServerError, status, "no reveal without an audit entry")
 	require.NotContains(t, page, "ann.lee")
 }
 
@@ -82,7 +82,7 @@ func TestOnlyOperatorsRedriveAndCancel(t *testing.T) {
 	require.Contains(t, page, "by ann: “the mailbox is back”")
 	status, page := b.post(at+"/redrive", nil)
 	require.Equal(t, http.StatusConflict, status)
-	require.Contains(t, page, "The state has changed")
+	require.Contains(t, page, "It may already have been redriven.")
 	_, page = b.post(at+"/cancel", nil)
 	require.Contains(t, page, "Job cancelled.")
 

@@ -81,7 +81,7 @@ func TestRedriveIsPausedResumedAndCancelled(t *testing.T) {
 	}
 	status, body := b.post(at+"/resume", url.Values{"reason": {"late"}})
 	require.Equal(t, http.StatusConflict, status)
-	require.Contains(t, body, "The state has changed")
+	require.Contains(t, body, "The redrive has already ended.")
 	for _, unknown := range []string{"redrives/" + uuid.NewString(), "redrives/x"} {
 		status, body := b.send(http.MethodGet, unknown, nil)
 		require.Equal(t, http.StatusNotFound, status)

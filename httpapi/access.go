@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
@@ -99,7 +100,7 @@ func authenticationProblem(ctx context.Context, err error) error {
 		return ctx.Err()
 	case errors.Is(err, auth.ErrKeysUnavailable):
 		httpserver.Explain(ctx, store.Describe(err))
-		return unavailable(codeUnavailable, "The API key could not be checked because the database is unavailable. Try again.")
+		return unavailable(errormap.CodeUnavailable, "The API key could not be checked because the database is unavailable. Try again.")
 	default:
 		httpserver.Explain(ctx, "authenticate: "+err.Error())
 		return unavailable(httpserver.CodeUnavailable, "The request's credentials could not be checked. Try again.")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/route"
 )
 
@@ -142,7 +143,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.R
 	result, err := rt.Serve(ctx, call)
 	if err != nil {
 		// Any error other than an outage counts as a served request.
-		if problemFor(err).code != codeUnavailable {
+		if problemFor(err).code != errormap.CodeUnavailable {
 			a.servedCount.Add(1)
 		}
 		err = a.timeoutError(ctx, rt.HealthCheck, err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
 )
@@ -69,7 +70,7 @@ func (a *apiHandler) addHandler(r *route.Route) {
 // Disable implements route.Table.
 func (a *apiHandler) Disable(detail string, routes ...route.Route) {
 	refuse := func(w http.ResponseWriter, r *http.Request) {
-		a.writeError(w, r, conflict(codeNotConfigured, detail))
+		a.writeError(w, r, conflict(errormap.CodeNotConfigured, detail))
 	}
 
 	for _, r := range routes {

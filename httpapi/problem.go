@@ -11,43 +11,26 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Problem codes, in addition to those in httpserver. Clients depend on them. List each in problemCodes.
+// Problem codes, in addition to those in httpserver and errormap. Clients depend on them. List each in problemCodes.
 const (
 	codeInvalidJSON          = "invalid_json"
-	codeInvalidRequest       = "invalid_request"
 	codeUnauthorized         = "unauthorized"
 	codeMissingScope         = "missing_scope"
 	codeTenantKey            = "tenant_key"
 	codeUnknownHost          = "unknown_host"
 	codeCrossOrigin          = "cross_origin"
-	codeKeyReused            = "idempotency_key_reused"
-	codeNotCancellable       = "not_cancellable"
-	codeNotRedrivable        = "not_redrivable"
-	codeNameTaken            = "name_taken"
-	codeNotConfigured        = "not_configured"
-	codeNotParked            = "not_parked"
-	codeNotDiscardable       = "not_discardable"
-	codeEventInFlight        = "event_in_flight"
-	codeNotPending           = "not_pending"
-	codeRedriveOver          = "redrive_over"
-	codeNotCopy              = "not_a_copy"
 	codeRequestTimeout       = "request_timeout"
 	codeIncompleteBody       = "incomplete_body"
 	codeBodyTooLarge         = "body_too_large"
 	codeUnsupportedMediaType = "unsupported_media_type"
-	codeUnavailable          = "database_unavailable"
 	codeOverloaded           = "overloaded"
 	codeTooManyRequests      = "too_many_requests"
-	codeBacklogFull          = "backlog_full"
-	codeTenantPurging        = "tenant_purging"
-	codeTenantMoved          = "tenant_moved"
-	codeCapReached           = "cap_reached"
 )
 
 // retryAfter is the Retry-After value during an outage or for a full backlog, in seconds.
@@ -86,7 +69,7 @@ func invalidRequest(field, rule string) *problem {
 func invalidFields(rules []httpserver.FieldError) *problem {
 	return &problem{
 		status: http.StatusBadRequest,
-		code:   codeInvalidRequest,
+		code:   errormap.CodeInvalidRequest,
 		detail: "The request is invalid.",
 		errors: rules,
 	}
@@ -118,7 +101,7 @@ func (a *apiHandler) writeError(w http.ResponseWriter, r *http.Request, err erro
 	})
 }
 
-// problemFor maps library errors to HTTP responses.
+// problemFor returns the HTTP response for err.
 func problemFor(err error) *problem {
 	if known, ok := errors.AsType[*problem](err); ok {
 		return known
@@ -132,69 +115,12 @@ func problemFor(err error) *problem {
 		return invalidFields(fields)
 	}
 
-	var capped *store.CapError
-	switch {
-	case errors.Is(err, notifyq.ErrKeyReused):
-		return conflict(codeKeyReused, "The idempotency key was already used for a different request.")
-	case errors.Is(err, notifyq.ErrBacklogFull):
-		return &problem{
-			status: http.StatusTooManyRequests,
-			code:   codeBacklogFull,
-			header: [][2]string{{"Retry-After", retryAfter}},
-			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
-		}
-	case errors.Is(err, notifyq.ErrTenantPurging):
-		return conflict(codeTenantPurging, "The tenant is being purged. Nothing was stored.")
-	case errors.Is(err, notifyq.ErrTenantMoved):
-		return conflict(codeTenantMoved, "The tenant has moved to another database. Nothing was stored.")
-	case errors.As(err, &capped):
-		return capProblem(capped)
-	case errors.Is(err, core.ErrUnknownUser):
-		const detail = "This tenant has no such user. Store the user with PUT /users/{id} first."
-		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: detail}
-	case errors.Is(err, notifyq.ErrNotFound):
-		return &problem{
-			status: http.StatusNotFound,
-			code:   httpserver.CodeNotFound,
-			detail: "The requested resource does not exist.",
-		}
-	case errors.Is(err, notifyq.ErrNotCancellable):
-		return conflict(codeNotCancellable, "Only a pending notification can be cancelled.")
-	case errors.Is(err, notifyq.ErrNotRedrivable):
-		return conflict(codeNotRedrivable,
-			"Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased. "+
-				"It must not be sensitive or have a fallback that has started.")
-	case errors.Is(err, notifyq.ErrEndpointExists):
-		return conflict(codeNameTaken, "The tenant already has a webhook endpoint with this name.")
-	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
-		return conflict(codeNotConfigured, "Tenant webhooks require the operator to set ENCRYPTION_KEYS.")
-	case errors.Is(err, notifyq.ErrKeyNameTaken):
-		return conflict(codeNameTaken, "The name belongs to another API key. Names are shared by all tenants.")
-	case errors.Is(err, notifyq.ErrKeysNotGranted):
-		return conflict(codeNotConfigured,
-			"The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.")
-	case errors.Is(err, notifyq.ErrNotParked):
-		return conflict(codeNotParked, "Nothing was redriven. An event must be parked, or have failed and be ordered or selected by topic. "+
-			"If no relay takes its topic, start one or discard the event.")
-	case errors.Is(err, notifyq.ErrNotDiscardable):
-		return conflict(codeNotDiscardable, "Only an unpublished event that has failed, is parked or blocks its key can be discarded.")
-	case errors.Is(err, notifyq.ErrEventInFlight):
-		return conflict(codeEventInFlight, "A relay is sending the event. Try again when the attempt has ended.")
-	case errors.Is(err, notifyq.ErrNotPending):
-		return conflict(codeNotPending, "Only a pending notification can be sent now, and only until it expires.")
-	case errors.Is(err, notifyq.ErrRedriveOver):
-		return conflict(codeRedriveOver, "The redrive has already ended.")
-	case errors.Is(err, notifyq.ErrNotCopy):
-		return conflict(codeNotCopy, "The database is not a copy, or was already released. It holds nothing back.")
-	case errors.Is(err, notifyq.ErrSchema):
-		return unavailable(codeUnavailable, "The database schema is missing or incompatible, or the server lacks a privilege on it.")
-	case store.IsGuarded(err):
-		return unavailable(codeUnavailable, "The database is currently read-only. Nothing was changed. Try again later.")
-	case databaseUnavailable(err):
-		return unavailable(codeUnavailable, "The database is unavailable. Try again.")
-	default:
-		return internalError()
+	m := errormap.Of(err)
+	p := &problem{status: m.Status, code: m.Code, detail: m.Detail}
+	if m.Status == http.StatusServiceUnavailable || m.Status == http.StatusTooManyRequests {
+		p.header = [][2]string{{"Retry-After", retryAfter}}
 	}
+	return p
 }
 
 func conflict(code, detail string) *problem {
@@ -252,15 +178,6 @@ func jsonFieldName(field string) string {
 	}
 }
 
-// databaseUnavailable reports whether a retry may succeed. An error that has no SQLSTATE and is not a programming
-// error counts as a connection failure, because pgx has no type for some of those.
-func databaseUnavailable(err error) bool {
-	if code := store.Code(err); code != "" {
-		return store.IsReadOnly(err) || store.IsTransientState(code)
-	}
-	return !store.IsMismatch(err)
-}
-
 // problemCodes lists every error code for the OpenAPI document.
 var problemCodes = []struct {
 	status  int
@@ -268,7 +185,7 @@ var problemCodes = []struct {
 	meaning string
 }{
 	{http.StatusBadRequest, codeInvalidJSON, "The body is not valid JSON."},
-	{http.StatusBadRequest, codeInvalidRequest, "A field or parameter is invalid. See errors."},
+	{http.StatusBadRequest, errormap.CodeInvalidRequest, "A field or parameter is invalid. See errors."},
 	{http.StatusBadRequest, codeIncompleteBody, "The connection closed before the body was complete."},
 	{http.StatusUnauthorized, codeUnauthorized, "The key is missing, unknown, expired or revoked."},
 	{http.StatusForbidden, codeMissingScope, "The key lacks the required scope."},
@@ -278,29 +195,29 @@ var problemCodes = []struct {
 	{http.StatusNotFound, httpserver.CodeNotFound, "The path or resource does not exist for this tenant."},
 	{http.StatusMethodNotAllowed, httpserver.CodeMethodNotAllowed, "The path does not support the method. Use one from the Allow header."},
 	{http.StatusRequestTimeout, codeRequestTimeout, "The body took more than 30 s to arrive."},
-	{http.StatusConflict, codeKeyReused, "The idempotency key belongs to a different request."},
-	{http.StatusConflict, codeNotCancellable, "The job cannot be cancelled in its currentStatus."},
-	{http.StatusConflict, codeNotRedrivable, "The job cannot be redriven."},
-	{http.StatusConflict, codeNotPending, "The job is not pending."},
-	{http.StatusConflict, codeCapReached, "The request would exceed a cap on what the tenant stores."},
-	{http.StatusConflict, codeTenantPurging, "The tenant is being purged. Do not retry."},
-	{http.StatusConflict, codeTenantMoved, "Use the tenant's new database. Users' tokens get 410."},
-	{http.StatusConflict, codeNameTaken, "The name belongs to another API key, or to another of the tenant's webhook endpoints."},
+	{http.StatusConflict, errormap.CodeKeyReused, "The idempotency key belongs to a different request."},
+	{http.StatusConflict, errormap.CodeNotCancellable, "The job cannot be cancelled in its currentStatus."},
+	{http.StatusConflict, errormap.CodeNotRedrivable, "The job cannot be redriven."},
+	{http.StatusConflict, errormap.CodeNotPending, "The job is not pending."},
+	{http.StatusConflict, errormap.CodeCapReached, "The request would exceed a cap on what the tenant stores."},
+	{http.StatusConflict, errormap.CodeTenantPurging, "The tenant is being purged. Do not retry."},
+	{http.StatusConflict, errormap.CodeTenantMoved, "Use the tenant's new database. Users' tokens get 410."},
+	{http.StatusConflict, errormap.CodeNameTaken, "The name belongs to another API key, or to another of the tenant's webhook endpoints."},
 	{
-		http.StatusConflict, codeNotConfigured,
+		http.StatusConflict, errormap.CodeNotConfigured,
 		"Tenant webhooks require ENCRYPTION_KEYS, users require USERS=true, and changing API keys requires a grant.",
 	},
-	{http.StatusConflict, codeNotParked, "The event is published, or is pending and blocks no key."},
-	{http.StatusConflict, codeNotDiscardable, "The event is published, or has neither failed nor been parked."},
-	{http.StatusConflict, codeEventInFlight, "A relay is sending the event. Retry later."},
-	{http.StatusConflict, codeRedriveOver, "The redrive is done or cancelled."},
-	{http.StatusConflict, codeNotCopy, "The database is not a copy, or was already released."},
+	{http.StatusConflict, errormap.CodeNotParked, "The event is published, or is pending and blocks no key."},
+	{http.StatusConflict, errormap.CodeNotDiscardable, "The event is published, or has neither failed nor been parked."},
+	{http.StatusConflict, errormap.CodeEventInFlight, "A relay is sending the event. Retry later."},
+	{http.StatusConflict, errormap.CodeRedriveOver, "The redrive is done or cancelled."},
+	{http.StatusConflict, errormap.CodeNotCopy, "The database is not a copy, or was already released."},
 	{http.StatusRequestEntityTooLarge, codeBodyTooLarge, "The body exceeds the route's limit."},
 	{http.StatusUnsupportedMediaType, codeUnsupportedMediaType, "The body has the wrong content type or is compressed."},
 	{http.StatusTooManyRequests, codeTooManyRequests, "The key or user has too many or too large concurrent requests. Retry later."},
-	{http.StatusTooManyRequests, codeBacklogFull, "The tenant has reached its backlog limit. Retry later."},
+	{http.StatusTooManyRequests, errormap.CodeBacklogFull, "The tenant has reached its backlog limit. Retry later."},
 	{http.StatusInternalServerError, httpserver.CodeInternal, "An internal error occurred. Report it with the log line."},
-	{http.StatusServiceUnavailable, codeUnavailable, "The database is unavailable, read-only or not migrated, or GET /status timed out. Retry later."},
+	{http.StatusServiceUnavailable, errormap.CodeUnavailable, "The database is unavailable, read-only or not migrated, or GET /status timed out. Retry later."},
 	{
 		http.StatusServiceUnavailable, codeOverloaded,
 		"Other callers use all capacity, or the request timed out although the database responds. Retry later. " +
@@ -332,12 +249,4 @@ func (a *apiHandler) documentCodeMember(body reflect.Type) {
 	code.AnyOf = []*huma.Schema{{Ref: "#/components/schemas/ProblemCode"}, {Type: huma.TypeString}}
 	code.Extensions = map[string]any{"x-go-type": "string"} // oapi-codegen would generate a union
 	documentGeneralType(code)
-}
-
-func capProblem(e *store.CapError) *problem {
-	detail := "The request would exceed the tenant's " + string(e.Cap) + " cap. Nothing was stored."
-	if e.Refused > 0 {
-		detail = fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries. All other entries were stored.", e.Refused)
-	}
-	return conflict(codeCapReached, detail)
 }

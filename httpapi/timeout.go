@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/intake/probe"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
@@ -19,7 +20,7 @@ func (a *apiHandler) timeoutError(ctx context.Context, healthCheck bool, err err
 	if healthCheck || !probe.TimedOut(ctx, err) {
 		return err
 	}
-	if problemFor(err).code != codeUnavailable || !a.databaseResponds(ctx) {
+	if problemFor(err).code != errormap.CodeUnavailable || !a.databaseResponds(ctx) {
 		return err
 	}
 

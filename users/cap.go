@@ -85,7 +85,7 @@ func (f *fanOut) checkInboxCap(ctx context.Context, items int64) error {
 	}
 
 	c.inboxCaps.grant(c.tenant, refusal)
-	return &store.CapError{Cap: store.CapInboxItems}
+	return &store.CapError{Cap: store.CapInboxItems, Limit: f.inboxCap}
 }
 
 // newRefusal returns what to remember of a count that has found too little room.
@@ -129,7 +129,7 @@ func (f *fanOut) repeatRefusal(ctx context.Context, items int64) error {
 		}
 	}
 
-	return &store.CapError{Cap: store.CapInboxItems}
+	return &store.CapError{Cap: store.CapInboxItems, Limit: f.inboxCap}
 }
 
 func (caps *inboxCaps) take(tenant string, limit, items int64) bool {

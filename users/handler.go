@@ -18,9 +18,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/baseurl"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -346,44 +346,16 @@ func (h *handler) problemFor(ctx context.Context, err error) httpserver.Problem 
 		return httpserver.Problem{Status: known.status, Code: known.code, Detail: known.detail}
 	}
 
-	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		rules := []httpserver.FieldError{{Field: jsonName(invalidErr.Field), Rule: invalidErr.Rule}}
-		return httpserver.Problem{
-			Status: http.StatusBadRequest,
-			Code:   "invalid_request",
-			Detail: "The request is invalid.",
-			Errors: rules,
-		}
-	}
-
-	if ctx.Err() == nil {
+	m := errormap.Of(err)
+	if m.IsServerFault() && ctx.Err() == nil {
 		h.client.log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
 
-	if isUnavailable(err) {
-		return httpserver.Problem{
-			Status: http.StatusServiceUnavailable,
-			Code:   "database_unavailable",
-			Detail: "The database is unavailable. Try again.",
-		}
+	p := httpserver.Problem{Status: m.Status, Code: m.Code, Detail: m.Detail}
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		p.Errors = []httpserver.FieldError{{Field: jsonName(invalidErr.Field), Rule: invalidErr.Rule}}
 	}
-
-	return httpserver.Problem{
-		Status: http.StatusInternalServerError,
-		Code:   httpserver.CodeInternal,
-		Detail: "An internal error occurred.",
-	}
-}
-
-// isUnavailable reports whether err means that the database cannot serve requests for now.
-func isUnavailable(err error) bool {
-	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) {
-		return true
-	}
-	if code := store.Code(err); code != "" {
-		return store.IsTransientState(code)
-	}
-	return !store.IsMismatch(err)
+	return p
 }
 
 // jsonName turns a field such as Preferences[0].Channel into its name in a request.

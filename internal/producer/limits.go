@@ -68,7 +68,8 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 	}
 
 	type jobKey struct{ tenant, key string }
-	counted := make(map[jobKey]bool) // requests with the same key need room only once
+	counted := make(map[jobKey]bool)    // requests with the same key need room only once
+	capErrors := make(map[string]error) // by tenant
 	full := &Batch{producer: b.producer, results: b.results}
 	var admitted []int
 
@@ -83,7 +84,10 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 			continue
 		}
 		if job.OverCap {
-			result.Err = &store.CapError{Cap: store.CapContentBytes}
+			if capErrors[job.Tenant] == nil {
+				capErrors[job.Tenant] = b.producer.cfg.Store.CapReached(ctx, tx, store.CapContentBytes, job.Tenant)
+			}
+			result.Err = capErrors[job.Tenant]
 			continue
 		}
 

@@ -266,7 +266,7 @@ func (sit *Situation) Redrivable() bool {
 	hasPayload := j.ErasedAt.IsZero() && !j.Sensitive
 	wanted := !j.Superseded() && j.Withdrawn == ""
 
-	return !expired && hasPayload && wanted && j.RedriveCount < maxRedrives
+	return !expired && hasPayload && wanted && j.RedriveCount < MaxRedrives
 }
 
 // dueJobsSQL selects the due times of up to limit jobs that match a condition on q, oldest first. It skips the fallbacks that

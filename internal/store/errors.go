@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -71,7 +72,17 @@ func IsRefused(err error) bool {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return false
 	}
-	return unsent.Error() != "closed pool"
+	return !isClosedPool(unsent)
+}
+
+// isClosedPool matches the text, because pgxpool does not export the error.
+func isClosedPool(err error) bool {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if err.Error() == "closed pool" {
+			return true
+		}
+	}
+	return false
 }
 
 // mayHaveCommitted reports whether the transaction may have committed despite err. Severity ERROR implies a rollback. An error
@@ -194,6 +205,23 @@ func IsTransientState(code string) bool {
 	}
 }
 
+// IsOutage reports whether the database cannot serve the call for now, so that a retry may succeed. It is false for an error
+// that it does not know.
+func IsOutage(err error) bool {
+	if code := Code(err); code != "" {
+		return IsReadOnly(err) || IsTransientState(code)
+	}
+
+	_, unsent := errors.AsType[*unsentError](err)
+	_, connecting := errors.AsType[*pgconn.ConnectError](err)
+	if unsent || connecting || isConnectionLost(err) || isClosedPool(err) || pgconn.Timeout(err) {
+		return true
+	}
+
+	causes := []error{context.DeadlineExceeded, context.Canceled, io.EOF, errUnconfirmed}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
 // MayRepeat reports whether the transaction can be retried unchanged, after a conflict or after a migration invalidated
 // a prepared statement.
 func MayRepeat(err error) bool {
@@ -267,8 +295,10 @@ func describeCallError(err error) string {
 		return "database connection timed out"
 	case IsMismatch(err):
 		return fmt.Sprintf("the values do not match the statement (%T)", err)
-	default:
+	case IsOutage(err):
 		return fmt.Sprintf("database connection failed (%T)", err)
+	default:
+		return fmt.Sprintf("unexpected error (%T)", err)
 	}
 }
 

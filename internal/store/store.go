@@ -130,8 +130,8 @@ const (
 	ambiguousPark
 )
 
-// maxRedrives keeps the redrive count small enough for an event ID; see eventID.
-const maxRedrives = 1000
+// MaxRedrives keeps the redrive count small enough for an event ID; see eventID.
+const MaxRedrives = 1000
 
 // namedNumbers lists numeric placeholders, such as {processing}. They become literals, because the planner cannot match a
 // parameter to a partial index.
@@ -155,7 +155,7 @@ var namedNumbers = [...]struct {
 	{"high", 3},
 	{"beyond_horizon", int16(FaultHorizon)},
 	{"expired_before_due", int16(FaultExpiry)},
-	{"max_redrives", maxRedrives},
+	{"max_redrives", MaxRedrives},
 }
 
 // newExpander replaces the placeholders common to all statements: named numbers, guard statuses and '@'. '@' qualifies

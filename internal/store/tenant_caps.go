@@ -82,11 +82,20 @@ var ErrCapReached = errors.New("the tenant has reached a cap on what it stores")
 // CapError means that a write was refused. It changed nothing, unless Refused is set.
 type CapError struct {
 	Cap     Cap
-	Refused int // the manual entries of an import that did not fit; its other entries were stored
+	Limit   int64 // the cap's value, or 0 if it was not read
+	Refused int   // the manual entries of an import that did not fit; its other entries were stored
+}
+
+// Name returns a phrase such as "policies cap of 20".
+func (e *CapError) Name() string {
+	if e.Limit == 0 {
+		return string(e.Cap) + " cap"
+	}
+	return fmt.Sprintf("%s cap of %d", e.Cap, e.Limit)
 }
 
 func (e *CapError) Error() string {
-	text := "the tenant has reached its " + string(e.Cap) + " cap"
+	text := "the tenant has reached its " + e.Name()
 	if e.Refused > 0 {
 		text += fmt.Sprintf(": %d of the manual entries did not fit, and all other entries were stored", e.Refused)
 	}
@@ -95,6 +104,15 @@ func (e *CapError) Error() string {
 
 // Is reports whether target is ErrCapReached.
 func (e *CapError) Is(target error) bool { return target == ErrCapReached }
+
+// CapReached returns the error for a cap that has refused a write. It omits the cap's value if it cannot read it.
+func (s *Store) CapReached(ctx context.Context, q Querier, name Cap, tenant string) *CapError {
+	limits, err := s.LimitsOfTenants(ctx, q, []string{tenant})
+	if err != nil || len(limits) == 0 {
+		return &CapError{Cap: name}
+	}
+	return &CapError{Cap: name, Limit: *limits[0].Of(name)}
+}
 
 var capRoomSQL = register(`select @cap_room($1::text, $2::text)`)
 
@@ -167,7 +185,7 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	var refusal error
 	for tenant, room := range after {
 		if room < 0 && room < before[tenant] {
-			refusal = &CapError{Cap: name}
+			refusal = s.CapReached(ctx, tx, name, tenant)
 		}
 	}
 
@@ -191,7 +209,7 @@ func (s *Store) CheckCap(ctx context.Context, tx Querier, name Cap, tenant strin
 	}
 
 	if rooms[tenant] < 0 {
-		return &CapError{Cap: name}
+		return s.CapReached(ctx, tx, name, tenant)
 	}
 	return nil
 }

@@ -76,6 +76,6 @@ func TestFailedNotifyIsLoggedAtDebugLevel(t *testing.T) {
 	})
 	p.Trigger(t.Context())
 	p.Wait()
-	require.Contains(t, log.String(), `"level":"DEBUG","msg":"notify.failed","kind":"jobs","error":"database connection failed`)
+	require.Contains(t, log.String(), `"level":"DEBUG","msg":"notify.failed","kind":"jobs","error":"unexpected error`)
 	require.NotContains(t, log.String(), "canary")
 }
