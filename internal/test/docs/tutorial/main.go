@@ -32,6 +32,7 @@ import (
 var files embed.FS
 
 const page = `<!doctype html>
+<meta name="viewport" content="width=device-width, initial-scale=1">
 <body style="font-family:system-ui,sans-serif">
 <script type="module" src="/me/inbox.js"></script>
 <notifyq-inbox token-url="/inbox-token"></notifyq-inbox>
