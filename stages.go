@@ -360,6 +360,10 @@ func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events
 	return cc.client.replayRequest(ctx, tx, events, jobs)
 }
 
+func (cc coreClient) Link(ctx context.Context, token string) (core.Link, error) {
+	return cc.client.Suppressions().link(ctx, token)
+}
+
 func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }
 
 func (coreClient) With(c *Client, options core.Options) *Client { return c.with(options) }

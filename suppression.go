@@ -778,6 +778,49 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 	return subscriptionOf(&entry, len(found) > 0), databaseError("read subscription", err)
 }
 
+// link is like Subscription, but has everything that the link's page shows.
+func (ss Suppressions) link(ctx context.Context, token string) (core.Link, error) {
+	c := ss.client
+	entry, err := ss.entryFromToken(ctx, token)
+	if err != nil {
+		return core.Link{}, err
+	}
+
+	title, err := c.store.CategoryTitle(ctx, c.pool, entry.Category)
+	if err != nil {
+		return core.Link{}, databaseError("read subscription", err)
+	}
+
+	stored, err := c.store.SuppressionsOfHash(ctx, c.pool, entry.Hash)
+	if err != nil {
+		return core.Link{}, databaseError("read subscription", err)
+	}
+
+	var job store.Claimed
+	job.Tenant = entry.Tenant
+	job.Channel = entry.Channel
+	job.Category = entry.Category
+
+	link := core.Link{Tenant: entry.Tenant, Channel: entry.Channel, Category: entry.Category, Title: title}
+	for _, s := range stored {
+		if !suppression.Blocks(&s, &job, false) {
+			continue
+		}
+
+		ofCategory := s.Reason == store.SuppressUnsubscribe && !s.AllTenants && s.Category != ""
+		if ofCategory {
+			link.Unsubscribed = true
+		}
+		if !ofCategory || s.Channel != entry.Channel {
+			link.Blocked = s.Reason
+		}
+		if s.ChosenAt().After(link.OptedOutAt) {
+			link.OptedOutAt = s.ChosenAt()
+		}
+	}
+	return link, nil
+}
+
 // Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. See [docs/guides/preferences.md].
 // It returns [ErrNotFound] if the token is invalid, and [ErrTenantMoved] if another database must handle it.
 //
@@ -856,7 +899,12 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 			}
 			kept = kept || slices.ContainsFunc(stored, func(s store.Suppression) bool { return s.Channel != entry.Channel })
 
-			removal := store.Removal{SuppressionFilter: optOutsLike(&entry), Event: ss.client.cfg.ReportEvents, Silent: kept}
+			removal := store.Removal{
+				SuppressionFilter: optOutsLike(&entry),
+				Seen:              ss.client.options.SeenOptOut,
+				Event:             ss.client.cfg.ReportEvents,
+				Silent:            kept,
+			}
 			if _, err := ss.client.store.RemoveSuppressions(ctx, q, removal); err != nil {
 				return Subscription{}, err
 			}

@@ -4,11 +4,10 @@ import (
 	_ "embed"
 	"html/template"
 	"net/http"
-	"net/url"
 	"sync"
 
-	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
 )
 
@@ -19,39 +18,56 @@ var pageTemplate = sync.OnceValue(func() *template.Template { return linkpage.Pa
 
 // page names its title and text by their keys in the catalogue.
 type page struct {
-	status       int
-	subscription notifyq.Subscription
-	form         url.Values // of a POST
-	Title        string
-	Text         string
-	Action       string // the button: "unsubscribe", "undo" or none
-	Name         string // of the subscription
-	Sender       linkpage.Sender
-	Words        locale.Page
-	Nonce        string
+	status int
+	link   core.Link
+	Title  string
+	Text   string
+	Action string // the button, if there is one
+	OptOut string // the value of linkpage.OptOutField
+	Name   string // of the subscription
+	Reason string // why it is blocked
+	Sender linkpage.Sender
+	Words  locale.Page
+	Nonce  string
 }
 
-var (
-	confirmPage = page{
-		status: http.StatusOK,
-		Title:  "page.confirm.title",
-		Text:   "page.confirm.text",
-		Action: "unsubscribe",
+// statePage shows what is stored. undone means that the reader has just pressed Undo.
+func statePage(link core.Link, undone bool) page {
+	p := page{status: http.StatusOK, link: link, Action: linkpage.Unsubscribe}
+	switch {
+	case link.Unsubscribed:
+		p.Title = "page.unsubscribed.title"
+		p.Text = "page.unsubscribed.text"
+		p.Action = linkpage.Undo
+		p.OptOut = linkpage.OptOutValue(link.Category, link.OptedOutAt)
+	case undone:
+		p.Title = "page.subscribed.title"
+		p.Text = "page.undone.text"
+	default:
+		p.Title = "page.confirm.title"
+		p.Text = "page.confirm.text"
 	}
-	unsubscribedPage = page{
-		status: http.StatusOK,
-		Title:  "page.unsubscribed.title",
-		Text:   "page.unsubscribed.text",
-		Action: "undo",
+	return p
+}
+
+// stalePage has no button, because the second click of a double click would reverse the opt-out that it has kept.
+func stalePage(link core.Link) page {
+	p := page{link: link, Title: "page.unsubscribed.title", Text: "page.stale.undo"}
+	if link.Blocked != "" {
+		p = blockedPage(link)
 	}
-	undonePage = page{
-		status: http.StatusOK,
-		Title:  "page.subscribed.title",
-		Text:   "page.undone.text",
-		Action: "unsubscribe",
-	}
-	keptPage = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.kept.text"}
-)
+
+	p.status = http.StatusConflict
+	return p
+}
+
+func keptPage(link core.Link) page {
+	return page{status: http.StatusOK, link: link, Title: "page.unsubscribed.title", Text: "page.kept.text"}
+}
+
+func blockedPage(link core.Link) page {
+	return page{status: http.StatusOK, link: link, Title: "page.blocked.title", Text: "page.blocked.text"}
+}
 
 func errorPage(status int) page {
 	switch status {
@@ -63,8 +79,14 @@ func errorPage(status int) page {
 	return page{status: status, Title: "error.request.title", Text: "error.request.text"}
 }
 
-func (p page) withSubscription(s notifyq.Subscription) page {
-	p.subscription = s
+// withRetry offers the form that has failed again, with what it first showed.
+func (p page) withRetry(submitted linkpage.Form) page {
+	p.Text = "error.server.form"
+	p.Action = linkpage.Unsubscribe
+	if submitted.Action() == linkpage.Undo {
+		p.Action = linkpage.Undo
+		p.OptOut = submitted.Get(linkpage.OptOutField)
+	}
 	return p
 }
 

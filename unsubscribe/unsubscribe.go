@@ -14,7 +14,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"path"
 	"strings"
 	"time"
@@ -23,7 +22,9 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
 	"github.com/notifyq/notifyq/templates"
@@ -38,7 +39,7 @@ const (
 // Options configures a [Handler]. The zero value is ready to use.
 type Options struct {
 	// Describe returns the text that follows "Unsubscribe from", such as "the weekly newsletter". If it is nil or returns
-	// "", the page uses the category and channel, as in "marketing emails". The text is the same in every language.
+	// "", the page uses the category's title and the channel, as in "Marketing emails". The text is the same in every language.
 	Describe func(notifyq.Subscription) string
 
 	// Logger receives database errors. The default is slog.Default().
@@ -54,9 +55,11 @@ type Options struct {
 }
 
 // Handler returns a handler that reads a token from the last path segment. GET and HEAD change nothing, because mail
-// filters open links. POST unsubscribes, or resubscribes if the form has action=undo.
+// filters open links. POST unsubscribes, or resubscribes if the form has action=undo. The response is 200, but the page's
+// own form gets a redirect.
 //
-// A POST has at most 8 KiB. If a user's preference still stops the address after an undo, the page says so.
+// In a browser, an undo reverses only the opt-out that the page showed. If a later one, a user's preference or another suppression
+// still stops the address, the page says so. A POST has at most 8 KiB.
 // The link of a tenant that has moved to another database gets 410.
 //
 // For a page of your own design, write a handler that calls Subscription, Unsubscribe and Resubscribe on
@@ -64,122 +67,200 @@ type Options struct {
 func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	return &handler{
-		suppressions: client.Suppressions(),
-		options:      o,
-		senders:      linkpage.Senders{Name: o.SenderName, Templates: o.Templates},
-		connections:  semaphore.NewWeighted(maxConnections),
+		client:      client,
+		core:        core.InterfaceOf(client),
+		options:     o,
+		senders:     linkpage.Senders{Name: o.SenderName, Templates: o.Templates},
+		connections: semaphore.NewWeighted(maxConnections),
 	}
 }
 
 type handler struct {
-	suppressions notifyq.Suppressions
-	options      Options
-	senders      linkpage.Senders
-	connections  *semaphore.Weighted
+	client      *notifyq.Client
+	core        core.Client
+	options     Options
+	senders     linkpage.Senders
+	connections *semaphore.Weighted
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	submitted, status := readForm(w, r)
+	if status != http.StatusOK {
+		h.write(w, r, submitted, errorPage(status))
+		return
+	}
+
+	undone := form.TakeResult(w, r).Text == linkpage.Undo
+	p, err := h.respond(r, submitted, undone)
+	if err != nil {
+		h.write(w, r, submitted, h.failurePage(r.Context(), submitted, err))
+		return
+	}
+
+	if p.status == http.StatusSeeOther {
+		form.Redirect(w, r, "", form.Result{Text: p.Action})
+		return
+	}
+
+	h.write(w, r, submitted, p)
+}
+
+func readForm(w http.ResponseWriter, r *http.Request) (submitted linkpage.Form, status int) {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return linkpage.Form{}, http.StatusOK
+	}
+	if r.Method != http.MethodPost {
+		return linkpage.Form{}, http.StatusMethodNotAllowed
+	}
+
+	body, err := httpserver.ReadSmallBody(w, r)
+	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok && broken.Status == http.StatusRequestEntityTooLarge {
+		return linkpage.Form{}, http.StatusRequestEntityTooLarge
+	}
+	if err != nil {
+		return linkpage.Form{}, http.StatusBadRequest
+	}
+
+	return linkpage.ParseForm(r, body), http.StatusOK
+}
+
+// errBusy is not logged, because link scanners cause it.
+var errBusy = errors.New("no free connection")
+
+func (h *handler) respond(r *http.Request, submitted linkpage.Form, undone bool) (page, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+
+	if err := h.connections.Acquire(ctx, 1); err != nil {
+		return page{}, errBusy
+	}
+	defer h.connections.Release(1)
+
+	token := linkpage.Token(path.Base(r.URL.Path))
+	switch {
+	case r.Method != http.MethodPost:
+		return h.show(ctx, token, undone)
+	case submitted.Action() != linkpage.Undo:
+		return h.unsubscribe(ctx, token, submitted)
+	case submitted.IsOwn(), r.Header.Get("Sec-Fetch-Mode") == "navigate": // a browser repeats an old form on a reload
+		return h.undoShown(ctx, token, submitted)
+	}
+
+	return h.undo(ctx, h.client, token, submitted)
+}
+
+func (h *handler) show(ctx context.Context, token string, undone bool) (page, error) {
+	link, err := h.core.Link(ctx, token)
+	if err != nil {
+		return page{}, err
+	}
+	return statePage(link, undone), nil
+}
+
+func (h *handler) unsubscribe(ctx context.Context, token string, submitted linkpage.Form) (page, error) {
+	if _, err := h.client.Suppressions().Unsubscribe(ctx, token); err != nil {
+		return page{}, err
+	}
+	if submitted.IsOwn() {
+		return page{status: http.StatusSeeOther, Action: linkpage.Unsubscribe}, nil
+	}
+	return h.show(ctx, token, false)
+}
+
+// undoShown reverses an opt-out, unless there is a later one than the form showed.
+func (h *handler) undoShown(ctx context.Context, token string, submitted linkpage.Form) (page, error) {
+	link, err := h.core.Link(ctx, token)
+	if err != nil {
+		return page{}, err
+	}
+	if link.OptedOutAt.After(submitted.OptOuts()[link.Category]) {
+		return stalePage(link), nil
+	}
+
+	// The removal checks again, because an opt-out may arrive meanwhile.
+	seen := cmp.Or(link.OptedOutAt, time.Unix(0, 0))
+	p, err := h.undo(ctx, core.With(h.client, core.Options{SeenOptOut: seen}), token, submitted)
+	if err != nil {
+		return page{}, err
+	}
+	if p.link.OptedOutAt.After(seen) {
+		return stalePage(p.link), nil
+	}
+	return p, nil
+}
+
+// undo redirects only if the address gets the notifications again. Otherwise, the reason must not depend on a cookie.
+func (h *handler) undo(ctx context.Context, client *notifyq.Client, token string, submitted linkpage.Form) (page, error) {
+	s, err := client.Suppressions().Resubscribe(ctx, token)
+	if err != nil {
+		return page{}, err
+	}
+
+	link, err := h.core.Link(ctx, token)
+	if err != nil {
+		return page{}, err
+	}
+
+	switch {
+	case link.Blocked != "":
+		return blockedPage(link), nil
+	case s.Unsubscribed:
+		return keptPage(link), nil
+	case submitted.IsOwn():
+		return page{status: http.StatusSeeOther, link: link, Action: linkpage.Undo}, nil
+	}
+	return statePage(link, true), nil
+}
+
+func (h *handler) failurePage(ctx context.Context, submitted linkpage.Form, err error) page {
+	switch {
+	case errors.Is(err, notifyq.ErrNotFound):
+		return errorPage(http.StatusNotFound)
+	case errors.Is(err, notifyq.ErrTenantMoved):
+		return errorPage(http.StatusGone)
+	case ctx.Err() == nil && !errors.Is(err, errBusy):
+		h.options.Logger.ErrorContext(ctx, "unsubscribe.failed", "error", err)
+	}
+
+	p := errorPage(http.StatusServiceUnavailable)
+	if submitted.IsOwn() {
+		return p.withRetry(submitted)
+	}
+	return p
+}
+
+func (h *handler) write(w http.ResponseWriter, r *http.Request, submitted linkpage.Form, p page) {
 	var catalogue *locale.Catalogue
 	var defaultLocale string
 	if set := h.options.Templates; set != nil {
 		catalogue, defaultLocale = locale.Of(set)
 	}
 
-	p := h.respond(w, r)
 	p.Words = catalogue.Page("", r.Header.Get("Accept-Language"), defaultLocale)
-	if p.status == http.StatusOK {
-		p.Name = h.describe(p.subscription, p.Words)
-		p.Sender = h.senders.For(r.Context(), p.subscription.Tenant, p.form)
+	if p.link != (core.Link{}) {
+		p.Name = h.describe(p.link, p.Words)
+		p.Reason = linkpage.BlockedNote(p.Words, notifyq.SuppressionReason(p.link.Blocked))
+		p.Sender = h.senders.For(r.Context(), p.link.Tenant, submitted)
 	}
 
 	p.write(w)
 }
 
-func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
-	switch r.Method {
-	case http.MethodGet, http.MethodHead:
-		return h.applyAction(r, h.suppressions.Subscription, confirmPage, unsubscribedPage)
-	case http.MethodPost:
-		return h.handlePost(w, r)
-	default:
-		return errorPage(http.StatusMethodNotAllowed)
+func (h *handler) describe(link core.Link, words locale.Page) string {
+	s := notifyq.Subscription{
+		Tenant:       link.Tenant,
+		Channel:      notifyq.Channel(link.Channel),
+		Category:     link.Category,
+		Unsubscribed: link.Unsubscribed,
 	}
-}
-
-func (h *handler) handlePost(w http.ResponseWriter, r *http.Request) page {
-	body, err := httpserver.ReadSmallBody(w, r)
-	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok && broken.Status == http.StatusRequestEntityTooLarge {
-		return errorPage(http.StatusRequestEntityTooLarge)
-	}
-	if err != nil {
-		return errorPage(http.StatusBadRequest)
-	}
-
-	// Mail clients encode the one-click body in several ways, so every other body unsubscribes. Middleware may already
-	// have consumed the form.
-	form, _ := url.ParseQuery(string(body))
-	if form.Get("action") == "" && r.PostForm != nil {
-		form = r.PostForm
-	}
-
-	var p page
-	if form.Get("action") == "undo" {
-		p = h.applyAction(r, h.suppressions.Resubscribe, undonePage, keptPage)
-	} else {
-		p = h.applyAction(r, h.suppressions.Unsubscribe, confirmPage, unsubscribedPage)
-	}
-
-	p.form = form
-	return p
-}
-
-// applyAction applies an action to the request's token, and returns the page for the resulting state.
-func (h *handler) applyAction(
-	r *http.Request,
-	action func(context.Context, string) (notifyq.Subscription, error),
-	subscribed, unsubscribed page,
-) page {
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
-	defer cancel()
-
-	if err := h.connections.Acquire(ctx, 1); err != nil {
-		return errorPage(http.StatusServiceUnavailable)
-	}
-	defer h.connections.Release(1)
-
-	token := strings.TrimRight(path.Base(r.URL.Path), ".,;:!)]> ") // links in plain text pick up punctuation
-	s, err := action(ctx, token)
-	if errors.Is(err, notifyq.ErrNotFound) {
-		return errorPage(http.StatusNotFound)
-	}
-	if errors.Is(err, notifyq.ErrTenantMoved) {
-		return errorPage(http.StatusGone)
-	}
-	if err != nil {
-		if r.Context().Err() == nil {
-			h.options.Logger.ErrorContext(ctx, "unsubscribe.failed", "error", err)
-		}
-		return errorPage(http.StatusServiceUnavailable)
-	}
-
-	if s.Unsubscribed {
-		return unsubscribed.withSubscription(s)
-	}
-
-	return subscribed.withSubscription(s)
-}
-
-func (h *handler) describe(s notifyq.Subscription, words locale.Page) string {
 	if h.options.Describe != nil {
 		if text := h.options.Describe(s); text != "" {
 			return text
 		}
 	}
 
-	category := words.Text("category." + s.Category)
-	if category == "" {
-		category = strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(s.Category)
-	}
+	spacedName := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(s.Category)
+	category := cmp.Or(words.Text("category."+s.Category), link.Title, spacedName)
 
 	switch s.Channel {
 	case notifyq.ChannelEmail:

@@ -61,7 +61,7 @@ func TestPreferencePageNamesTheSender(t *testing.T) {
 	require.NotContains(t, s.post(s.link(), ""), `class="sender"`)
 	s.all.cfg.SenderName = func(_ context.Context, tenant string) string { return "<b>" + tenant }
 	s.handler = s.all.Handler()
-	for _, page := range []string{s.do("GET "+s.link(), "").Body.String(), s.post(s.link(), "action=save")} {
+	for _, page := range []string{s.do("GET "+s.link(), "").Body.String(), s.do("POST "+s.link(), "action=save").Body.String()} {
 		require.Contains(t, page, "<bdi>&lt;b&gt;acme</bdi>")
 		require.Contains(t, page, "&lt;b&gt;acme</title>")
 	}
@@ -87,7 +87,7 @@ func TestPreferencePageShowsTheTenantsBrand(t *testing.T) {
 	w := s.do("GET "+s.link(), "")
 	require.Contains(t, w.Header().Get("Content-Security-Policy"), "; img-src data: https://cdn.example; ")
 	require.Equal(t, "no-referrer", w.Header().Get("Referrer-Policy"))
-	for _, page := range []string{w.Body.String(), s.post(s.link(), "action=save"), s.post(s.link(), "action=unsubscribe")} {
+	for _, page := range []string{w.Body.String(), s.do("POST "+s.link(), "action=save").Body.String(), s.post(s.link(), "action=unsubscribe")} {
 		require.Contains(t, page, `<a href="https://acme.example" rel="noreferrer"><img src="https://cdn.example/a.png"`)
 		require.Contains(t, page, "<bdi>Acme</bdi>")
 		require.Contains(t, page, "background: #000080; color: #ffffff;")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/formtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
@@ -181,7 +182,7 @@ func TestExplainSaysHowEachPreferenceChanged(t *testing.T) {
 	link := a.provider.Deliveries()[0].UnsubscribeURL
 	post(link, "List-Unsubscribe=One-Click")
 	expect("link", false)
-	post(link, "action=save&on=news+EMAIL")
+	formtest.Open(t, a.Handler(), link).Tick("news EMAIL", true).Press("Save preferences")
 	expect("page", true)
 	a.exec("update @user_preferences set enabled = false, changed_at = now()") // as 0.4.0 does
 	expect("unknown", false)

@@ -1,9 +1,7 @@
 package users
 
 import (
-	"html"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -46,36 +44,6 @@ func FuzzParseDigestTime(f *testing.F) {
 			require.Equal(t, at, again)
 		}
 	})
-}
-
-func TestThePageSavesOnlyTheTimingThatChanged(t *testing.T) {
-	level.Slow(t)
-	t.Parallel()
-	s := newSite(t, Via{Channel: email, OfferDigestAt: "Friday 17:00"}, Via{Channel: sms, OfferQuietHours: true})
-	stored := func() string {
-		timing, err := s.Timing(s.ctx, "ann")
-		require.NoError(t, err)
-		return strings.TrimSpace(string(timing.Frequencies[0].Frequency) + " " + timing.QuietHours.From + " " + timing.QuietHours.Until)
-	}
-	const form = "action=save&wasFrequency=news+EMAIL+immediately&wasFrom=22:00&wasUntil=07:00"
-	page := html.UnescapeString(s.post(s.link(), form+"&frequency=news+EMAIL+weekly&from=22:00&until=07:00&quiet=on"))
-	for _, want := range []string{`weekly" selected>Fridays at 17:00`, "urgent: News (Text message).", "time zone UTC", `name="quiet" checked`} {
-		require.Contains(t, page, want)
-	}
-	require.Equal(t, "weekly 22:00 07:00", stored())
-
-	s.post(s.link(), form+"&frequency=news+EMAIL+immediately&from=22:00&until=07:00")
-	require.Equal(t, "weekly 22:00 07:00", stored(), "a stale page")
-	s.post(s.link(), form+"&from=23:00&until=07:00")
-	require.Equal(t, "weekly 23:00 07:00", stored(), "times without a tick")
-
-	for _, bad := range []string{"&from=07:00&until=07:00", "&from=&until=&quiet=on", "&frequency=news+SMS+daily&from=22:00&until=07:00"} {
-		w := s.do("POST "+s.link(), form+"&was=news+EMAIL"+bad)
-		require.Equal(t, http.StatusBadRequest, w.Code, bad)
-		require.True(t, s.preference(email).Enabled, bad)
-	}
-	s.post(s.link(), form+"&wasQuiet=&from=22:00&until=07:00")
-	require.Equal(t, "weekly", stored())
 }
 
 func TestABrowserChangesItsUsersTiming(t *testing.T) {

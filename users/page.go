@@ -1,68 +1,82 @@
 package users
 
+// This file serves the preference page. page_form.go saves its form, and page_view.go decides what it says.
+
 import (
-	"cmp"
 	"context"
-	_ "embed"
-	"html/template"
+	"errors"
 	"net/http"
-	"net/url"
-	"slices"
-	"strings"
-	"sync"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
-	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/server/quota"
 )
 
-//go:embed page.html
-var pageSource string
+// afterSave is the parameter of the page to which Save leads. That page has no button at its top, where the second click
+// of a double click could land.
+const afterSave = "all"
 
-var pageTemplate = sync.OnceValue(func() *template.Template { return linkpage.Parse(pageSource) })
-
-// view is the content of the preference page.
-type view struct {
-	status  int
-	Sender  linkpage.Sender
-	Title   string
-	Text    string
-	Action  string // the button for the link's category: "unsubscribe", "undo" or none
-	Groups  []viewGroup
-	Columns []string
-	Timing  *viewTiming
-	Words   locale.Page
-	Nonce   string
+// pageRequest is a request with a valid link.
+type pageRequest struct {
+	session
+	linked subject // empty for a link to the whole page
+	words  locale.Page
+	form   linkpage.Form
 }
 
 // page changes nothing on GET, because mail filters open links.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	words := h.pageWords(r, "") // a forged link must not reveal the user's language
 
-	link := strings.TrimRight(r.PathValue("link"), ".,;:!)]> ") // links in plain text pick up punctuation
-	cred, ok := parseCredential(kindLink, link)
+	cred, ok := parseCredential(kindLink, linkpage.Token(r.PathValue("link")))
 	if !ok {
-		h.failPage(w, r, words, notifyq.ErrNotFound)
+		errorView(words, h.pageStatus(r, notifyq.ErrNotFound)).write(w, words)
 		return
 	}
 
 	sess, err := h.authenticate(r.Context(), h.linkSlots, cred)
 	if err != nil {
-		h.failPage(w, r, words, err)
+		h.failUnverified(w, r, words, h.pageStatus(r, err))
+		return
+	}
+	defer sess.memory.Release()
+
+	req := pageRequest{session: sess, linked: cred.subject(), words: h.pageWords(r, sess.locale)}
+	body, err := readPageBody(w, r, sess.memory)
+	if err != nil {
+		errorView(req.words, h.pageStatus(r, err)).write(w, req.words)
 		return
 	}
 
-	words = h.pageWords(r, sess.locale)
-	if err := h.servePage(w, r, sess, cred.subject(), words); err != nil {
-		h.failPage(w, r, words, err)
-	}
+	h.servePage(w, r, &req, body)
 }
 
-func (h *handler) failPage(w http.ResponseWriter, r *http.Request, words locale.Page, err error) {
-	status := h.problemFor(r.Context(), err).Status
-	errorView(words, status).write(w, words)
+func (h *handler) pageStatus(r *http.Request, err error) int {
+	return h.problemFor(r.Context(), err).Status
+}
+
+func readPageBody(w http.ResponseWriter, r *http.Request, memory *quota.Part) ([]byte, error) {
+	if r.Method != http.MethodPost {
+		return nil, nil
+	}
+	return httpserver.ReadBody(w, r, maxBodyBytes, memory)
+}
+
+// failUnverified keeps a form's entries if the link could not be checked. All such requests share one user's memory.
+func (h *handler) failUnverified(w http.ResponseWriter, r *http.Request, words locale.Page, status int) {
+	if !isTemporary(status) {
+		errorView(words, status).write(w, words)
+		return
+	}
+
+	memory := httpserver.Memory(r.Context(), h.memory).Part(httpserver.EndUsers, "", "")
+	defer memory.Release()
+
+	body, _ := readPageBody(w, r, memory) // without it, the page asks for a reload, which sends the form again
+	retryView(words, status, linkpage.ParseForm(r, body)).write(w, words)
 }
 
 func (h *handler) catalogue() (catalogue *locale.Catalogue, defaultLocale string) {
@@ -77,313 +91,148 @@ func (h *handler) pageWords(r *http.Request, stored string) locale.Page {
 	return catalogue.Page(stored, r.Header.Get("Accept-Language"), defaultLocale)
 }
 
-func (v view) write(w http.ResponseWriter, words locale.Page) {
-	v.Words = words
-	v.Nonce = linkpage.WriteHeader(w, v.status, v.Sender)
-	_ = pageTemplate().Execute(w, v) // fails only if the client has disconnected
-}
-
-// size estimates the memory that v holds while it is written.
-func (v view) size() int {
-	const (
-		boxBytes   = 256
-		groupBytes = 512
-	)
-
-	size := 0
-	for _, group := range v.Groups {
-		size += groupBytes + len(group.Text) + boxBytes*len(group.Boxes)
-	}
-	return size
-}
-
-func (h *handler) servePage(w http.ResponseWriter, r *http.Request, sess session, linked subject, words locale.Page) error {
-	defer sess.memory.Release()
-
-	var body []byte
-	var err error
-	if r.Method == http.MethodPost {
-		body, err = httpserver.ReadBody(w, r, maxBodyBytes, sess.memory)
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request, req *pageRequest, body []byte) {
+	var v view
+	var saved outcome
+	err := req.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) (err error) {
+		req.form = linkpage.ParseForm(r, body)
+		if r.Method == http.MethodPost {
+			v, err = req.submit(ctx, &saved)
+		} else {
+			v, err = req.show(ctx, form.TakeResult(w, r), r.URL.Query().Has(afterSave))
+		}
 		if err != nil {
 			return err
 		}
+		return req.chargeResponse(r, v.size())
+	})
+	if err != nil {
+		req.form = linkpage.ParseForm(r, body)
+		v = h.failureView(r, req, &saved, err)
+	}
+
+	if v.status == http.StatusSeeOther {
+		form.Redirect(w, r, req.location(), req.result(&saved))
+		return
+	}
+
+	if v.Groups != nil || v.status == http.StatusOK {
+		senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.setFor("", req.id)}
+		v.Sender = senders.For(r.Context(), req.tenant, req.form)
+	}
+	v.write(w, req.words)
+}
+
+// failureView shows a form that has failed again. If the page cannot be read either, its entries become hidden fields.
+func (h *handler) failureView(r *http.Request, req *pageRequest, saved *outcome, cause error) view {
+	status := h.pageStatus(r, cause)
+	if !isTemporary(status) {
+		return errorView(req.words, status)
+	}
+	if !req.form.IsOwn() || errors.Is(cause, errOverloaded) {
+		return retryView(req.words, status, req.form)
 	}
 
 	var v view
-	var form url.Values
-	err = sess.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) (err error) {
-		form = pageForm(r, body)
-		v, err = sess.submit(ctx, linked, form, words)
+	err := req.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) error {
+		state, err := req.readState(ctx)
 		if err != nil {
 			return err
 		}
-		return sess.chargeResponse(r, v.size())
+
+		v = req.failedView(state, saved, status)
+		return req.chargeResponse(r, v.size())
 	})
 	if err != nil {
-		return err
-	}
-
-	senders := linkpage.Senders{Name: h.client.cfg.SenderName, Templates: h.client.setFor("", sess.id)}
-	v.Sender = senders.For(r.Context(), sess.tenant, form)
-
-	v.write(w, words)
-	return nil
-}
-
-// pageForm returns nil unless the request is a POST.
-func pageForm(r *http.Request, body []byte) url.Values {
-	switch {
-	case r.Method != http.MethodPost:
-		return nil
-	case len(body) == 0 && r.PostForm != nil: // middleware has consumed the form
-		return r.PostForm
-	}
-
-	form, _ := url.ParseQuery(string(body)) // it refuses more than 10,000 fields before it allocates them
-	return form
-}
-
-// submit applies a form, which is nil for a GET request, and returns the resulting page.
-func (s session) submit(ctx context.Context, linked subject, form url.Values, words locale.Page) (view, error) {
-	list, err := s.client.preferences(ctx, s.id, linked)
-	if err != nil {
-		return view{}, err
-	}
-
-	var v view
-	switch {
-	case form == nil:
-		v = headline(words, findPreference(list, linked), "")
-	case form.Get("action") == "save":
-		v, list, err = s.submitAll(ctx, linked, list, form, words)
-	default:
-		v, list, err = s.submitLinked(ctx, linked, list, form.Get("action"), words)
-	}
-	if err != nil {
-		return view{}, err
-	}
-
-	offered, err := s.client.offeredTimingOf(ctx, s.id)
-	if err != nil {
-		return view{}, err
-	}
-
-	v.status = cmp.Or(v.status, http.StatusOK)
-	v.Groups = viewGroups(words, list, &offered)
-	v.Columns = assignColumns(v.Groups)
-	v.Timing = timingView(words, list, &offered)
-	return v, nil
-}
-
-// submitAll saves the whole form. It returns the page's headline, and the preferences that replace list.
-func (s session) submitAll(
-	ctx context.Context,
-	linked subject,
-	list []Preference,
-	form url.Values,
-	words locale.Page,
-) (view, []Preference, error) {
-	changes := formChanges(form)
-	timing := formTiming(form)
-	if len(changes) == 0 && timing.isEmpty() {
-		return savedHeadline(words, list, nil), list, nil
-	}
-
-	if timing.QuietHours != nil {
-		if _, err := timing.QuietHours.parse(); err != nil {
-			unsaved := view{
-				status: http.StatusBadRequest,
-				Title:  words.Text("page.unsaved.title"),
-				Text:   words.Text("quiet.invalid"),
-			}
-			return unsaved, list, nil
-		}
-	}
-
-	saved, err := s.save(ctx, fromPage, linked, changes, timing)
-	if err != nil {
-		return view{}, nil, err
-	}
-
-	return savedHeadline(words, saved, changes), saved, nil
-}
-
-// submitLinked is like submitAll, but changes only the link's own preference.
-func (s session) submitLinked(
-	ctx context.Context,
-	linked subject,
-	list []Preference,
-	action string,
-	words locale.Page,
-) (view, []Preference, error) {
-	pref := findPreference(list, linked)
-	if pref == nil {
-		return view{}, nil, invalid("action", "must be save")
-	}
-	if pref.Essential {
-		v := headline(words, pref, action)
-		v.status = http.StatusConflict
-		return v, list, nil
-	}
-
-	// Mail clients encode the one-click body in several ways, so everything except an undo unsubscribes.
-	change := Preference{Category: pref.Category, Channel: pref.Channel, Enabled: action == "undo"}
-	saved, err := s.save(ctx, fromLink, linked, []Preference{change}, Timing{})
-	if err != nil {
-		return view{}, nil, err
-	}
-
-	return headline(words, findPreference(saved, linked), action), saved, nil
-}
-
-// save stores nothing if the form is invalid. It commits the preferences first, so that an opt-out takes effect even while the
-// application has an open change of the same timing.
-func (s session) save(ctx context.Context, source string, linked subject, changes []Preference, timing Timing) ([]Preference, error) {
-	if timing.isEmpty() {
-		return s.client.setPreferences(ctx, s.id, source, linked, changes)
-	}
-
-	offered, err := s.client.offeredTimingOf(ctx, s.id)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := offered.check(timing); err != nil {
-		return nil, err
-	}
-
-	if len(changes) > 0 {
-		if _, err := s.client.setPreferences(ctx, s.id, source, linked, changes); err != nil {
-			return nil, err
-		}
-	}
-
-	err = s.client.atomically(ctx, "set timing", func(q store.Querier) error {
-		_, err := s.client.changeTiming(ctx, q, s.id, timing)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	return s.client.preferences(ctx, s.id, linked)
-}
-
-// formTiming is like formChanges for the timing.
-func formTiming(form url.Values) Timing {
-	var change Timing
-	for _, value := range difference(form["frequency"], form["wasFrequency"]) {
-		name, rest, _ := strings.Cut(value, " ")
-		channel, frequency, _ := strings.Cut(rest, " ")
-		change.Frequencies = append(change.Frequencies, FrequencyChoice{
-			Category:  name,
-			Channel:   notifyq.Channel(channel),
-			Frequency: Frequency(frequency),
-		})
-	}
-
-	entered := QuietHours{From: form.Get("from"), Until: form.Get("until")}
-	shown := QuietHours{From: form.Get("wasFrom"), Until: form.Get("wasUntil")}
-	edited := entered != shown
-	on := form.Has("quiet")
-	wasOn := form.Has("wasQuiet")
-
-	switch {
-	case wasOn && !on:
-		change.QuietHours = &QuietHours{}
-	case edited || (on && !wasOn): // whoever enters times wants them, even without ticking the box
-		entered.From = cmp.Or(entered.From, "missing") // two empty times must not look like a removal
-		change.QuietHours = &entered
-	}
-	return change
-}
-
-// formChanges returns only the boxes that the user changed, so that a stale page does not reverse a later opt-out.
-func formChanges(form url.Values) []Preference {
-	var changes []Preference
-	for _, value := range difference(form["on"], form["was"]) {
-		changes = append(changes, boxChange(value, true))
-	}
-	for _, value := range difference(form["was"], form["on"]) {
-		changes = append(changes, boxChange(value, false))
-	}
-	return changes
-}
-
-// boxChange parses a checkbox's value, such as "mention EMAIL".
-func boxChange(value string, enabled bool) Preference {
-	name, channel, _ := strings.Cut(value, " ")
-	return Preference{Category: name, Channel: notifyq.Channel(channel), Enabled: enabled}
-}
-
-// difference returns the values that are not in others, in their order.
-func difference(values, others []string) []string {
-	excluded := map[string]bool{}
-	for _, value := range others {
-		excluded[value] = true
-	}
-
-	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return excluded[value] })
-}
-
-// headline describes the link's own preference, which is nil for a link to the whole page.
-func headline(words locale.Page, pref *Preference, action string) view {
-	if pref == nil {
-		return view{Title: words.Text("page.preferences.title")}
-	}
-
-	what := preferenceName(words, pref)
-	switch {
-	case pref.Essential:
-		return view{Title: words.Text("page.required.title"), Text: words.Text("page.required.text", "name", what)}
-	case pref.Blocked != "" && (action == "undo" || pref.Blocked == notifyq.SuppressionUnsubscribe):
-		return view{
-			Title: words.Text("page.blocked.title"),
-			Text:  words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, pref.Blocked)),
-		}
-	case !pref.Enabled:
-		return view{
-			Title:  words.Text("page.unsubscribed.title"),
-			Text:   words.Text("page.unsubscribed.text", "name", what),
-			Action: "undo",
-		}
-	case action == "undo":
-		return view{
-			Title:  words.Text("page.subscribed.title"),
-			Text:   words.Text("page.subscribed.text", "name", what),
-			Action: "unsubscribe",
-		}
-	}
-
-	return view{
-		Title:  words.Text("page.confirm.title", "name", what),
-		Text:   words.Text("page.confirm.text"),
-		Action: "unsubscribe",
-	}
-}
-
-func savedHeadline(words locale.Page, list, changes []Preference) view {
-	v := view{Title: words.Text("page.saved.title")}
-	for _, change := range changes {
-		if pref := findPreference(list, change.subject()); change.Enabled && pref != nil && pref.Blocked != "" {
-			v.Text = words.Text("page.saved.blocked")
-		}
+		return retryView(req.words, status, req.form)
 	}
 	return v
 }
 
-func errorView(words locale.Page, status int) view {
-	switch {
-	case status == http.StatusUnauthorized:
-		return view{
-			status: http.StatusNotFound,
-			Title:  words.Text("error.link.title"),
-			Text:   words.Text("error.link.text"),
-		}
-	case status == http.StatusGone:
-		return view{status: status, Title: words.Text("error.link.title"), Text: words.Text("error.link.text")}
-	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
-		return view{status: status, Title: words.Text("error.server.title"), Text: words.Text("error.server.text")}
+func (req *pageRequest) show(ctx context.Context, result form.Result, isAfterSave bool) (view, error) {
+	state, err := req.readState(ctx)
+	if err != nil {
+		return view{}, err
 	}
 
-	return view{status: status, Title: words.Text("error.request.title"), Text: words.Text("error.request.unchanged")}
+	v := state.view(req.words)
+	if isAfterSave {
+		v.Title = req.words.Text(savedTitle(result))
+	} else {
+		v.setHeadline(req.words, findPreference(state.list, req.linked), result.Text == linkpage.Undo)
+	}
+
+	if result.Warning != "" {
+		v.Texts = append(v.Texts, req.words.Text(result.Warning))
+	}
+	return v, nil
+}
+
+// submit answers a POST. It records in saved how far it got, also if it fails.
+func (req *pageRequest) submit(ctx context.Context, saved *outcome) (view, error) {
+	action := req.form.Action()
+	switch {
+	case req.form.IsOwn():
+		if err := req.save(ctx, saved); err != nil {
+			return view{}, err
+		}
+		if saved.isComplete() {
+			return view{status: http.StatusSeeOther}, nil
+		}
+	case action == linkpage.Save, action == linkpage.Undo:
+		saved.outdated = true // the form does not say what it showed
+	default:
+		return req.unsubscribe(ctx)
+	}
+
+	state, err := req.readState(ctx)
+	if err != nil {
+		return view{}, err
+	}
+	return req.refusedView(state, saved), nil
+}
+
+// unsubscribe answers a POST that is not from the page, such as a one-click request.
+func (req *pageRequest) unsubscribe(ctx context.Context) (view, error) {
+	if req.linked == (subject{}) {
+		return view{}, invalid("action", "must be save")
+	}
+
+	saved, err := req.client.saveBoxes(ctx, req.id, fromLink, req.linked, boxEntries{off: []subject{req.linked}})
+	if err != nil {
+		return view{}, err
+	}
+
+	v, err := req.show(ctx, form.Result{}, false)
+	if err != nil {
+		return view{}, err
+	}
+	if saved.outdated { // the category has become essential
+		v.status = http.StatusConflict
+	}
+	return v, nil
+}
+
+// location is relative to the link itself, so it works under any path.
+func (req *pageRequest) location() string {
+	if req.pressedTop() {
+		return ""
+	}
+	return "?" + afterSave
+}
+
+// result has the pressed button as its text, and a key of the catalogue as its warning.
+func (req *pageRequest) result(saved *outcome) form.Result {
+	result := form.Result{Text: linkpage.Save, Unchanged: saved.changes == 0}
+	if req.pressedTop() {
+		result.Text = req.form.Action()
+	}
+
+	switch {
+	case saved.blocked:
+		result.Warning = "page.saved.blocked"
+	case req.pressedTop() && saved.changes > 1:
+		result.Warning = "page.saved.others"
+	}
+	return result
 }

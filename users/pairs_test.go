@@ -429,13 +429,13 @@ func TestSystemANoticeWaitsOnlyForItsKeyOrGroup(t *testing.T) {
 }
 
 func (s *site) submit(request, body string, header ...string) error {
-	if response := s.do(request, body, header...); response.Code != http.StatusOK {
+	if response := s.do(request, body, header...); response.Code >= http.StatusBadRequest {
 		return fmt.Errorf("status %d", response.Code)
 	}
 	return nil
 }
 
-const optOutForm = "action=save&was=news+EMAIL&wasFrequency=news+EMAIL+weekly"
+const optOutForm = "was=shown&was.on=news+EMAIL&was.frequency=news+EMAIL+weekly"
 
 func TestAnOptOutWaitsForNeitherTimingNorNotices(t *testing.T) {
 	level.Slow(t)
@@ -475,7 +475,8 @@ func TestThePageStoresAnOptOutWhileItsTimingWaits(t *testing.T) {
 	s := newBusySite(t)
 	page := "POST " + s.link()
 	require.Error(t, s.submit(page, optOutForm+"&frequency=news+EMAIL+hourly"))
-	require.True(t, s.preference(email).Enabled, "an invalid form changes nothing")
+	require.False(t, s.preference(email).Enabled, "an invalid frequency loses no opt-out")
+	s.choose(email, true)
 
 	open := s.caller(0)
 	require.NoError(t, errorOf(open.SetTiming(s.ctx, "ann", frequencyOf(Daily))))

@@ -170,30 +170,43 @@ func (c *Client) applyChoices(
 	ref uuid.UUID,
 	defaults []Preference,
 ) ([]Preference, []contactSuppressions, error) {
-	all, err := c.loadChoices(ctx, q, ref)
+	stored, err := c.loadConsent(ctx, q, ref)
 	if err != nil {
 		return nil, nil, err
 	}
-	chosen := all[ref]
+	return c.applyConsent(defaults, stored), stored.contacts, nil
+}
 
-	list := slices.Clone(defaults)
-	for i := range list {
-		pref := &list[i]
-		_, categoryOff := chosen.categoryOff(pref.Category)
-		pref.Enabled = pref.Essential || chosen.enabled(pref.Category, pref.Channel, pref.Enabled)
-		pref.ChannelOff = !pref.Essential && chosen.channelOff(pref.Channel)
-		pref.CategoryOff = !pref.Essential && categoryOff
+// consent is everything stored that decides a user's preferences.
+type consent struct {
+	chosen   choices
+	contacts []contactSuppressions
+}
+
+func (c *Client) loadConsent(ctx context.Context, q store.Querier, ref uuid.UUID) (consent, error) {
+	all, err := c.loadChoices(ctx, q, ref)
+	if err != nil {
+		return consent{}, err
 	}
 
 	contacts, err := c.loadSuppressible(ctx, q, ref)
 	if err != nil {
-		return list, nil, err
+		return consent{}, err
 	}
+	return consent{chosen: all[ref], contacts: contacts}, nil
+}
 
+func (c *Client) applyConsent(defaults []Preference, stored consent) []Preference {
+	list := slices.Clone(defaults)
 	for i := range list {
-		c.applySuppressions(&list[i], contacts)
+		pref := &list[i]
+		_, categoryOff := stored.chosen.categoryOff(pref.Category)
+		pref.Enabled = pref.Essential || stored.chosen.enabled(pref.Category, pref.Channel, pref.Enabled)
+		pref.ChannelOff = !pref.Essential && stored.chosen.channelOff(pref.Channel)
+		pref.CategoryOff = !pref.Essential && categoryOff
+		c.applySuppressions(pref, stored.contacts)
 	}
-	return list, contacts, nil
+	return list
 }
 
 func findPreference(list []Preference, s subject) *Preference {
@@ -207,13 +220,9 @@ func findPreference(list []Preference, s subject) *Preference {
 
 // Preferences returns an entry for each channel of each category, sorted by category, or [notifyq.ErrNotFound].
 // An unsubscribe entry of the user's current or past address shows as off.
-func (c *Client) Preferences(ctx context.Context, id string) ([]Preference, error) {
-	return c.preferences(ctx, id, subject{})
-}
-
-func (c *Client) preferences(ctx context.Context, id string, linked subject) (list []Preference, err error) {
+func (c *Client) Preferences(ctx context.Context, id string) (list []Preference, err error) {
 	err = c.readUser(ctx, "get preferences", id, func(q store.Querier, user signer) (err error) {
-		list, _, err = c.listPreferences(ctx, q, user.ref, linked)
+		list, _, err = c.listPreferences(ctx, q, user.ref, subject{})
 		return err
 	})
 	return list, err

@@ -43,10 +43,8 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 			return err
 		}
 
-		// Serialize a user's own changes. If two tabs each turn off one of a category's last two channels, the second must see
-		// that the category is now empty.
 		if source != fromAPI {
-			if err := c.lock(ctx, q, "preferences "+ref.String()); err != nil {
+			if err := c.lockOwnChanges(ctx, q, ref); err != nil {
 				return err
 			}
 		}
@@ -66,16 +64,7 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 			return nil
 		}
 
-		// A user who turns off a category's last channel means the whole category.
-		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
-		if err != nil {
-			return err
-		}
-		if len(emptied) == 0 {
-			return nil
-		}
-
-		_, list, err = c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
+		list, err = c.turnOffEmptied(ctx, q, id, ref, source, defaults, before, after, changes)
 		return err
 	})
 	if err != nil {
@@ -83,6 +72,29 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	}
 
 	return list, nil
+}
+
+// lockOwnChanges serializes a user's own changes. If two tabs each turn off one of a category's last two channels, the second
+// must see that the category is now empty.
+func (c *Client) lockOwnChanges(ctx context.Context, q store.Querier, ref uuid.UUID) error {
+	return c.lock(ctx, q, "preferences "+ref.String())
+}
+
+// turnOffEmptied follows a user's own changes, and returns the resulting preferences. A user who turns off a category's last
+// channel means the whole category.
+func (c *Client) turnOffEmptied(
+	ctx context.Context, q store.Querier, id string, ref uuid.UUID, source string, defaults, before, after, changes []Preference,
+) ([]Preference, error) {
+	emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
+	if err != nil {
+		return nil, err
+	}
+	if len(emptied) == 0 {
+		return after, nil
+	}
+
+	_, list, err := c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
+	return list, err
 }
 
 // changePreferences stores the changes of a locked user.

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/formtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -117,9 +118,9 @@ func TestTheAPIThePageAndOneClickChangeOneRecord(t *testing.T) {
 		func() { s.post(link, oneClick); s.post(link, oneClick) },
 		func() { s.choose(email, true) },
 		func() { patch("false") },
-		func() { s.post(page, "action=save&on=news+EMAIL") },
-		func() { s.post(page, "action=save&was=news+EMAIL") },
-		func() { s.post(link, "action=undo") },
+		func() { formtest.Open(t, s.handler, page).Tick("news EMAIL", true).Press(saveButton) },
+		func() { formtest.Open(t, s.handler, page).Tick("news EMAIL", false).Press(saveButton) },
+		func() { s.openPage().Press("Subscribe") },
 		func() { s.do("POST "+link+").", multipart, "Content-Type", "multipart/form-data; boundary=x") },
 		func() { patch("true") },
 	} {
@@ -191,7 +192,6 @@ func TestOptingInLiftsOnlyTheCategorysUnsubscribe(t *testing.T) {
 	t.Parallel()
 	const unsubscribe = notifyq.SuppressionUnsubscribe
 	s := newSite(t, Via{Channel: email})
-	link := s.link()
 	for _, e := range []notifyq.Suppression{
 		{Reason: notifyq.SuppressionStop},
 		{Reason: notifyq.SuppressionComplaint, Category: "news"},
@@ -200,10 +200,17 @@ func TestOptingInLiftsOnlyTheCategorysUnsubscribe(t *testing.T) {
 		{Reason: unsubscribe},
 		{Reason: unsubscribe, Category: "news", AllTenants: true},
 	} {
+		s.choose(email, false)
 		s.suppress(e)
+		page := s.openPage()
+		if e.Reason != unsubscribe { // it has no button
+			page = page.Press("Subscribe")
+		}
+		require.Contains(t, page.Body, "These notifications are blocked", e)
+
+		s.choose(email, false)
+		require.Contains(t, s.openPage().Tick("news EMAIL", true).Press(saveButton).Body, "still blocked", e)
 		s.choose(email, true)
-		require.Contains(t, s.post(link, "action=undo"), "These notifications are blocked", e)
-		require.Contains(t, s.post(link, "action=save&on=news+EMAIL"), "still blocked", e)
 		shown, entries := s.preference(email), s.suppressions()
 		require.Equal(t, e.Reason, shown.Blocked)
 		require.Equal(t, e.Reason != unsubscribe, shown.Enabled, e)
@@ -236,8 +243,9 @@ func TestAStalePageKeepsALaterOptOut(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email}, Via{Channel: sms})
+	page := s.openPage()
 	s.choose(email, false)
-	s.post(s.link(), "action=save&on=news+EMAIL&was=news+EMAIL&was=news+SMS")
+	page.Tick("news SMS", false).Press(saveButton)
 	require.False(t, s.preference(email).Enabled)
 	require.False(t, s.preference(sms).Enabled)
 }
@@ -267,15 +275,17 @@ func TestThePageShowsTextAsTextAndNothingPersonal(t *testing.T) {
 	page, err := s.PreferencesURL(s.ctx, "ann")
 	require.NoError(t, err)
 	for body, status := range map[string]int{
-		"action=save&was=news+EMAIL&on=%3Cscript%3E": http.StatusBadRequest,
 		oneClick:                            http.StatusBadRequest, // the link names no category
 		strings.Repeat("x", maxBodyBytes+1): http.StatusRequestEntityTooLarge,
 	} {
 		w := s.do("POST "+page, body)
 		require.Equal(t, status, w.Code)
 		require.Contains(t, w.Body.String(), "Nothing was changed")
-		require.NotContains(t, w.Body.String(), "script")
 	}
+
+	w = s.do("POST "+page, "was=shown&on=%3Cb%3E&quiet=on&was.from=%3Cb%3E")
+	require.Contains(t, w.Body.String(), "not saved")
+	require.NotContains(t, w.Body.String(), "<b>")
 	require.True(t, s.preference(email).Enabled)
 }
 
@@ -292,7 +302,7 @@ func TestThePageIsInTheUsersLanguage(t *testing.T) {
 	for _, want := range []string{`<html lang="de" dir="ltr">`, "„News (E-Mail)“ abbestellen?", "wenn „E-Mail“ eingeschaltet", "Team chat"} {
 		require.Contains(t, page, want)
 	}
-	require.Contains(t, inFrench("POST "+s.link(), "action=save&on=x"), "Es wurde nichts geändert")
+	require.Contains(t, inFrench("POST "+s.link(), "action=save&on=x"), "wurden nicht gespeichert")
 	forged := signer{ref: s.signer().ref, secret: []byte("wrong")}.link(subject{})
 	require.Contains(t, inFrench("GET "+siteURL+pagePath+forged, ""), "Ce lien n’est pas valide")
 
@@ -311,7 +321,7 @@ func TestThePageTurnsAChannelOff(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := newSite(t, Via{Channel: email}, Via{Channel: sms})
-	page := s.post(s.link(), "action=save&was=*+EMAIL&was=*+SMS&on=*+SMS&was=news+EMAIL&on=news+EMAIL")
+	page := s.openPage().Tick("* EMAIL", false).Press(saveButton).Body
 	require.Contains(t, page, `value="* SMS" checked`)
 	require.NotContains(t, page, `EMAIL" checked`)
 	require.Contains(t, page, "Off because this channel is turned off")
@@ -320,7 +330,7 @@ func TestThePageTurnsAChannelOff(t *testing.T) {
 	listed := s.call(token, "GET /me/preferences", "").Body.String()
 	require.Contains(t, listed, `"channelOff":true`)
 	require.JSONEq(t, listed, s.call(token, "PATCH /me/preferences", listed).Body.String())
-	require.Contains(t, s.post(s.link(), "action=save&on=*+EMAIL"), `value="news EMAIL" checked`)
+	require.Contains(t, s.openPage().Tick("* EMAIL", true).Press(saveButton).Body, `value="news EMAIL" checked`)
 }
 
 func TestTurningOffTheLastChannelTurnsOffTheCategory(t *testing.T) {
@@ -330,13 +340,14 @@ func TestTurningOffTheLastChannelTurnsOffTheCategory(t *testing.T) {
 		w := s.call(s.token("ann"), "PATCH /me/preferences", `{"preferences": [{"category": "NEWS", "channel": "`+channel+`", "enabled": false}]}`)
 		assert.Equal(s.t, http.StatusOK, w.Code, w.Body.String())
 	}
+	untickBoth := func(s *site) { s.openPage().Tick("news EMAIL", false).Tick("news SMS", false).Press(saveButton) }
 	one, two := []Via{{Channel: email}}, []Via{{Channel: email}, {Channel: sms}}
 	for name, c := range map[string]struct {
 		via    []Via
 		change func(s *site)
 		off    bool
 	}{
-		"page":          {two, func(s *site) { s.post(s.link(), "action=save&was=news+EMAIL&was=news+SMS") }, true},
+		"page":          {two, func(s *site) { untickBoth(s) }, true},
 		"bell":          {two, func(s *site) { bell(s, "EMAIL"); bell(s, "SMS") }, true},
 		"bell, at once": {two, func(s *site) { bell(s, "*") }, true},
 		"one click":     {one, func(s *site) { s.post(s.link(), oneClick) }, true},
@@ -348,11 +359,11 @@ func TestTurningOffTheLastChannelTurnsOffTheCategory(t *testing.T) {
 			bell(s, "SMS")
 			tabs.Wait()
 		}, true},
-		"one on again":  {two, func(s *site) { s.post(s.link(), "action=save&was=news+EMAIL&was=news+SMS"); s.choose(sms, true) }, true},
-		"undone":        {one, func(s *site) { s.post(s.link(), oneClick); s.post(s.link(), "action=undo") }, false},
+		"one on again":  {two, func(s *site) { untickBoth(s); s.choose(sms, true) }, true},
+		"undone":        {one, func(s *site) { s.post(s.link(), oneClick); s.openPage().Press("Subscribe") }, false},
 		"one of two":    {two, func(s *site) { s.post(s.link(), oneClick) }, false},
-		"swapped":       {[]Via{{Channel: email}, {Channel: sms, OptIn: true}}, func(s *site) { s.post(s.link(), "action=save&was=news+EMAIL&on=news+SMS") }, false},
-		"whole channel": {one, func(s *site) { s.post(s.link(), "action=save&was=*+EMAIL") }, false},
+		"swapped":       {[]Via{{Channel: email}, {Channel: sms, OptIn: true}}, func(s *site) { s.openPage().Tick("news EMAIL", false).Tick("news SMS", true).Press(saveButton) }, false},
+		"whole channel": {one, func(s *site) { s.openPage().Tick("* EMAIL", false).Press(saveButton) }, false},
 		"never on":      {[]Via{{Channel: email, OptIn: true}}, func(s *site) { bell(s, "EMAIL") }, false},
 		"application":   {one, func(s *site) { s.choose(email, false) }, false},
 		"undeclared": {one, func(s *site) {

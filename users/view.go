@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/server/linkpage"
 )
 
 type viewGroup struct {
@@ -28,13 +29,18 @@ type viewBox struct {
 	Fixed     bool           `json:"fixed"`
 	Blocked   bool           `json:"blocked"`
 	Frequency *viewFrequency `json:"frequency,omitempty"`
-	Column    int            `json:"-"` // of the page's grid, from 1
+
+	// Only the page has these.
+	Column int    `json:"-"` // of the grid, from 1
+	WasOn  bool   `json:"-"` // differs from On for an entry that is not saved
+	OptOut string `json:"-"` // the value of linkpage.OptOutField
 }
 
 type viewFrequency struct {
 	Label   string       `json:"label"`
 	Value   Frequency    `json:"value"`
 	Options []viewOption `json:"options"`
+	Was     Frequency    `json:"-"` // like viewBox.WasOn
 }
 
 type viewOption struct {
@@ -54,6 +60,11 @@ type viewTiming struct {
 
 	On         bool `json:"on"`
 	QuietHours      // a suggestion unless On
+
+	// Only the page has these; see viewBox.WasOn.
+	WasOn bool       `json:"-"`
+	Was   QuietHours `json:"-"`
+	Wrong bool       `json:"-"` // the entered times are invalid
 }
 
 var suggestedQuietHours = QuietHours{From: "22:00", Until: "07:00"}
@@ -185,7 +196,7 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) []v
 
 		switch {
 		case pref.Blocked != "":
-			box.Note = blockedNote(words, pref.Blocked)
+			box.Note = linkpage.BlockedNote(words, pref.Blocked)
 			box.Blocked = true
 		case pref.Essential:
 			box.Note = words.Text("note.required")
@@ -224,14 +235,33 @@ func channelBoxes(words locale.Page, list []Preference) []viewBox {
 			continue
 		}
 
-		boxes = append(boxes, viewBox{
+		box := viewBox{
 			Value: value,
 			Label: channelLabel(words, channel),
 			On:    wasEnabled(list, &Preference{Channel: channel}),
-		})
+		}
+		if !box.On {
+			box.Note = exceptionsNote(words, list, channel)
+		}
+		boxes = append(boxes, box)
 	}
 
 	return boxes
+}
+
+// exceptionsNote names the topics that are on although their channel is off. It returns "" if there are none.
+func exceptionsNote(words locale.Page, list []Preference, channel notifyq.Channel) string {
+	var names []string
+	for _, pref := range list {
+		if pref.Enabled && !pref.Essential && covers(channel, pref.Channel) {
+			names = append(names, preferenceName(words, &pref))
+		}
+	}
+
+	if names == nil {
+		return ""
+	}
+	return words.Text("note.except", "names", strings.Join(names, ", "))
 }
 
 // preferenceName names a category together with a channel.
@@ -247,19 +277,4 @@ func categoryTitle(words locale.Page, pref *Preference) string {
 func channelLabel(words locale.Page, channel notifyq.Channel) string {
 	name := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(string(channel))
 	return cmp.Or(words.Text("channel."+string(channel)), strings.ToUpper(name[:1])+strings.ToLower(name[1:]))
-}
-
-func blockedNote(words locale.Page, reason notifyq.SuppressionReason) string {
-	switch reason {
-	case notifyq.SuppressionStop:
-		return words.Text("note.stop")
-	case notifyq.SuppressionComplaint:
-		return words.Text("note.complaint")
-	case notifyq.SuppressionBounce, notifyq.SuppressionInvalid:
-		return words.Text("note.bounce")
-	case notifyq.SuppressionUnsubscribe:
-		return words.Text("note.unsubscribe")
-	default:
-		return words.Text("note.blocked")
-	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/formtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
@@ -147,8 +148,9 @@ func TestSystemPreferencePageAndUnsubscribeChangeOneRecord(t *testing.T) {
 	f.request(http.MethodPost, f.after(wait).To("ann@example.com")[0].UnsubscribeURL, "List-Unsubscribe=One-Click")
 	require.NotContains(t, f.request(http.MethodGet, link, "").Body.String(), checked)
 
-	require.Equal(t, http.StatusOK, f.request(http.MethodPost, link, "action=save&on=mention+EMAIL&was=mention+SLACK").Code)
-	require.Equal(t, http.StatusBadRequest, f.request(http.MethodPost, link, "action=save&was=invoice+EMAIL").Code)
+	page := formtest.Open(t, f.routes(), link).Tick("mention EMAIL", true).Tick("mention SLACK", false)
+	require.Equal(t, http.StatusOK, page.Press("Save preferences").Status)
+	require.Equal(t, http.StatusConflict, f.request(http.MethodPost, link, "was=shown&was.on=invoice+EMAIL").Code)
 	f.submit("/issues", "title=Second")
 	sent := f.after(wait).Deliveries()
 	require.Len(t, sent, 1)

@@ -52,6 +52,9 @@ type Client interface {
 	// ReplayRequest ends the new jobs of a request of notify_json as the events that the request has kept say.
 	ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error
 
+	// Link reads the state of an unsubscribe link. Its errors are those of Suppressions.Subscription.
+	Link(ctx context.Context, token string) (Link, error)
+
 	// Canonical returns the form of a recipient that the suppression list uses.
 	Canonical(channel, recipient string) string
 	// Canonicals returns those forms for all channels.

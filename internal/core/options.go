@@ -39,6 +39,9 @@ type Options struct {
 	// writes a restore event.
 	ReplayedAt time.Time
 
+	// SeenOptOut makes Resubscribe keep an opt-out that was made or repeated later.
+	SeenOptOut time.Time
+
 	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
 	WithoutSuppressionCap bool
 

@@ -1125,6 +1125,9 @@ select job.id, r.catch_up_until - job.from_end / r.per_second * interval '1 seco
 -- name: store.categoryOffSQL
 select max(p.category_off_at) from (select * from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p;
 
+-- name: store.categoryTitleSQL
+select coalesce(c.definition ->> 'Title', '') from "notifyq".user_categories c where lower(c.name collate "C") = lower($1::text collate "C");
+
 -- name: store.changeOutcomesSQL
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
@@ -12109,6 +12112,11 @@ select false, n.id, n.state, '', null, '', '', '', '', '', ''
 
 -- name: users.locateSQL
 select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
+
+-- name: users.lockBoxesSQL
+select from "notifyq".user_preferences p
+ where p.tenant = $1 and p.ref = $2::uuid and p.category || ' ' || p.channel = any($3::text[])
+ order by p.category collate "C", p.channel collate "C" for update;
 
 -- name: users.lockForErasureSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 for update;

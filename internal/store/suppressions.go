@@ -599,6 +599,9 @@ type Removal struct {
 	// At, if set, is when the recipient opted in. It keeps the entries that were made or repeated later.
 	At time.Time
 
+	// Seen, if set, replaces At in deciding which entries stay. It is the latest opt-out that the recipient knew of.
+	Seen time.Time
+
 	// Event writes the events of removed opt-outs to the outbox.
 	Event bool
 
@@ -611,6 +614,8 @@ func (r *Removal) eventTime() time.Time { return cmp.Or(r.At, time.Now()) }
 // keepFrom returns the time from which entries stay. Many vendors truncate times to seconds.
 func (r *Removal) keepFrom() time.Time {
 	switch {
+	case !r.Seen.IsZero():
+		return r.Seen.Add(time.Microsecond)
 	case r.At.IsZero():
 		return r.At
 	case r.At.Nanosecond() == 0:

@@ -1,5 +1,5 @@
-// Package linkpage has what the preference and unsubscribe pages share: the sender's brand, and the headers of a page whose link is
-// its credential.
+// Package linkpage has what the preference and unsubscribe pages share: the sender's brand, their forms, and the headers of a page
+// whose link is its credential.
 package linkpage
 
 import (
@@ -9,19 +9,25 @@ import (
 	_ "embed"
 	"html/template"
 	"net/http"
-	"net/url"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
+	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/templates"
 )
 
 //go:embed brand.html
 var brandSource string
 
-// Parse parses a page, which can call the templates "style", "header" and "footer" with a [Sender]. It panics on an error.
+//go:embed form.html
+var formSource string
+
+// Parse parses a page, and panics on an error. The page can call the templates "style", "header" and "footer" with a [Sender],
+// and "own" and "buttons" without an argument.
 func Parse(source string) *template.Template {
 	page := template.Must(template.New("").Parse(source))
 	template.Must(page.New("brand").Parse(brandSource))
+	template.Must(page.New("form").Parse(formSource))
 	return page
 }
 
@@ -35,19 +41,32 @@ type Senders struct {
 }
 
 // For returns the sender for a valid link of a tenant. It may wait for the application's function, so the caller must not hold
-// a database connection. form is nil unless the request is a POST.
-func (s Senders) For(ctx context.Context, tenant string, form url.Values) Sender {
-	// The pages' own forms have an action. Nobody sees the response to a one-click request, so it does not wait for a brand.
-	isOneClick := form != nil && form.Get("action") == ""
-
+// a database connection.
+func (s Senders) For(ctx context.Context, tenant string, form Form) Sender {
 	var sender Sender
-	if s.Templates != nil && !isOneClick {
+	if s.Templates != nil && !form.isOneClick() {
 		sender.Brand = brand.Of(ctx, s.Templates, tenant)
 	}
 	if s.Name != nil {
 		sender.Name = cmp.Or(s.Name(ctx, tenant), sender.Name)
 	}
 	return sender
+}
+
+// BlockedNote says why a suppression stops notifications, and what the reader can do.
+func BlockedNote(words locale.Page, reason notifyq.SuppressionReason) string {
+	switch reason {
+	case notifyq.SuppressionStop:
+		return words.Text("note.stop")
+	case notifyq.SuppressionComplaint:
+		return words.Text("note.complaint")
+	case notifyq.SuppressionBounce, notifyq.SuppressionInvalid:
+		return words.Text("note.bounce")
+	case notifyq.SuppressionUnsubscribe:
+		return words.Text("note.unsubscribe")
+	default:
+		return words.Text("note.blocked")
+	}
 }
 
 // WriteHeader starts the response. It returns the nonce for the page's style element.
