@@ -126,3 +126,34 @@ func TestAChannelThatWaitsIsNotLabelledImmediately(t *testing.T) {
 		require.Contains(t, s.call(s.token("ann"), "GET /me/inbox/view?preferences=true", "").Body.String(), `"label":"`+c.label+`"`)
 	}
 }
+
+func TestQuietHoursChangeOnlyWhereTheyDifferFromWhatWasShown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email, OfferQuietHours: true})
+	const night = `{"from":"22:00","until":"07:00"}`
+	other := QuietHours{From: "21:00", Until: "06:00"}
+	for _, c := range []struct {
+		stored, want QuietHours
+		was, sent    string
+		status       int
+	}{
+		{QuietHours{}, QuietHours{"22:00", "07:00"}, `{}`, night, http.StatusOK},
+		{other, other, `{}`, night, http.StatusOK},
+		{other, QuietHours{"23:00", "06:00"}, night, `{"from":"23:00","until":"07:00"}`, http.StatusOK},
+		{other, QuietHours{"21:00", "08:00"}, night, `{"from":"22:00","until":"08:00"}`, http.StatusOK},
+		{other, QuietHours{}, night, `{}`, http.StatusOK},
+		{other, other, night, `{"from":"06:00","until":"07:00"}`, http.StatusBadRequest},
+		{other, other, `{"form":""}`, night, http.StatusBadRequest},
+		{QuietHours{}, QuietHours{}, night, `{"from":"23:00","until":"07:00"}`, http.StatusBadRequest},
+	} {
+		_, err := s.SetTiming(s.ctx, "ann", Timing{QuietHours: &c.stored})
+		require.NoError(t, err)
+
+		body := `{"was":` + c.was + `,"quietHours":` + c.sent + `}`
+		require.Equal(t, c.status, s.call(s.token("ann"), "PATCH /me/timing", body).Code, body)
+
+		timing, err := s.Timing(s.ctx, "ann")
+		require.NoError(t, err)
+		require.Equal(t, c.want, *timing.QuietHours, body)
+	}
+}

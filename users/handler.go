@@ -678,26 +678,28 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, sess session
 	}
 
 	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (Timing, error) {
-		change, err := decodeTiming(body)
+		change, was, err := decodeTiming(body)
 		if err != nil {
 			return Timing{}, err
 		}
-		return sess.client.SetTiming(ctx, sess.id, change)
+		return sess.client.setTiming(ctx, sess.id, change, was)
 	})
 }
 
-func decodeTiming(body []byte) (Timing, error) {
+// decodeTiming also returns the member "was", in which the web component repeats the quiet hours that it showed.
+func decodeTiming(body []byte) (change Timing, was *QuietHours, err error) {
 	var objects []json.RawMessage
-	var quiet *json.RawMessage
-	err := decodeBody(body,
+	var quiet, shown *json.RawMessage
+	err = decodeBody(body,
 		jsonMember{name: "frequencies", into: &objects, rule: "must be an array", maxLen: maxFrequencies},
 		jsonMember{name: "quietHours", into: &quiet, rule: "must be an object"},
+		jsonMember{name: "was", into: &shown, rule: "must be an object"},
 	)
 	if err != nil {
-		return Timing{}, err
+		return Timing{}, nil, err
 	}
 
-	change := Timing{Frequencies: make([]FrequencyChoice, len(objects))}
+	change.Frequencies = make([]FrequencyChoice, len(objects))
 	for i, object := range objects {
 		ch := &change.Frequencies[i]
 		err := decodeObject(fmt.Sprintf("frequencies[%d].", i), object, []jsonMember{
@@ -707,22 +709,36 @@ func decodeTiming(body []byte) (Timing, error) {
 			{name: "digestAt"},
 		})
 		if err != nil {
-			return Timing{}, err
+			return Timing{}, nil, err
 		}
 	}
 
-	if quiet == nil {
-		return change, nil
+	change.QuietHours, err = decodeQuietHours("quietHours.", quiet)
+	if err != nil {
+		return Timing{}, nil, err
 	}
 
-	change.QuietHours = &QuietHours{}
-	err = decodeObject("quietHours.", *quiet, []jsonMember{
-		{name: "from", into: &change.QuietHours.From, rule: "must be a string"},
-		{name: "until", into: &change.QuietHours.Until, rule: "must be a string"},
+	was, err = decodeQuietHours("was.", shown)
+	if err != nil {
+		return Timing{}, nil, err
+	}
+
+	return change, was, nil
+}
+
+func decodeQuietHours(prefix string, object *json.RawMessage) (*QuietHours, error) {
+	if object == nil {
+		return nil, nil
+	}
+
+	var quiet QuietHours
+	err := decodeObject(prefix, *object, []jsonMember{
+		{name: "from", into: &quiet.From, rule: "must be a string"},
+		{name: "until", into: &quiet.Until, rule: "must be a string"},
 	})
 	if err != nil {
-		return Timing{}, err
+		return nil, err
 	}
 
-	return change, nil
+	return &quiet, nil
 }

@@ -259,6 +259,11 @@ func (c *Client) offeredTimingOf(ctx context.Context, id string) (offered offere
 // Waiting jobs are sent sooner if the change allows that. The call and [Client.Notify] do not wait for each other, so a
 // concurrent notice is sent under either the old or the new choice.
 func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timing, error) {
+	return c.setTiming(ctx, id, change, nil)
+}
+
+// setTiming stores only the part of the quiet hours that differs from was, unless that is nil.
+func (c *Client) setTiming(ctx context.Context, id string, change Timing, was *QuietHours) (Timing, error) {
 	if err := c.checkID("ID", id); err != nil {
 		return Timing{}, err
 	}
@@ -268,7 +273,15 @@ func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timin
 
 	var after offeredTiming
 	err := c.write(ctx, "set timing", func(q store.Querier) (err error) {
-		after, err = c.changeTiming(ctx, q, id, change)
+		merged := change
+		if was != nil && change.QuietHours != nil {
+			merged.QuietHours, err = c.mergeQuietHours(ctx, q, id, *was, *change.QuietHours)
+			if err != nil {
+				return err
+			}
+		}
+
+		after, err = c.changeTiming(ctx, q, id, merged)
 		return err
 	})
 	if err != nil {
@@ -279,6 +292,37 @@ func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timin
 		c.core.Wake(ctx)
 	}
 	return after.Timing, nil
+}
+
+// mergeQuietHours applies an edit from was to wanted to the stored quiet hours, which may have changed since the user saw was.
+func (c *Client) mergeQuietHours(ctx context.Context, q store.Querier, id string, was, wanted QuietHours) (*QuietHours, error) {
+	ref, err := c.lockForTiming(ctx, q, id)
+	if err != nil {
+		return nil, err
+	}
+
+	stored, err := c.readTiming(ctx, q, ref)
+	if err != nil {
+		return nil, err
+	}
+
+	var off QuietHours
+	switch {
+	case stored.QuietHours == nil, *stored.QuietHours == was, wanted == off:
+		return &wanted, nil
+	case was == off: // the user only turned them on, and the times are our suggestion
+		return stored.QuietHours, nil
+	case *stored.QuietHours == off:
+		return nil, invalid("QuietHours", "must be turned on again, because they were turned off elsewhere")
+	}
+
+	if wanted.From == was.From {
+		wanted.From = stored.QuietHours.From
+	}
+	if wanted.Until == was.Until {
+		wanted.Until = stored.QuietHours.Until
+	}
+	return &wanted, nil
 }
 
 func (t Timing) isEmpty() bool { return len(t.Frequencies) == 0 && t.QuietHours == nil }
