@@ -304,6 +304,7 @@ func (p *jobPage) maskPersonalData() {
 
 	p.Recipient = maskedRecipient(recipient)
 	p.LastError = maskedText(p.LastError)
+	p.ErrorCode = maskedReason(p.ErrorCode)
 	p.Warning = maskedText(p.Warning)
 	p.IdempotencyKey = mask.Key(p.IdempotencyKey, recipient)
 	p.CallerKey = mask.Key(p.CallerKey, recipient)

@@ -65,18 +65,7 @@ func lastTwoRunes(text string) string {
 // maskedText masks words that contain a digit or an @, except status codes.
 func maskedText(text string) string { return strings.ReplaceAll(errorkind.Of(text), "*", dots) }
 
-// phoneNumber matches nine or more digits with common separators. It also captures a date, which is not masked.
-var phoneNumber = regexp.MustCompile(`(\d{4}-\d\d-\d\d)|[+(]?\b\d(?:[ ()./-]{0,2}\d){8,}\b`)
-
-// maskedReason masks email addresses and phone numbers in an operator's text, and keeps shorter numbers such as ticket IDs.
-func maskedReason(reason string) string {
-	return phoneNumber.ReplaceAllStringFunc(mask.Key(reason, ""), func(found string) string {
-		if phoneNumber.FindStringSubmatch(found)[1] != "" {
-			return found
-		}
-		return dots
-	})
-}
+func maskedReason(reason string) string { return mask.Reason(reason) }
 
 // Tag returns the tag that tells a recipient from others with the same mask, or "" if its key could not be read.
 func (v view) Tag(channel notifyq.Channel, recipient string) string {

@@ -27,6 +27,11 @@ type overview struct {
 func checkHealth(ctx context.Context, client *notifyq.Client, log *slog.Logger) *overview {
 	health, err := client.Health(ctx, notifyq.HealthParams{})
 	logMissing(log, err)
+
+	for i := range health.Channels {
+		health.Channels[i].PausedFor = maskedReason(health.Channels[i].PausedFor)
+	}
+
 	o := &overview{Health: health, down: err != nil}
 	o.Holds.Unavailable = true
 	o.Workers.Unavailable = true

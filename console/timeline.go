@@ -76,6 +76,12 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 		entries = append(entries, eventEntry(&events[i], show))
 	}
 
+	if !revealed {
+		for i := range entries {
+			entries[i].Code = maskedReason(entries[i].Code)
+		}
+	}
+
 	slices.SortStableFunc(entries, func(a, b timelineEntry) int { return a.At.Compare(b.At) })
 	for i := 1; i < len(entries); i++ {
 		entries[i].SameSecond = entries[i].At.Unix() == entries[i-1].At.Unix()

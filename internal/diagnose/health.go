@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
@@ -320,7 +321,7 @@ func pausedText(c *Channel) string {
 		text += " by " + c.PausedBy.Actor
 	}
 	if c.PausedBy.Reason != "" {
-		text += `: "` + c.PausedBy.Reason + `"`
+		text += `: "` + mask.Reason(c.PausedBy.Reason) + `"`
 	}
 	return text + "." + alsoCovers(paused, c.Name)
 }

@@ -1,4 +1,4 @@
-// Package mask hides recipients in idempotency keys.
+// Package mask hides recipients in idempotency keys and operators' reasons.
 package mask
 
 import (
@@ -65,6 +65,19 @@ func patternsOf(recipient string) []string {
 		add(word.FindAllString(text, -1))
 	}
 	return patterns
+}
+
+// phoneInText matches nine or more digits with common separators. It also captures a date, which is not masked.
+var phoneInText = regexp.MustCompile(`(\d{4}-\d\d-\d\d)|[+(]?\b\d(?:[ ()./-]{0,2}\d){8,}\b`)
+
+// Reason masks email addresses and phone numbers in an operator's text, and keeps shorter numbers such as ticket IDs.
+func Reason(text string) string {
+	return phoneInText.ReplaceAllStringFunc(Key(text, ""), func(found string) string {
+		if phoneInText.FindStringSubmatch(found)[1] != "" {
+			return found
+		}
+		return Dots
+	})
 }
 
 // Tag writes 20 bits of a hash as four characters. The alphabet is Crockford's, which omits letters that look like digits.
