@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/form"
 )
 
@@ -215,10 +216,10 @@ func userRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /users":                listUsers,
 		"POST /users":               listUsers,
-		"GET /users/{ref}":          onUser(func(u *userRequest) error { return u.show(false) }),
-		"POST /users/{ref}/reveal":  onUser((*userRequest).reveal),
-		"POST /users/{ref}/export":  onUser((*userRequest).export),
-		"POST /users/{ref}/erase":   requireOperator(onUser((*userRequest).eraseUser)),
+		"GET /users/{ref}":          showUser,
+		"POST /users/{ref}/reveal":  withPage(showUser, onUser((*userRequest).reveal)),
+		"POST /users/{ref}/export":  withPage(showUser, onUser((*userRequest).export)),
+		"POST /users/{ref}/erase":   action(showUser, onUser((*userRequest).eraseUser)),
 		"GET /users/{ref}/{action}": redirectUp(1),
 		"GET /jobs/{id}/user":       userOfJob,
 	}
@@ -313,6 +314,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		}
 
 		ctx, req.warnings = req.client.WithWarnings(ctx)
+		core.WarningsOf(ctx).Console = true
 		req.r = r.WithContext(ctx)
 
 		if form.FollowsRedirect(r) { // another process may have made the change

@@ -63,7 +63,14 @@ func (s *site) serveSearch(req *request) error {
 	results.Jobs = req.rowsOf(page.Jobs)
 	results.Next = page.Next
 	results.ScannedTo = page.ScannedTo
-	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
+	req.allowBack()
 	req.render(http.StatusOK, "find", "Find a job", results)
 	return nil
+}
+
+// allowBack lets the Back button show a posted search again. Browsers ignore Clear-Site-Data over plain HTTP, so the cached page
+// also depends on the cookies, which change when the viewer signs out.
+func (req *request) allowBack() {
+	req.w.Header().Set("Cache-Control", "private, max-age=0")
+	req.w.Header().Add("Vary", "Cookie, Authorization")
 }

@@ -26,7 +26,7 @@ var (
 	errNoUser = &pageError{
 		status: http.StatusNotFound,
 		title:  "User not found",
-		Do:     "The user is not stored, was erased or belongs to another tenant. An API key for all tenants needs the tenants scope for a tenant's users.",
+		Do:     "The user is not stored, was erased or belongs to another tenant.",
 	}
 )
 
@@ -40,17 +40,9 @@ func (req *request) directory() person.Directory {
 	return directory
 }
 
-// usersTenant returns the tenant whose users the viewer may see, or nil for all.
-func (req *request) usersTenant() *string {
-	if req.viewer.Tenant == nil && person.OnlyDefaultTenant(req.ctx()) {
-		return new("")
-	}
-	return req.viewer.Tenant
-}
-
 // visibleUser returns the ID of a stored user, or "" if the viewer may not see that user.
 func (req *request) visibleUser(tenant, id string) string {
-	if own := req.usersTenant(); req.viewer.MayViewUsers && (own == nil || *own == tenant) {
+	if own := req.viewer.Tenant; req.viewer.MayViewUsers && (own == nil || *own == tenant) {
 		return id
 	}
 	return ""
@@ -59,7 +51,7 @@ func (req *request) visibleUser(tenant, id string) string {
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
 	directory := req.directory()
-	own := req.usersTenant()
+	own := req.viewer.Tenant
 	otherTenant := tenant != nil && own != nil && *tenant != *own
 	if directory == nil || otherTenant {
 		return nil, "", nil
@@ -154,9 +146,8 @@ func (u userRow) Devices() int {
 
 type usersPage struct {
 	formData
-	Users       []userRow
-	Next        string
-	OnlyDefault bool
+	Users []userRow
+	Next  string
 }
 
 // listUsers takes its filters by POST, to keep personal data out of URLs.
@@ -170,14 +161,14 @@ func listUsers(req *request) error {
 		return err
 	}
 
-	page := usersPage{formData: form, OnlyDefault: req.usersTenant() != req.viewer.Tenant}
+	page := usersPage{formData: form}
 	params := person.ListParams{Search: form.text("q"), Cursor: form.Get("cursor")}
-	page.Users, page.Next, err = req.findUsers(nilIfEmpty(form.Get("tenant")), params)
+	page.Users, page.Next, err = req.findUsers(nilIfEmpty(form.text("tenant")), params)
 	if err != nil {
 		return err
 	}
 
-	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
+	req.allowBack()
 	req.render(http.StatusOK, "users", "Users", page)
 	return nil
 }
@@ -190,6 +181,10 @@ func nilIfEmpty(text string) *string {
 }
 
 func userOfJob(req *request) error {
+	if req.directory() == nil {
+		return errNoUsers
+	}
+
 	id, err := req.jobID()
 	if err != nil {
 		return err
@@ -237,7 +232,7 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 		if err != nil {
 			return replaceNotFound(err, errNoUser)
 		}
-		if own := req.usersTenant(); own != nil && *own != tenant {
+		if own := req.viewer.Tenant; own != nil && *own != tenant {
 			return errNoUser
 		}
 
@@ -289,6 +284,10 @@ func (p *userPage) Badge(o person.Outcome) badge {
 	}
 
 	return statusBadge(status, p.reasons[o.JobID], uuid.Nil)
+}
+
+func showUser(req *request) error {
+	return onUser(func(u *userRequest) error { return u.show(false) })(req)
 }
 
 func (u *userRequest) show(revealed bool) error {
@@ -389,9 +388,10 @@ func (u *userRequest) eraseUser() error {
 	if err != nil {
 		return err
 	}
-	if erased.InFlight > 0 { // the page says that the erasure is incomplete
-		return u.done("users/"+u.r.PathValue("ref"), "")
-	}
 
-	return u.done("users", "User erased.")
+	counts := countNoun(erased.Erased, "job") + " erased, " + countNoun(erased.Cancelled, "pending job") + " cancelled."
+	if erased.InFlight > 0 { // the user's page says that the erasure is incomplete
+		return u.unchanged("users/"+u.r.PathValue("ref"), "So far, "+counts)
+	}
+	return u.done("users", "User erased. "+counts)
 }

@@ -32,6 +32,11 @@ document.addEventListener('submit', event => {
 	else sent = event.timeStamp
 })
 
+// After signing out, Back must lead to the sign-in form. The history would otherwise offer to post this page's form again.
+document.querySelector('.who form')?.addEventListener('submit', () => {
+	if ('posted' in document.body.dataset) history.replaceState(null, '', document.querySelector('header nav a').href)
+})
+
 // Refresh data-live sections every ten seconds while the tab is visible. Skip a section that has the focus, a
 // selection or an open form, and a table that the user is pointing at.
 const every = 10000

@@ -12,7 +12,8 @@ import (
 
 // Warnings collects the warnings for the caller of notifyq.Client.WithWarnings.
 type Warnings struct {
-	Tenant *string // of the reader
+	Tenant  *string // of the reader
+	Console bool    // the reader uses the console
 
 	mu    sync.Mutex
 	texts []string
@@ -29,6 +30,15 @@ func WithWarnings(ctx context.Context, w *Warnings) context.Context {
 func WarningsOf(ctx context.Context) *Warnings {
 	w, _ := ctx.Value(warningsKey{}).(*Warnings)
 	return w
+}
+
+// Advice returns the wording that the reader of the context's warnings can follow: the console's controls, or else the
+// options of Go, HTTP and the CLI.
+func Advice(ctx context.Context, general, inConsole string) string {
+	if w := WarningsOf(ctx); w != nil && w.Console {
+		return inConsole
+	}
+	return general
 }
 
 // Add omits empty warnings, and those that an earlier call added. It does nothing if w is nil.

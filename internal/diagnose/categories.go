@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -102,7 +103,9 @@ func (r Reader) WaitWarnings(ctx context.Context, q store.Querier, w Waits) ([]s
 	if text == "" {
 		return all, nil
 	}
-	return append(all, text+" "+reserveAdvice), nil
+
+	const inConsole = "Enter a “Backlog reserve” on the tenant's page, and give the codes HIGH priority."
+	return append(all, text+" "+core.Advice(ctx, reserveAdvice, inConsole)), nil
 }
 
 // expiryWarnings checks a tenant's overrides, or the default policies if tenant is nil.

@@ -12,9 +12,10 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
-	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/server/scheme"
 	"github.com/notifyq/notifyq/internal/store"
@@ -83,9 +84,6 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type user struct {
 	console.Viewer
 	session *session // nil where no key is needed
-
-	// onlyDefaultUsers mirrors the API, in which a key for all tenants needs the scope tenants to name one.
-	onlyDefaultUsers bool
 }
 
 type viewerKey struct{}
@@ -166,8 +164,7 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 			MayViewUsers: key.Allows(auth.ScopeUsers),
 			NoReveal:     !key.MayReveal(),
 		},
-		session:          s,
-		onlyDefaultUsers: key.WholeSystem() && !key.Allows(auth.ScopeTenants),
+		session: s,
 	}, nil
 }
 
@@ -204,7 +201,7 @@ func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 	// Only a page at the console's root may set the cookie.
 	if u.session.renewable(time.Now()) {
 		if atRoot(r) {
-			h.setCookie(w, r, u.session.renewed(time.Now()))
+			_ = h.setCookie(w, r, u.session.renewed(time.Now())) // the old cookie stays valid
 		} else if r.Method == http.MethodGet {
 			redirect(w, r, formURLFor(r)) // renews the cookie and redirects back
 			return
@@ -224,12 +221,7 @@ func redirectToForm(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) serveWithinQuota(w http.ResponseWriter, r *http.Request, u user, next http.Handler) {
-	ctx := context.WithValue(r.Context(), viewerKey{}, u.Viewer)
-	if u.onlyDefaultUsers {
-		ctx = person.WithDefaultTenant(ctx)
-	}
-
-	r = r.WithContext(ctx)
+	r = r.WithContext(context.WithValue(r.Context(), viewerKey{}, u.Viewer))
 	if err := h.cfg.Share(w, r, u.Actor, next); err != nil {
 		h.renderError(w, r, err)
 	}
@@ -250,7 +242,7 @@ func (h *handler) serveForm(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if u.session != nil {
-		h.setCookie(w, r, u.session.renewed(time.Now()))
+		_ = h.setCookie(w, r, u.session.renewed(time.Now())) // the old cookie stays valid
 	}
 	redirect(w, r, to)
 }
@@ -315,8 +307,8 @@ func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to s
 	}
 
 	if u.session != nil {
-		if ok := h.setCookie(w, r, s); !ok {
-			h.renderPage(w, r, unavailablePage)
+		if err := h.setCookie(w, r, s); err != nil {
+			h.renderPage(w, r, h.failurePage(err))
 			return
 		}
 	}
@@ -368,17 +360,17 @@ func (h *handler) endSession(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// setCookie sends the session cookie. It returns false if encryption fails.
-func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) bool {
+// setCookie sends the session cookie. It logs its error.
+func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) error {
 	sealed, err := h.sealer.encrypt(r.Context(), s)
 	if err != nil {
 		httpserver.Explain(r.Context(), store.Describe(err))
-		return false
+		return err
 	}
 
 	maxAge := int(time.Until(s.idleExpiry) / time.Second)
 	http.SetCookie(w, newCookie(sealed, maxAge, s.secure || scheme.IsHTTPS(r)))
-	return true
+	return nil
 }
 
 // isKeyRefused reports whether err means that the user needs a different key.
@@ -401,6 +393,16 @@ func (h *handler) renderError(w http.ResponseWriter, r *http.Request, err error)
 		w.WriteHeader(httpserver.StatusClientGone)
 	default:
 		httpserver.Explain(r.Context(), store.Describe(err))
-		h.renderPage(w, r, unavailablePage)
+		h.renderPage(w, r, h.failurePage(err))
 	}
+}
+
+// failurePage explains why a key or a session could not be checked.
+func (h *handler) failurePage(err error) page {
+	if errors.Is(err, auth.ErrKeysUnavailable) {
+		return unavailablePage
+	}
+
+	m := errormap.Of(core.InterfaceOf(h.cfg.Client).DatabaseError("sign in", err))
+	return page{Status: m.Status, Title: m.Title, Text: "Your access could not be verified. " + m.Detail}
 }

@@ -409,7 +409,7 @@ func TestRevealNeedsRevealOrOperateScope(t *testing.T) {
 	}
 }
 
-func TestAKeySeesTheSameUsersAsInTheAPI(t *testing.T) {
+func TestAKeySeesTheUsersOfTheTenantsWhoseJobsItSees(t *testing.T) {
 	t.Parallel()
 	s := open(t)
 	people, err := users.New(s.db.Pool, s.Client, users.Config{})
@@ -418,7 +418,7 @@ func TestAKeySeesTheSameUsersAsInTheAPI(t *testing.T) {
 	require.NoError(t, people.ForTenant("shop").Put(t.Context(), users.User{ID: "of-shop"}))
 	s.keys, err = auth.ParseKeys(operator + ":*:read+operate+tenants," + reader + ":*:read+users," + shop + ":shop:read+users," + support + ":*:read+users+tenants")
 	require.NoError(t, err)
-	for key, want := range map[string][2]bool{operator: {}, reader: {true, false}, shop: {false, true}, support: {true, true}} {
+	for key, want := range map[string][2]bool{operator: {}, reader: {true, true}, shop: {false, true}, support: {true, true}} {
 		page := s.browser(t).signIn(t, key, "users").body
 		require.Equal(t, want, [2]bool{strings.Contains(page, "of-nobody"), strings.Contains(page, "of-shop")}, key)
 	}

@@ -38,7 +38,10 @@ func holdBrowser(t *testing.T) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tabs++; c.tabs == 1 {
-		c.ctx, c.end = openBrowser(context.Background())
+		c.ctx, c.end = openBrowser(context.Background(),
+			chromedp.Flag("no-proxy-server", true),
+			chromedp.Flag("host-resolver-rules", "MAP "+insecureHost+" 127.0.0.1"),
+		)
 		c.err = chromedp.Do(c.ctx)
 	}
 	t.Cleanup(func() {
