@@ -32,10 +32,18 @@ document.addEventListener('submit', event => {
 	else sent = event.timeStamp
 })
 
-// After signing out, Back must lead to the sign-in form. The history would otherwise offer to post this page's form again.
-document.querySelector('.who form')?.addEventListener('submit', () => {
-	if ('posted' in document.body.dataset) history.replaceState(null, '', document.querySelector('header nav a').href)
-})
+// A form's response can show a search, personal data or a secret. After signing out, Back must lead to the sign-in form instead.
+if ('posted' in document.body.dataset) {
+	const overview = document.querySelector('header nav a')
+	document.querySelector('.who form')?.addEventListener('submit', () => history.replaceState(null, '', overview.href))
+
+	// A page from the back/forward cache has not asked the server whether its session still exists.
+	addEventListener('pageshow', event => {
+		if (!event.persisted) return
+		document.body.replaceChildren()
+		location.reload()
+	})
+}
 
 // Refresh data-live sections every ten seconds while the tab is visible. Skip a section that has the focus, a
 // selection or an open form, and a table that the user is pointing at.
