@@ -2,11 +2,11 @@ package console
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"slices"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/policy/holdtext"
 )
 
@@ -112,26 +112,46 @@ func (s *site) serveChannels(req *request) error {
 }
 
 func (s *site) pauseChannel(req *request) error {
-	return s.changeChannel(req, req.client.PauseChannel, "Channel paused. Jobs that are already processing will finish.")
-}
-
-func (s *site) resumeChannel(req *request) error {
-	return s.changeChannel(req, req.client.ResumeChannel, "Channel resumed.")
-}
-
-func (s *site) changeChannel(
-	req *request,
-	change func(ctx context.Context, channel notifyq.Channel, op notifyq.Operation) error,
-	notice string,
-) error {
-	op, err := req.operation()
+	channel, err := req.pausableChannel()
 	if err != nil {
 		return err
 	}
+	return req.pause(channel, "Channel paused. Jobs that are already processing will finish.")
+}
 
-	if err := change(req.ctx(), notifyq.Channel(req.r.PathValue("channel")), op); err != nil {
+func (s *site) resumeChannel(req *request) error {
+	channel, err := req.pausableChannel()
+	if err != nil {
 		return err
 	}
+	return req.resume(channel, "Channel resumed.")
+}
 
-	return req.done("channels", notice)
+func (req *request) pausableChannel() (pausable, error) {
+	op, err := req.operation()
+	if err != nil {
+		return pausable{}, err
+	}
+
+	name := req.r.PathValue("channel")
+	if textrule.Channel(name) != "" {
+		return pausable{}, errNoPage
+	}
+
+	pausedAt, err := req.core.Store().ChannelPausedAt(req.ctx(), req.core.Pool(), name)
+	if err != nil {
+		return pausable{}, req.core.DatabaseError("read pause", err)
+	}
+
+	return pausable{
+		noun:     "channel",
+		page:     "channels",
+		pausedAt: pausedAt,
+		set: func(paused bool) error {
+			if paused {
+				return req.client.PauseChannel(req.ctx(), notifyq.Channel(name), op)
+			}
+			return req.client.ResumeChannel(req.ctx(), notifyq.Channel(name), op)
+		},
+	}, nil
 }

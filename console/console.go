@@ -193,14 +193,14 @@ func (s *site) controlRoutes() map[string]func(*request) error {
 
 		"GET /tenants":          s.serveTenants,
 		"POST /tenants/limits":  requireAllTenants(action(s.serveTenants, s.saveLimits)),
-		"POST /tenants/pause":   requireAllTenants(action(s.serveTenants, setTenantPaused(true, "Tenant paused. Attempts that have already started will finish."))),
-		"POST /tenants/resume":  requireAllTenants(action(s.serveTenants, setTenantPaused(false, "Tenant resumed."))),
+		"POST /tenants/pause":   requireAllTenants(action(s.serveTenants, s.pauseTenant)),
+		"POST /tenants/resume":  requireAllTenants(action(s.serveTenants, s.resumeTenant)),
 		"GET /tenants/{action}": redirectToTenant,
 
 		"GET /suppressions":              s.serveSuppressions,
 		"POST /suppressions":             s.serveSuppressions,
 		"GET /suppressions/new":          requireOperator(s.suppressionForm),
-		"POST /suppressions/new":         requireOperator(s.addSuppression),
+		"POST /suppressions/new":         action(s.suppressionForm, s.addSuppression),
 		"POST /suppressions/{id}/remove": action(s.serveSuppressions, s.removeSuppression),
 		"GET /suppressions/{id}/remove":  redirectUp(2),
 
@@ -319,6 +319,11 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 
 		if form.FollowsRedirect(r) { // another process may have made the change
 			s.shared.invalidate()
+		}
+
+		if err := req.trimQuery(); err != nil {
+			s.renderError(req, err)
+			return
 		}
 		if err := serve(req); err != nil {
 			s.renderError(req, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/policy/holdtext"
+	"github.com/notifyq/notifyq/internal/server/form"
 )
 
 // templateFuncs are the functions available to templates.
@@ -40,6 +41,8 @@ var templateFuncs = template.FuncMap{
 	"statusBadge":      statusBadge,
 	"activity":         activityURL,
 	"group":            failureGroupURL,
+	"pauseID":          pauseID,
+	"was":              form.Before,
 	"groupQuery":       groupQuery,
 	"assetVersion":     func() string { return assetVersion },
 	"form":             newReasonForm,

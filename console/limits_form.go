@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"net/url"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/form"
 )
 
 const secondsPerDay = 24 * 60 * 60
@@ -18,11 +18,22 @@ const secondsPerDay = 24 * 60 * 60
 // limitsForm edits a tenant's limits. The fields of each quota end in its row number.
 type limitsForm struct{ formData }
 
-func newLimitsForm(limits notifyq.TenantLimits) limitsForm {
-	form := limitsForm{formData{Values: url.Values{}}}
+// newLimitsForm returns a form that has the entered limits in its fields, and will save what differs from the stored ones.
+func newLimitsForm(stored, entered notifyq.TenantLimits) limitsForm {
+	channels := quotaChannels(stored, entered)
+	values := limitsValues(entered, channels)
+	for name, list := range limitsValues(stored, channels) {
+		values[form.Was(name)] = list
+	}
+	return limitsForm{newFormData(values)}
+}
+
+// limitsValues formats limits, with a row for each of the channels.
+func limitsValues(limits notifyq.TenantLimits, channels []notifyq.Channel) url.Values {
+	values := url.Values{}
 	set := func(field string, value float64) {
 		if value != 0 {
-			form.Set(field, strconv.FormatFloat(value, 'f', -1, 64))
+			values.Set(field, strconv.FormatFloat(value, 'f', -1, 64))
 		}
 	}
 
@@ -36,21 +47,19 @@ func newLimitsForm(limits notifyq.TenantLimits) limitsForm {
 		set(c.Name, float64(*c.Value))
 	}
 
-	form.Set("Exempt", strings.Join(limits.Exempt, ", "))
+	values.Set("Exempt", strings.Join(limits.Exempt, ", "))
 	if limits.CountCopies {
-		form.Set("CountCopies", "on")
+		values.Set("CountCopies", "on")
 	}
 
-	channels := slices.Sorted(maps.Keys(limits.Quotas))
-	channels = append(channels, "") // an empty row for a new quota
-	for i, channel := range channels {
+	for i, channel := range append(slices.Clone(channels), "") { // an empty row for a new quota
 		row := strconv.Itoa(i)
-		form.Set("Channel"+row, string(channel))
+		values.Set("Channel"+row, string(channel))
 		set("Daily"+row, float64(limits.Quotas[channel].Daily))
 		set("Monthly"+row, float64(limits.Quotas[channel].Monthly))
 		set("Reserve"+row, float64(limits.Quotas[channel].Reserve))
 	}
-	return form
+	return values
 }
 
 type capField struct {
@@ -111,13 +120,8 @@ func (f limitsForm) parseLimits() notifyq.TenantLimits {
 
 func (f limitsForm) parseQuotas() map[notifyq.Channel]notifyq.Quota {
 	quotas := map[notifyq.Channel]notifyq.Quota{}
-	rows := f.QuotaRows()
-	for i, row := range rows {
+	for _, row := range f.QuotaRows() {
 		channel := notifyq.Channel(f.text("Channel" + row))
-		if i == len(rows)-1 { // the other rows hold stored names
-			channel = f.channel("Channel" + row)
-		}
-
 		q := notifyq.Quota{
 			Daily:   f.parseInt("Daily"+row, 64),
 			Monthly: f.parseInt("Monthly"+row, 64),
@@ -125,6 +129,9 @@ func (f limitsForm) parseQuotas() map[notifyq.Channel]notifyq.Quota {
 		}
 
 		if q == (notifyq.Quota{}) {
+			if channel != "" && form.Changed(f.Values, "Channel"+row) && f.Errors["Daily"+row]+f.Errors["Monthly"+row] == "" {
+				f.Errors["Channel"+row] = "Enter a daily or monthly quota for this channel."
+			}
 			continue
 		}
 		if _, duplicate := quotas[channel]; duplicate || channel == "" {
@@ -138,33 +145,36 @@ func (f limitsForm) parseQuotas() map[notifyq.Channel]notifyq.Quota {
 	return quotas
 }
 
-// channel accepts the built-in channels in any case, because a quota for "sms" would have no effect.
-func (f limitsForm) channel(field string) notifyq.Channel {
-	upper := notifyq.Channel(strings.ToUpper(f.text(field)))
-	if upper == notifyq.ChannelEmail || upper == notifyq.ChannelSMS || upper == notifyq.ChannelPush {
-		return upper
-	}
-	return notifyq.Channel(f.text(field))
-}
+// zeroRule refuses 0. A person means "nothing" by it, but it would be stored as "no limit".
+const zeroRule = "0 is not a limit. Leave the field empty to use the default. To stop sending, pause the tenant."
 
 func (f limitsForm) parseInt(field string, bits int) int64 {
-	n, err := strconv.ParseInt(cmp.Or(f.text(field), "0"), 10, bits)
-	if err != nil {
+	if f.text(field) == "" {
+		return 0
+	}
+
+	n, err := strconv.ParseInt(f.text(field), 10, bits)
+	switch {
+	case err != nil:
 		f.Errors[field] = cmp.Or(validationMessages[field], "Enter a whole number without separators.")
+	case n == 0:
+		f.Errors[field] = zeroRule
 	}
 	return n
 }
 
 // parseFloat parses a number up to a bound that prevents overflow. The library checks the exact range.
 func (f limitsForm) parseFloat(field string, bound float64) float64 {
-	n, err := strconv.ParseFloat(cmp.Or(f.text(field), "0"), 64)
-	if err != nil {
-		f.Errors[field] = validationMessages[field]
+	if f.text(field) == "" {
 		return 0
 	}
 
-	if math.IsNaN(n) || n < 0 || n > bound {
+	n, err := strconv.ParseFloat(f.text(field), 64)
+	switch {
+	case err != nil || math.IsNaN(n) || n < 0 || n > bound:
 		f.Errors[field] = validationMessages[field]
+	case n == 0:
+		f.Errors[field] = zeroRule
 	}
 	return n
 }

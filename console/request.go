@@ -170,6 +170,7 @@ func withPage(page, act func(*request) error) func(*request) error {
 			return err
 		}
 
+		req.shared.invalidate() // the cause may be another process's change
 		req.failure = req.explain(err)
 		if page(req) != nil {
 			return req.failure
@@ -195,7 +196,7 @@ func (req *request) form() error {
 			Do:     "Go back and submit the form again.",
 		}
 	}
-	return nil
+	return req.trimTenants(req.r.PostForm)
 }
 
 // operation returns the actor and the submitted reason for a change.

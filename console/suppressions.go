@@ -4,6 +4,9 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -13,7 +16,7 @@ import (
 var errNoSuppression = &pageError{
 	status: http.StatusNotFound,
 	title:  "Suppression not found",
-	Do:     "It may have expired or already been removed.",
+	Do:     "It has expired or was already removed. If it was added again since, the list has the new entry.",
 }
 
 // suppressionsPage is the list or the form for a new entry.
@@ -51,16 +54,21 @@ func (s *site) serveSuppressions(req *request) error {
 		return err
 	}
 
+	channel, err := req.typedChannel(form.Get("Channel"))
+	if err != nil {
+		return err
+	}
+
 	filter := notifyq.SuppressionFilter{
 		Address:  form.text("Address"),
-		Channel:  notifyq.Channel(form.text("Channel")),
+		Channel:  channel,
 		Category: form.text("Category"),
 		Tenant:   form.Get("Tenant"),
 		Reason:   notifyq.SuppressionReason(form.Get("Kind")),
 	}
 
 	page := suppressionsPage{formData: form}
-	entries, next, err := req.client.Suppressions().List(req.ctx(), filter, 0, form.Get("Cursor"))
+	entries, next, err := req.listSuppressions(filter, form.Get("Cursor"))
 	if err := page.showInvalid(err); err != nil {
 		return err
 	}
@@ -75,9 +83,38 @@ func (s *site) serveSuppressions(req *request) error {
 	return nil
 }
 
+// listSuppressions adds the entries for all tenants to those of an address in one tenant, because they stop its jobs too.
+func (req *request) listSuppressions(filter notifyq.SuppressionFilter, cursor string) ([]notifyq.Suppression, string, error) {
+	const pageSize = 1000
+
+	tenant := filter.Tenant
+	if filter.Address == "" || tenant == "" || req.viewer.Tenant != nil {
+		return req.client.Suppressions().List(req.ctx(), filter, 0, cursor)
+	}
+
+	var entries []notifyq.Suppression
+	filter.Tenant = ""
+	for {
+		page, next, err := req.client.Suppressions().List(req.ctx(), filter, pageSize, cursor)
+		if err != nil {
+			return nil, "", err
+		}
+
+		page = slices.DeleteFunc(page, func(s notifyq.Suppression) bool { return !s.AllTenants && s.Tenant != tenant })
+		entries = append(entries, page...)
+		if next == "" {
+			return entries, "", nil
+		}
+		cursor = next
+	}
+}
+
 func (s *site) suppressionForm(req *request) error {
-	defaults := url.Values{"Channel": {string(notifyq.ChannelEmail)}, "Kind": {string(notifyq.SuppressionManual)}}
-	return req.showSuppressionForm(suppressionsPage{formData: formData{Values: defaults}})
+	values := req.r.PostForm
+	if values == nil {
+		values = url.Values{"Channel": {string(notifyq.ChannelEmail)}, "Kind": {string(notifyq.SuppressionManual)}}
+	}
+	return req.showSuppressionForm(suppressionsPage{formData: newFormData(values)})
 }
 
 func (req *request) showSuppressionForm(page suppressionsPage) error {
@@ -91,9 +128,14 @@ func (s *site) addSuppression(req *request) error {
 		return err
 	}
 
+	channel, err := req.typedChannel(form.Get("Channel"))
+	if err != nil {
+		return err
+	}
+
 	entry := notifyq.Suppression{
 		Address:    form.text("Address"),
-		Channel:    notifyq.Channel(form.text("Channel")),
+		Channel:    channel,
 		Category:   form.text("Category"),
 		Tenant:     form.Get("Tenant"),
 		AllTenants: req.viewer.Tenant == nil && form.Get("Tenant") == "",
@@ -106,14 +148,43 @@ func (s *site) addSuppression(req *request) error {
 		return req.showSuppressionForm(page)
 	}
 
-	if _, err := req.client.Suppressions().Add(req.ctx(), entry, op); err != nil {
+	added, err := req.suppress(entry, op)
+	if err != nil {
 		if err := page.showInvalid(err); err != nil {
 			return err
 		}
 		return req.showSuppressionForm(page)
 	}
 
+	if !added {
+		return req.unchanged("suppressions", "The address was already suppressed.")
+	}
 	return req.done("suppressions", "Address suppressed.")
+}
+
+// suppress adds an entry, and reports whether it is new or now lasts longer.
+func (req *request) suppress(entry notifyq.Suppression, op notifyq.Operation) (added bool, err error) {
+	before, _, err := req.listSuppressions(notifyq.SuppressionFilter{
+		Address:  entry.Address,
+		Channel:  entry.Channel,
+		Category: entry.Category,
+		Tenant:   entry.Tenant,
+		Reason:   entry.Reason,
+	}, "")
+	if err != nil {
+		return false, err
+	}
+
+	stored, err := req.client.Suppressions().Add(req.ctx(), entry, op)
+	if err != nil {
+		return false, err
+	}
+	return !slices.Contains(before, stored), nil
+}
+
+// RemoveURL returns the action that removes an entry. An entry that is added again has the same ID, so the URL has its time too.
+func (suppressionsPage) RemoveURL(s notifyq.Suppression) string {
+	return "suppressions/" + s.ID.String() + "/remove?added=" + strconv.FormatInt(s.CreatedAt.UnixMicro(), 10)
 }
 
 func (s *site) removeSuppression(req *request) error {
@@ -127,7 +198,12 @@ func (s *site) removeSuppression(req *request) error {
 		return err
 	}
 
-	removed, err := req.client.Suppressions().Remove(req.ctx(), notifyq.SuppressionFilter{ID: id}, op)
+	filter := notifyq.SuppressionFilter{ID: id}
+	if added, err := strconv.ParseInt(req.r.URL.Query().Get("added"), 10, 64); err == nil {
+		filter.Until = time.UnixMicro(added + 1)
+	}
+
+	removed, err := req.client.Suppressions().Remove(req.ctx(), filter, op)
 	if err != nil {
 		return err
 	}

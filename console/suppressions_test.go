@@ -41,7 +41,7 @@ func TestSuppressionsCanBeAddedFoundAndRemoved(t *testing.T) {
 	_, older := b.post("suppressions", hiddenFields(b.get("suppressions")))
 	require.Equal(t, 1, strings.Count(older, "/remove"))
 	_, page = b.post("suppressions", url.Values{"Address": {"ZOE@example.com"}})
-	remove := regexp.MustCompile(`suppressions/\S+/remove`).FindString(page)
+	remove := regexp.MustCompile(`suppressions/\S+/remove\?added=\d+`).FindString(page)
 	require.Contains(t, older, remove)
 	for _, want := range []int{http.StatusOK, http.StatusNotFound} {
 		status, _ = b.post(remove, nil)

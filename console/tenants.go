@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
 )
 
 // tenantPage is the template data for one tenant's limits and usage.
@@ -32,14 +30,14 @@ func (p *tenantPage) Input(kind, name, label string) input {
 	applied := p.Limits.Effective
 	applied.Horizon = cmp.Or(applied.Horizon, notifyq.Horizon)
 	applied.Weight = max(applied.Weight, 1)
-	applied.Quotas = map[notifyq.Channel]notifyq.Quota{}
 
-	for channel := range p.Limits.Quotas { // the rows of the form
-		applied.Quotas[channel] = p.Limits.Effective.Quotas[channel]
+	var channels []notifyq.Channel
+	for _, row := range p.QuotaRows() {
+		channels = append(channels, notifyq.Channel(p.Get("Channel"+row)))
 	}
 
-	own := newLimitsForm(p.Limits.TenantLimits).Get(name)
-	effective := newLimitsForm(applied).Get(name)
+	own := limitsValues(p.Limits.TenantLimits, channels).Get(name)
+	effective := limitsValues(applied, channels).Get(name)
 	if own == "" && effective != "" {
 		field.Placeholder = effective + " (default)"
 	}
@@ -92,7 +90,11 @@ func tenantQuery(name string) string { return "?name=" + url.QueryEscape(name) }
 
 // serveTenants serves the tenant that the URL names, or the viewer's own, or else the list.
 func (s *site) serveTenants(req *request) error {
-	name := req.r.URL.Query().Get("name")
+	name, err := req.typedTenant(req.r.URL.Query().Get("name"))
+	if err != nil {
+		return err
+	}
+
 	if own := req.viewer.Tenant; own != nil {
 		if name != "" && name != *own {
 			return errTenantScoped
@@ -100,11 +102,15 @@ func (s *site) serveTenants(req *request) error {
 		name = *own
 	}
 
-	if name != "" {
-		return req.showTenant(name, limitsForm{})
+	if name == "" {
+		return req.listTenants()
 	}
 
-	return req.listTenants()
+	var submitted limitsForm
+	if req.r.PostForm.Has("RatePerSecond") { // the limits could not be saved
+		submitted.formData = newFormData(req.r.PostForm)
+	}
+	return req.showTenant(name, submitted)
 }
 
 // showTenant renders a tenant's page. Without a submitted form, it fills in the current limits.
@@ -115,7 +121,7 @@ func (req *request) showTenant(name string, form limitsForm) error {
 	}
 
 	if form.Values == nil {
-		form = newLimitsForm(limits.TenantLimits)
+		form = newLimitsForm(limits.TenantLimits, limits.TenantLimits)
 	}
 
 	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
@@ -177,55 +183,43 @@ func (p *tenantPage) loadUsage(ctx context.Context, b backend) error {
 	return nil
 }
 
-// saveLimits keeps the pause as it is, because another operator may have changed it since the form was loaded.
-func (s *site) saveLimits(req *request) error {
-	data, err := req.formData()
+func (s *site) pauseTenant(req *request) error {
+	tenant, err := req.pausableTenant()
 	if err != nil {
 		return err
 	}
-
-	name := req.r.URL.Query().Get("name")
-	form := limitsForm{data}
-	limits := form.parseLimits()
-	op := form.operation(req)
-	if len(form.Errors) > 0 {
-		return req.showTenant(name, form)
-	}
-
-	var warning string
-	_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
-		limits.Paused = l.Paused
-		warning = settingdiff.Replace("all limits", l, limits)
-	}, op)
-	if err != nil {
-		if err := form.recordInvalid(err); err != nil {
-			return err
-		}
-		return req.showTenant(name, form)
-	}
-
-	if warning != "" { // another operator may have added a limit since the form was loaded
-		core.WarningsOf(req.ctx()).Add(warning)
-	}
-
-	return req.done("tenants"+tenantQuery(name), "Limits saved.")
+	return req.pause(tenant, "Tenant paused. Attempts that have already started will finish.")
 }
 
-func setTenantPaused(paused bool, notice string) func(*request) error {
-	return func(req *request) error {
-		op, err := req.operation()
-		if err != nil {
-			return err
-		}
-
-		name := req.r.URL.Query().Get("name")
-		setPaused := func(l *notifyq.TenantLimits) { l.Paused = paused }
-		if _, err := req.client.Limits().Update(req.ctx(), name, setPaused, op); err != nil {
-			return err
-		}
-
-		return req.done("tenants"+tenantQuery(name), notice)
+func (s *site) resumeTenant(req *request) error {
+	tenant, err := req.pausableTenant()
+	if err != nil {
+		return err
 	}
+	return req.resume(tenant, "Tenant resumed.")
+}
+
+func (req *request) pausableTenant() (pausable, error) {
+	op, err := req.operation()
+	if err != nil {
+		return pausable{}, err
+	}
+
+	name := req.r.URL.Query().Get("name")
+	limits, err := req.client.Limits().Get(req.ctx(), name)
+	if err != nil {
+		return pausable{}, err
+	}
+
+	return pausable{
+		noun:     "tenant",
+		page:     "tenants" + tenantQuery(name),
+		pausedAt: limits.PausedAt,
+		set: func(paused bool) error {
+			_, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op)
+			return err
+		},
+	}, nil
 }
 
 func redirectToTenant(req *request) error {

@@ -1,8 +1,8 @@
 package console_test
 
 import (
+	"maps"
 	"net/http"
-	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"strings"
@@ -25,8 +25,10 @@ func TestTenantPageEditsLimitsAndShowsUsage(t *testing.T) {
 	b.post("tenants/pause"+query, nil)
 	b.post("tenants/limits"+query, url.Values{"RatePerSecond": {" 0.5"}, "Horizon": {"1.5"}, "Channel0": {"email"}, "Monthly0": {"2000"}})
 	for _, bad := range []string{"RatePerSecond=NaN", "Horizon=1e99", "Horizon=3651", "Backlog=-1", "Weight=1.5", "Channel0=&Daily0=1", "Channel0=!&Daily0=1"} {
-		form, err := url.ParseQuery(bad)
+		edits, err := url.ParseQuery(bad)
 		require.NoError(t, err)
+		form := limitsEntries(b.get("tenants" + query))
+		maps.Copy(form, edits)
 		status, page := b.post("tenants/limits"+query, form)
 		require.Equal(t, http.StatusBadRequest, status, bad)
 		require.Contains(t, page, `<strong class="bad">`, bad)
@@ -53,8 +55,7 @@ func TestTenantPageEditsReserves(t *testing.T) {
 	page := b.get("tenants?name=acme")
 	require.Regexp(t, `(?s)HIGH jobs only.*name="BacklogReserve"[^>]* value="4".*name="Reserve0"[^>]* value="2"`, page)
 	require.Regexp(t, `(?s)4 kept for HIGH jobs.*2 kept for HIGH jobs`, b.get("tenants"))
-	form.Set("Backlog", "4")
-	status, page := b.post("tenants/limits?name=acme", form)
+	status, page := b.post("tenants/limits?name=acme", limitsEntries(page, "Backlog", "4"))
 	require.Equal(t, http.StatusBadRequest, status)
 	require.Contains(t, page, "less than the backlog")
 }
@@ -118,7 +119,7 @@ func TestTenantPageEditsCapsAndExemptions(t *testing.T) {
 		"Suppressions": {"5"}, "WebhookEndpoints": {"6"}, "Users": {"7"}, "InboxItems": {"8"},
 	})
 	for field, bad := range map[string]string{"Policies": "-1", "ContentBytes": "1 MB", "Redrives": "1000000000000001", "Exempt": "backlogs"} {
-		status, page := b.post("tenants/limits?name=acme", url.Values{field: {bad}})
+		status, page := b.post("tenants/limits?name=acme", limitsEntries(b.get(acmePage), field, bad))
 		require.Equal(t, http.StatusBadRequest, status, field)
 		require.Contains(t, page, `<strong class="bad">`, field)
 	}
@@ -146,18 +147,6 @@ func TestTenantPagesShowAQuotaThatCopiesHaveFilled(t *testing.T) {
 	for _, path := range []string{"tenants", "tenants?name=acme"} {
 		require.Regexp(t, `(?s)Quota used.*1 \(quota: 3 of 3\)`, b.get(path))
 	}
-}
-
-func TestStaleLimitsFormNamesWhatItRemoved(t *testing.T) {
-	level.Slow(t)
-	t.Parallel()
-	b := open(t, console.Options{Viewer: operator})
-	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 9}, notifyq.Operation{}))
-	jar, err := cookiejar.New(nil)
-	require.NoError(t, err)
-	b.server.Client().Jar = jar
-	_, page := b.post("tenants/limits?name=acme", url.Values{"Weight": {"2"}})
-	require.Contains(t, page, "removed backlog: 9.")
 }
 
 func TestWarningCookieIsSecureOverHTTPS(t *testing.T) {

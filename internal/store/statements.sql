@@ -1194,6 +1194,9 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
 -- name: store.changingLimitsSQL
 select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock_shared(k);
 
+-- name: store.channelPausedAtSQL
+select c.paused_at from "notifyq".channel_states c where c.channel = $1 and c.paused_at is not null;
+
 -- name: store.channelStatesSQL
 with recursive live(channel) as (
     (select q.channel from "notifyq".notification_queue q where q.status = 0 order by q.channel limit 1)

@@ -27,6 +27,17 @@ func Shown(values url.Values) url.Values {
 	return all
 }
 
+// Before returns what a submitted form showed, under the names of its visible fields.
+func Before(values url.Values) url.Values {
+	before := url.Values{}
+	for hidden, list := range values {
+		if name, ok := strings.CutPrefix(hidden, Was("")); ok {
+			before[name] = list
+		}
+	}
+	return before
+}
+
 // Changed reports whether the person changed a field that has one value. Surrounding spaces are no change.
 func Changed(values url.Values, name string) bool {
 	return strings.TrimSpace(values.Get(name)) != strings.TrimSpace(values.Get(Was(name)))

@@ -1,0 +1,79 @@
+package console
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/form"
+)
+
+// saveLimits saves only the values that the operator has changed.
+func (s *site) saveLimits(req *request) error {
+	data, err := req.formData()
+	if err != nil {
+		return err
+	}
+
+	name := req.r.URL.Query().Get("name")
+	submitted := limitsForm{data}
+	if err := req.respellQuotas(submitted); err != nil {
+		return err
+	}
+
+	shown := limitsForm{newFormData(form.Before(data.Values))}.parseLimits()
+	entered := submitted.parseLimits()
+	op := submitted.operation(req)
+	if len(submitted.Errors) > 0 {
+		return req.showTenant(name, submitted)
+	}
+
+	var merge limitsMerge
+	var merged notifyq.TenantLimits
+	stored, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
+		merge = limitsMerge{}
+		merged = merge.apply(*l, shown, entered)
+		if len(merge.conflicts) == 0 {
+			*l = merged
+		}
+	}, op)
+	if err != nil {
+		if err := submitted.recordInvalid(err); err != nil {
+			return err
+		}
+		return req.showTenant(name, submitted)
+	}
+
+	page := "tenants" + tenantQuery(name)
+	switch {
+	case len(merge.conflicts) > 0:
+		req.failure = &pageError{
+			status: http.StatusConflict,
+			title:  "The limits were not saved",
+			Do: "Somebody else has changed these since you opened the page: " + strings.Join(merge.conflicts, ", ") +
+				". Compare “Limits in effect” with your entries, and save again to replace them.",
+		}
+		return req.showTenant(name, newLimitsForm(stored.TenantLimits, merged))
+	case !merge.changed:
+		return req.unchanged(page, "No limit was changed.")
+	default:
+		return req.done(page, "Limits saved.")
+	}
+}
+
+// respellQuotas corrects the channels that the operator has typed. The others are stored names.
+func (req *request) respellQuotas(f limitsForm) error {
+	for _, row := range f.QuotaRows() {
+		field := "Channel" + row
+		if !form.Changed(f.Values, field) {
+			continue
+		}
+
+		channel, err := req.typedChannel(f.Get(field))
+		if err != nil {
+			return err
+		}
+		f.Set(field, string(channel))
+	}
+	return nil
+}
