@@ -349,19 +349,25 @@ type AuditEntry struct {
 	AllTenants bool
 	Tenant     string
 
-	// Affected is the number of jobs, events, notices, suppressions or tenants that a bulk action changed.
+	// Affected is the number of jobs, events, notices, suppressions or tenants that a bulk action changed. For
+	// "start_redrive", it is Redrive.Total.
 	Affected int
 
+	// Details has the action's filter and rate, or the values that it changed, as in "backlog: 500 to 100". It is text for
+	// people, and may be empty. A filter's recipient, user or error text is not recorded.
+	Details string
+
 	// The remaining fields name the action's subject. Those that do not apply are zero.
-	JobID    uuid.UUID
-	EventID  uuid.UUID
-	Channel  Channel
-	Group    string
-	Category string
-	Endpoint string
-	Topic    string
-	KeyName  string // of an API key
-	User     string // whose data was revealed, exported or retracted; empty once they are erased
+	JobID     uuid.UUID
+	EventID   uuid.UUID
+	RedriveID uuid.UUID
+	Channel   Channel
+	Group     string
+	Category  string
+	Endpoint  string
+	Topic     string
+	KeyName   string // of an API key
+	User      string // whose data was revealed, exported or retracted; empty once they are erased
 }
 
 // AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.
@@ -386,8 +392,8 @@ var auditCursor = cursorFormat[int64]{
 	},
 }
 
-// AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 entries, so with an
-// Action or an Actor, a page can be short or empty even though more results follow.
+// AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 rows, and a large
+// action has many. A page can therefore be short or empty even though more results follow.
 func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
 	if c.scopeErr != nil {
 		return nil, "", c.scopeErr
@@ -440,8 +446,10 @@ func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
 		Action:     row.What,
 		AllTenants: row.Tenant == nil,
 		Affected:   row.Affected,
+		Details:    string(row.Details.WithFollowing(row.What, row.Others)),
 		JobID:      row.JobID,
 		EventID:    row.EventID,
+		RedriveID:  row.Redrive,
 		Channel:    Channel(row.Channel),
 		Group:      row.Group,
 		Category:   row.Category,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
@@ -366,7 +367,9 @@ func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redr
 	if err != nil {
 		return Redriven{}, err
 	}
-	done, _, err := c.redriveEvents(ctx, filter, p.Limit, every, p.Operation)
+
+	details := audittext.Details("").With("cause", string(p.Reason)).WithTime("since", p.Since).WithRate(p.PerSecond)
+	done, _, err := c.redriveEvents(ctx, filter, p.Limit, every, store.NewBulkAction(store.By(p.Operation), details))
 	return done, err
 }
 
@@ -400,10 +403,10 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter
 }
 
 func (c *Client) redriveEvents(
-	ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, op Operation,
+	ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, bulk store.BulkAction,
 ) (done Redriven, last uuid.UUID, err error) {
 	err = c.inPieces(ctx, limit, func(q store.Querier, limit int) (err error) {
-		done.Retried, last, err = c.store.RedriveEvents(ctx, q, filter, limit, every, store.By(op))
+		done.Retried, last, err = c.store.RedriveEvents(ctx, q, filter, limit, every, bulk)
 		return err
 	})
 	if err != nil {
@@ -411,7 +414,7 @@ func (c *Client) redriveEvents(
 	}
 
 	done.Remaining = c.store.EventsLeft(ctx, c.pool, filter)
-	c.log.Info("events.redriven", "endpoint", filter.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", op.Actor)
+	c.log.Info("events.redriven", "endpoint", filter.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", bulk.Actor)
 
 	if done.Retried > 0 {
 		c.relayWakers.wake(ctx)
@@ -430,8 +433,9 @@ func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redri
 	}
 
 	var total store.TopicChange
+	bulk := store.NewBulkAction(store.By(p.Operation), audittext.Details("").WithRate(p.PerSecond))
 	redrive := func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
-		return c.store.RedriveFailed(ctx, q, p.Topic, ids, total.Done, every, store.By(p.Operation))
+		return c.store.RedriveFailed(ctx, q, p.Topic, ids, total.Done, every, bulk)
 	}
 
 	err = c.store.ForEachFailed(ctx, c.pool, p.Topic, func(ids []uuid.UUID) error { return c.changeEvents(ctx, ids, &total, redrive) })
@@ -516,7 +520,7 @@ type DiscardedEvents struct {
 // A valid request of package forward also fails while it waits, for example for a full backlog. If a topic has parked requests at
 // either call, the discard therefore takes only those. A new count then includes the rest.
 //
-// Each batch of up to 1,000 events has its own transaction and audit entry. The result is valid even with an error, and the call
+// Each batch of up to 1,000 events has its own transaction. The result is valid even with an error, and the call
 // is safe to repeat. If a confirmation deletes nothing, it returns [ErrNotDiscardable] or [ErrEventInFlight].
 func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (DiscardedEvents, error) {
 	if err := cmp.Or(c.checkOutboxAccess(), checkName("Topic", p.Topic, MaxTopicBytes), checkOperation(p.Operation)); err != nil {
@@ -618,6 +622,7 @@ func (c *Client) findDiscard(ctx context.Context, p DiscardEventsParams) (store.
 
 func (c *Client) discardCounted(ctx context.Context, discard *store.Discard, op Operation) (store.TopicChange, error) {
 	var total store.TopicChange
+	bulk := store.NewBulkAction(store.By(op), "")
 	for batch := range discard.Batches {
 		ids, err := c.store.DiscardBatch(ctx, c.pool, discard.ID, batch)
 		if err != nil {
@@ -635,7 +640,7 @@ func (c *Client) discardCounted(ctx context.Context, discard *store.Discard, op 
 		}
 
 		err = c.changeEvents(ctx, ids, &total, func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
-			return c.store.DiscardCounted(ctx, q, *discard, ids, untaken, store.By(op))
+			return c.store.DiscardCounted(ctx, q, *discard, ids, untaken, bulk)
 		})
 		if err != nil {
 			return total, err
@@ -712,11 +717,12 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 		return 0, invalid("Limit", "must be between 0 and 1,000,000")
 	}
 
+	bulk := store.NewBulkAction(store.By(p.Operation), audittext.Details("").WithRate(p.PerSecond))
 	since, err := perform(ctx, c, ownTx, action[time.Time]{
 		name: "enable",
 		op:   p.Operation,
 		run: func(q store.Querier) (time.Time, error) {
-			since, found, err := c.store.EnableEndpoint(ctx, q, p.Name, store.By(p.Operation))
+			since, found, err := c.store.EnableEndpoint(ctx, q, p.Name, bulk)
 			if err != nil {
 				return time.Time{}, err
 			}
@@ -739,7 +745,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	}
 
 	limit := cmp.Or(p.Limit, math.MaxInt)
-	total, err := c.redriveMissed(ctx, missed, limit, every, p.Operation)
+	total, err := c.redriveMissed(ctx, missed, limit, every, bulk)
 	if err != nil {
 		return total, err
 	}
@@ -755,10 +761,12 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 const maxEnable = 1_000_000
 
 // redriveMissed redrives up to limit matching events in batches.
-func (c *Client) redriveMissed(ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, op Operation) (int, error) {
+func (c *Client) redriveMissed(
+	ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, bulk store.BulkAction,
+) (int, error) {
 	total := 0
 	for total < limit {
-		done, last, err := c.redriveEvents(ctx, filter, min(limit-total, maxRedrive), every, op)
+		done, last, err := c.redriveEvents(ctx, filter, min(limit-total, maxRedrive), every, bulk)
 		if err != nil {
 			return total, err
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
@@ -448,7 +449,20 @@ func (ps Policies) lockAndStore(
 			return err
 		}
 
-		return s.SetPolicy(ctx, q, key, rules, store.By(op))
+		if err := s.SetPolicy(ctx, q, key, rules); err != nil {
+			return err
+		}
+
+		var stored category.Rules
+		if err := json.Unmarshal([]byte(rules), &stored); err != nil {
+			return err
+		}
+
+		changes := settingdiff.Changes(policyFromRules(&old.Rules), policyFromRules(&stored))
+		if existed && old.Err == nil && changes == "" {
+			return nil
+		}
+		return s.AuditPolicy(ctx, q, "set_policy", key, audittext.Details(changes), store.By(op))
 	})
 }
 
@@ -774,8 +788,23 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 				return nil, err
 			}
 
-			removed = slices.DeleteFunc(old[tenant], func(s string) bool { return slices.Contains(list, s) })
-			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
+			before, existed := old[tenant]
+			removed = slices.DeleteFunc(slices.Clone(before), func(s string) bool { return slices.Contains(list, s) })
+			if err := c.store.SetSenders(ctx, q, tenant, list); err != nil {
+				return nil, err
+			}
+			if existed && slices.Equal(before, list) {
+				return list, nil
+			}
+
+			added := len(list) - len(before) + len(removed)
+			return list, c.store.Audit(ctx, q, store.AuditRecord{
+				What:     "set_senders",
+				By:       store.By(op),
+				Tenant:   &tenant,
+				Affected: len(list),
+				Details:  audittext.Details("").WithCount("added", added).WithCount("removed", len(removed)),
+			})
 		},
 		onCommit: func([]string) {
 			c.sendersChanged(tenant, op)

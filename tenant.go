@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -428,9 +429,11 @@ func (ls Limits) replace(
 	ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation,
 ) (StoredLimits, error) {
 	s := ls.client.store
-	what := limitsOperation(old.Paused(), limits.Paused)
-	stored, err := s.SetTenantLimits(ctx, q, limits.replacementRow(old), what, store.By(op))
+	stored, err := s.SetTenantLimits(ctx, q, limits.replacementRow(old))
 	if err != nil {
+		return StoredLimits{}, err
+	}
+	if err := ls.audit(ctx, q, old, stored, op); err != nil {
 		return StoredLimits{}, err
 	}
 
@@ -453,6 +456,28 @@ func (ls Limits) replace(
 		}
 	}
 	return storedLimits(stored, defaults), nil
+}
+
+// audit records the values that differ between two rows, if any do.
+func (ls Limits) audit(ctx context.Context, q store.Querier, old, stored store.TenantLimits, op Operation) error {
+	before := limitsFromRow(old)
+	before.Paused = stored.Paused() // the action's name says that
+
+	changes := settingdiff.Changes(before, limitsFromRow(stored))
+	if changes == "" && old.Paused() == stored.Paused() {
+		return nil
+	}
+
+	record := store.AuditRecord{
+		What:     limitsOperation(old.Paused(), stored.Paused()),
+		By:       store.By(op),
+		Affected: 1,
+		Details:  audittext.Details(changes),
+	}
+	if old.Tenant != store.DefaultLimits {
+		record.Tenant = &old.Tenant
+	}
+	return ls.client.store.Audit(ctx, q, record)
 }
 
 // limitsOperation names a change in the audit log.
@@ -611,7 +636,10 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			}
 
 			target.Budgets = slices.Collect(maps.Keys(budgets))
-			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
+			if err := c.store.SetBudgets(ctx, q, budgets); err != nil {
+				return none{}, err
+			}
+			return none{}, c.auditBudget(ctx, q, name, old.Quotas[name], budgets[name], op)
 		},
 		onCommit: func(none) {
 			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
@@ -623,6 +651,25 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 	})
 
 	return err
+}
+
+func (c *Client) auditBudget(ctx context.Context, q store.Querier, channel string, old, next store.Quota, op Operation) error {
+	if old == next {
+		return nil
+	}
+
+	what := "set_budget"
+	if next.Daily == 0 {
+		what = "delete_budget"
+	}
+
+	return c.store.Audit(ctx, q, store.AuditRecord{
+		What:     what,
+		By:       store.By(op),
+		Channel:  channel,
+		Affected: int(next.Daily),
+		Details:  audittext.Details(settingdiff.Changes(old, next)),
+	})
 }
 
 // DailyUsage is the number of a tenant's jobs that became SENT on one channel and day.

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -12,115 +11,96 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/audittext"
 )
 
-// actionLabels has a label for each known action of the audit log. counts is what the entry's Affected counts, if anything.
-var actionLabels = map[string]struct{ text, counts string }{
-	"cancel":                      {text: "Job cancelled"},
-	"redrive":                     {text: "Job redriven"},
-	"send_now":                    {text: "Job made due"},
-	"cancel_many":                 {text: "Jobs cancelled in bulk", counts: "job"},
-	"redrive_many":                {text: "Jobs redriven in bulk", counts: "job"},
-	"cancel_items":                {text: "Scheduled inbox items cancelled", counts: "item"},
-	"reveal":                      {text: "Personal data revealed"},
-	"erase":                       {text: "Recipient erased", counts: "job"},
-	"reveal_user":                 {text: "User revealed"},
-	"export_user":                 {text: "User exported"},
-	"pause":                       {text: "Channel paused"},
-	"resume":                      {text: "Channel resumed"},
-	"set_budget":                  {text: "Daily budget set", counts: "job"},
-	"delete_budget":               {text: "Daily budget deleted"},
-	"release_copy":                {text: "Copy of the database released"},
-	"cancel_copy":                 {text: "Copy of the database cancelled"},
-	"pause_group":                 {text: "Group paused"},
-	"resume_group":                {text: "Group resumed"},
-	"cancel_group":                {text: "Group cancelled"},
-	"pause_group_in_all_tenants":  {text: "Group paused everywhere", counts: "tenant"},
-	"resume_group_in_all_tenants": {text: "Group resumed everywhere", counts: "tenant"},
-	"cancel_group_in_all_tenants": {text: "Group cancelled everywhere", counts: "tenant"},
-	"create_key":                  {text: "API key created"},
-	"rotate_key":                  {text: "API key rotated"},
-	"revoke_key":                  {text: "API key revoked"},
-	"set_senders":                 {text: "Allowed senders set"},
-	"delete_senders":              {text: "Allowed senders deleted"},
-	"set_category":                {text: "Category set"},
-	"delete_category":             {text: "Category deleted"},
-	"retract":                     {text: "Notices retracted", counts: "notice"},
-	"retract_for_user":            {text: "Notices retracted for a user", counts: "notice"},
-	"set_policy":                  {text: "Policy set"},
-	"delete_policy":               {text: "Policy deleted"},
-	"set_limits":                  {text: "Limits changed"},
-	"pause_tenant":                {text: "Tenant paused"},
-	"resume_tenant":               {text: "Tenant resumed"},
-	"replay":                      {text: "History replayed after a restore"},
-
-	"purge_tenant":          {text: "Tenant purge started"},
-	"finish_purge":          {text: "Tenant purge finished"},
-	"add_suppressions":      {text: "Suppressions added", counts: "suppression"},
-	"remove_suppressions":   {text: "Suppressions removed", counts: "suppression"},
-	"discard_event":         {text: "Event discarded"},
-	"discard_events":        {text: "Events discarded in bulk", counts: "event"},
-	"redrive_event":         {text: "Event redriven"},
-	"redrive_events":        {text: "Events redriven in bulk", counts: "event"},
-	"enable_endpoint":       {text: "Operator endpoint enabled"},
-	"create_webhook":        {text: "Webhook created"},
-	"update_webhook":        {text: "Webhook updated"},
-	"delete_webhook":        {text: "Webhook deleted"},
-	"enable_webhook":        {text: "Webhook enabled"},
-	"disable_webhook":       {text: "Webhook disabled"},
-	"test_webhook":          {text: "Webhook tested"},
-	"replay_webhook":        {text: "Webhook resent"},
-	"rotate_webhook_secret": {text: "Webhook secret rotated"},
-}
-
-// actionLabel returns an action's label. An action of a later release is written as words.
-func actionLabel(action string) string {
-	if label, ok := actionLabels[action]; ok {
-		return label.text
-	}
-
-	words := strings.ReplaceAll(action, "_", " ")
-	initial := firstRune(words)
-	return strings.ToUpper(initial) + words[len(initial):]
-}
+// actionLabel writes an action of the audit log, or any other code, as words.
+func actionLabel(action string) string { return audittext.Label(action) }
 
 type auditRow struct{ notifyq.AuditEntry }
 
-// Subject describes what the action applied to, except for a job or a group, which the page links to.
-func (e auditRow) Subject() string {
-	var parts []string
-	add := func(kind, name string) {
+// auditSubject is one thing that an action applied to. Path is empty if the viewer has no page for it.
+type auditSubject struct {
+	Kind string
+	Name string
+	Path string
+}
+
+// Subjects lists what the action applied to.
+func (e auditRow) Subjects(viewer Viewer) []auditSubject {
+	var subjects []auditSubject
+	add := func(kind, name, path string) {
 		if name != "" {
-			parts = append(parts, kind+" "+name)
+			subjects = append(subjects, auditSubject{Kind: kind, Name: name, Path: path})
 		}
 	}
 
-	add("Channel", string(e.Channel))
-	add("Category", e.Category)
-	add("Endpoint", e.Endpoint)
-	add("Topic", e.Topic)
-	add("Key", e.KeyName)
-	add("User", maskedReason(e.User))
+	forOperators := func(path string) string {
+		if viewer.Tenant != nil {
+			return ""
+		}
+		return path
+	}
+
+	add("Job", idSuffix(e.JobID), "jobs/"+e.JobID.String())
+	add("Redrive", idSuffix(e.RedriveID), cmp.Or(forOperators("redrives/"+e.RedriveID.String()), "redrives"))
+	add("Group", e.Group, e.groupPath())
+	add("Channel", string(e.Channel), forOperators("channels"))
+	add("Category", e.Category, "policies")
+	add("Endpoint", e.Endpoint, e.endpointPath())
+	add("Topic", e.Topic, forOperators("receivers/topic?"+url.Values{"name": {e.Topic}}.Encode()))
+	add("Key", e.KeyName, "")
+	add("User", maskedReason(e.User), "")
 
 	if e.EventID != uuid.Nil {
-		add("Event", e.EventID.String())
+		add("Event", e.EventID.String(), "")
 	}
 
-	if counts := actionLabels[e.Action].counts; counts != "" {
-		parts = append(parts, countNoun(e.Affected, counts))
-	} else if e.Affected > 1 {
-		parts = append(parts, formatNumber(e.Affected)+" affected")
+	switch e.Action {
+	case "set_limits", "pause_tenant", "resume_tenant", "purge_tenant", "finish_purge", "set_senders", "delete_senders":
+		if e.AllTenants {
+			add("Default", "limits", "tenants")
+		}
+		add("Tenant", e.Tenant, "tenants?"+url.Values{"name": {e.Tenant}}.Encode())
 	}
 
-	return strings.Join(parts, ", ")
+	return subjects
 }
 
-// Job returns the ID of the entry's job, or "".
-func (e auditRow) Job() string {
-	if e.JobID == uuid.Nil {
+// idSuffix returns the random end of an ID, or "" for no ID.
+func idSuffix(id uuid.UUID) string {
+	if id == uuid.Nil {
 		return ""
 	}
-	return e.JobID.String()
+	return "…" + id.String()[28:]
+}
+
+func (e auditRow) groupPath() string {
+	if e.AllTenants {
+		return ""
+	}
+	return "groups" + groupQuery(e.Tenant, e.Group)
+}
+
+func (e auditRow) endpointPath() string {
+	switch {
+	case e.AllTenants: // the operator's own
+		return "receivers"
+	case e.Action == "delete_webhook":
+		return ""
+	}
+	return webhookPath(e.Tenant, e.Endpoint, "")
+}
+
+// Count returns the number of things that the action changed, or "" if its subject says that.
+func (e auditRow) Count() string {
+	if counts := audittext.Counts(e.Action); counts != "" {
+		return countNoun(e.Affected, counts)
+	}
+	if e.Affected > 1 {
+		return formatNumber(e.Affected) + " affected"
+	}
+	return ""
 }
 
 type auditPage struct {
@@ -132,7 +112,7 @@ type auditPage struct {
 
 // Actions returns the choices of the action filter, ordered by label.
 func (p auditPage) Actions() []string {
-	actions := slices.AppendSeq([]string{p.Get("action")}, maps.Keys(actionLabels))
+	actions := append(audittext.Actions(), p.Get("action"))
 	for i := range p.Entries {
 		actions = append(actions, p.Entries[i].Action)
 	}

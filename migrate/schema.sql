@@ -488,11 +488,15 @@ CREATE TABLE operations (
     key_name        text,
     user_ref        uuid,
     topic           text,
+    details         text,
+    redrive_id      uuid,
+    bulk_id         uuid,
 
     CONSTRAINT operations_pkey PRIMARY KEY (id),
     CONSTRAINT operations_subject CHECK ((what = ANY (ARRAY['cancel'::text, 'redrive'::text, 'reveal'::text, 'send_now'::text])) = (job_id IS NOT NULL) AND (what = ANY (ARRAY['pause'::text, 'resume'::text, 'set_budget'::text, 'delete_budget'::text])) = (channel IS NOT NULL) AND (what = ANY (ARRAY['redrive_event'::text, 'discard_event'::text])) = (event_id IS NOT NULL) AND CASE what WHEN 'enable_endpoint'::text THEN endpoint IS NOT NULL WHEN 'redrive_events'::text THEN true ELSE endpoint IS NULL END),
     CONSTRAINT operations_what CHECK (what ~ '^[a-z_]{1,40}$'::text)
 );
+CREATE INDEX operations_bulk ON operations (bulk_id, id) WHERE bulk_id IS NOT NULL;
 CREATE INDEX operations_channel ON operations (channel, at) WHERE channel IS NOT NULL;
 CREATE INDEX operations_declared ON operations (category COLLATE "C", id) WHERE actor = 'users.Open'::text;
 CREATE INDEX operations_job ON operations (job_id, id) WHERE job_id IS NOT NULL;

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
@@ -319,13 +320,20 @@ func (c *Client) storeCategory(
 		return invalid("Name", fmt.Sprintf("must be an existing category, because there are already %d", maxCategories))
 	}
 
+	changes := settingdiff.Changes(all[name], cat)
 	all[name] = cat
 	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
 	if err := c.exec(ctx, q, setCategorySQL, name, string(definition)); err != nil {
 		return err
 	}
 
-	return c.store.AuditCategory(ctx, q, "set_category", name, by)
+	return c.store.Audit(ctx, q, store.AuditRecord{
+		What:     "set_category",
+		By:       by,
+		Category: name,
+		Affected: 1,
+		Details:  audittext.Details(changes),
+	})
 }
 
 func (c *Client) checkUnscoped() error {
@@ -362,7 +370,8 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 			}
 		}
 
-		return c.store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})
+		by := store.By{Actor: core.ActorOf(ctx)}
+		return c.store.Audit(ctx, q, store.AuditRecord{What: "delete_category", By: by, Category: name, Affected: 1})
 	})
 }
 

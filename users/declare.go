@@ -180,7 +180,10 @@ func (c *Client) declarePolicy(
 	change.exists = exists
 	if change.supersedes() || !change.exists {
 		text, _ := json.Marshal(rules) // it has only strings, numbers and booleans
-		if err := c.store.SetPolicy(ctx, q, key, string(text), change.by()); err != nil {
+		if err := c.store.SetPolicy(ctx, q, key, string(text)); err != nil {
+			return "", err
+		}
+		if err := c.store.AuditPolicy(ctx, q, "set_policy", key, "", change.by()); err != nil {
 			return "", err
 		}
 	}

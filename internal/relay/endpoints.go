@@ -281,13 +281,13 @@ func (p *endpoints) redriveEnabled(ctx context.Context) error {
 func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 	const batch = 200 // small enough for a short statement_timeout
 	scope := store.ParkedFilter{Endpoint: name, Reason: "disabled"}
-	by := store.By{Actor: p.relay.cfg.ID, Reason: "the endpoint is enabled"}
+	action := store.NewBulkAction(store.By{Actor: p.relay.cfg.ID, Reason: "the endpoint is enabled"}, "")
 
 	for ctx.Err() == nil {
 		var redriven int
 		err := p.relay.taskCall(ctx, func(ctx context.Context) error {
 			return store.InTx(ctx, p.relay.cfg.Pool, func(q store.Querier) (err error) {
-				redriven, scope.After, err = p.relay.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, by)
+				redriven, scope.After, err = p.relay.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, action)
 				return err
 			})
 		})

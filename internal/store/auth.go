@@ -3,12 +3,16 @@ package store
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/audittext"
 )
 
 // APIKeys holds the API key statements for one schema. They are separate from Store, because queue roles may not create
@@ -21,6 +25,7 @@ type APIKeys struct {
 	lockQuery         string
 	replaceQuery      string
 	revokeQuery       string
+	auditQuery        string
 	changeFunction    string
 	revokePublicQuery string
 	grantQuery        string
@@ -37,6 +42,7 @@ func NewAPIKeys(name string) *APIKeys {
 		lockQuery:         expand(lockKeysTableSQL),
 		replaceQuery:      expand(replaceKeySQL),
 		revokeQuery:       expand(revokeKeySQL),
+		auditQuery:        expand(auditKeySQL),
 		changeFunction:    expand(keyFunction),
 		revokePublicQuery: expand(revokePublicKeysSQL),
 		grantQuery:        expand(grantKeysSQL),
@@ -125,6 +131,25 @@ func scanAPIKey(row pgx.CollectableRow) (APIKey, error) {
 	return key, err
 }
 
+const (
+	sessionRoleSQL = `select session_user::text`
+	auditKeySQL    = `
+insert into @operations (id, what, tenant, key_name, actor, reason, details) overriding system value
+values ({operation_id}, $1, $2, $3, $4, $5, $6)`
+)
+
+// audit records a change to a key. The actor is the database role, because nothing else identifies who runs the command.
+func (s *APIKeys) audit(ctx context.Context, tx Querier, what string, key APIKey, details audittext.Details, reason string) error {
+	var role string
+	if err := tx.QueryRow(ctx, sessionRoleSQL).Scan(&role); err != nil {
+		return err
+	}
+
+	tenant := pgtype.Text{String: key.Tenant, Valid: key.Tenant != "*"}
+	_, err := tx.Exec(ctx, s.auditQuery, what, tenant, optionalText(key.Name), "role "+role, reason, optionalText(string(details)))
+	return err
+}
+
 const createKeySQL = `
 insert into @api_keys (hash, name, tenant, scopes, expires_at)
 values ($1, $2, $3, $4, statement_timestamp() + $5::bigint * interval '1 microsecond')
@@ -134,18 +159,22 @@ returning expires_at`
 // Create stores a key that expires after lifetime, or never if lifetime is 0. A name stays taken until its key is
 // revoked, even if the key has expired.
 func (s *APIKeys) Create(
-	ctx context.Context, pool *pgxpool.Pool, key APIKey, lifetime time.Duration,
+	ctx context.Context, pool *pgxpool.Pool, key APIKey, lifetime time.Duration, reason string,
 ) (expires time.Time, taken bool, err error) {
 	lifetimeMicros := pgtype.Int8{Int64: micros(lifetime), Valid: lifetime > 0}
 	scopes := column(key.Scopes, func(scope *string) pgtype.Text { return text(*scope) })
-	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.createQuery, key.Hash, text(key.Name), text(key.Tenant), scopes, lifetimeMicros).Query(func(rows pgx.Rows) error {
-			taken = !rows.Next()
-			if taken {
-				return rows.Err()
-			}
-			return rows.Scan(timeScanner{&expires})
-		})
+	err = InTx(ctx, pool, func(tx Querier) error {
+		err := tx.QueryRow(ctx, s.createQuery, key.Hash, text(key.Name), text(key.Tenant), scopes, lifetimeMicros).Scan(timeScanner{&expires})
+		taken = errors.Is(err, pgx.ErrNoRows)
+		if taken {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		details := audittext.Details("").With("scopes", strings.Join(key.Scopes, "+")).WithTime("expires", expires)
+		return s.audit(ctx, tx, "create_key", key, details, reason)
 	})
 	return expires, taken, err
 }
@@ -172,18 +201,25 @@ select m.tenant, m.scopes, m.expires_at, r.until from made m, replaced r where r
 // Replace rotates the named key, giving the new key the same lifetime. Earlier keys stay valid for at most grace. It
 // returns false if the key does not exist or is revoked.
 func (s *APIKeys) Replace(
-	ctx context.Context, pool *pgxpool.Pool, name string, hash []byte, grace time.Duration,
+	ctx context.Context, pool *pgxpool.Pool, name string, hash []byte, grace time.Duration, reason string,
 ) (created APIKey, oldUntil time.Time, found bool, err error) {
 	created = APIKey{Hash: hash, Name: name}
-	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.lockQuery)
-		b.Queue(s.replaceQuery, text(name), hash, micros(grace)).Query(func(rows pgx.Rows) error {
-			found = rows.Next()
-			if !found {
-				return rows.Err()
-			}
-			return rows.Scan(&created.Tenant, &created.Scopes, timeScanner{&created.ExpiresAt}, timeScanner{&oldUntil})
-		})
+	err = InTx(ctx, pool, func(tx Querier) error {
+		if _, err := tx.Exec(ctx, s.lockQuery); err != nil {
+			return err
+		}
+
+		err := tx.QueryRow(ctx, s.replaceQuery, text(name), hash, micros(grace)).
+			Scan(&created.Tenant, &created.Scopes, timeScanner{&created.ExpiresAt}, timeScanner{&oldUntil})
+		found = err == nil
+		if errors.Is(err, pgx.ErrNoRows) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		return s.audit(ctx, tx, "rotate_key", created, audittext.Details("").WithTime("oldKeyExpires", oldUntil), reason)
 	})
 	return created, oldUntil, found, err
 }
@@ -193,15 +229,22 @@ const revokeKeySQL = `
 with revoked as (
     update @api_keys k set revoked_at = statement_timestamp()
      where k.name = $1 and k.revoked_at is null and (k.replaced_at is null or k.expires_at > statement_timestamp())
-    returning 1
+    returning k.tenant
 )
-select (select count(*) from revoked), exists(select from @api_keys k where k.name = $1)`
+select count(*), coalesce(min(tenant), ''), exists(select from @api_keys k where k.name = $1) from revoked`
 
 // Revoke revokes the named key and its still-valid predecessors. It returns their number and whether the name ever
 // existed.
-func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name string) (ended int, known bool, err error) {
-	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.revokeQuery, text(name)).QueryRow(scanInto(&ended, &known))
+func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name, reason string) (ended int, known bool, err error) {
+	err = InTx(ctx, pool, func(tx Querier) error {
+		key := APIKey{Name: name}
+		if err := tx.QueryRow(ctx, s.revokeQuery, text(name)).Scan(&ended, &key.Tenant, &known); err != nil {
+			return err
+		}
+		if ended == 0 {
+			return nil
+		}
+		return s.audit(ctx, tx, "revoke_key", key, "", reason)
 	})
 	return ended, known, err
 }

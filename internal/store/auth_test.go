@@ -32,16 +32,16 @@ func TestAPIKeyIsValidUntilReplacedAndRevoked(t *testing.T) {
 	require.False(t, ever)
 
 	ann := APIKey{Hash: hashOf(1), Name: "ann", Tenant: "shop", Scopes: []string{"read", "operate"}}
-	expires, taken, err := keys.Create(t.Context(), db.Pool, ann, 48*time.Hour)
+	expires, taken, err := keys.Create(t.Context(), db.Pool, ann, 48*time.Hour, "")
 	require.NoError(t, err)
 	require.False(t, taken)
 	require.WithinDuration(t, time.Now().Add(48*time.Hour), expires, time.Hour)
 	ann.Hash = hashOf(2)
-	_, taken, err = keys.Create(t.Context(), db.Pool, ann, 0)
+	_, taken, err = keys.Create(t.Context(), db.Pool, ann, 0, "")
 	require.NoError(t, err)
 	require.True(t, taken)
 
-	made, oldUntil, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(3), time.Hour)
+	made, oldUntil, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(3), time.Hour, "")
 	require.NoError(t, err)
 	require.True(t, found)
 	require.Equal(t, []any{"shop", []string{"read", "operate"}}, []any{made.Tenant, made.Scopes})
@@ -54,7 +54,7 @@ func TestAPIKeyIsValidUntilReplacedAndRevoked(t *testing.T) {
 	require.InDelta(t, time.Hour, all[0].Left, float64(time.Minute))
 	require.Equal(t, 24*time.Hour, all[1].Left, "a day at most")
 
-	_, _, _, err = keys.Replace(t.Context(), db.Pool, "ann", hashOf(4), 0)
+	_, _, _, err = keys.Replace(t.Context(), db.Pool, "ann", hashOf(4), 0, "")
 	require.NoError(t, err)
 	hashes, _ = holding()
 	require.Equal(t, []byte{4}, hashes, "without grace all before it end at once")
@@ -62,27 +62,27 @@ func TestAPIKeyIsValidUntilReplacedAndRevoked(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, listed, 1)
 
-	ended, known, err := keys.Revoke(t.Context(), db.Pool, "ann")
+	ended, known, err := keys.Revoke(t.Context(), db.Pool, "ann", "")
 	require.NoError(t, err)
 	require.Equal(t, 1, ended)
 	require.True(t, known)
 	hashes, ever = holding()
 	require.Empty(t, hashes)
 	require.True(t, ever)
-	ended, known, err = keys.Revoke(t.Context(), db.Pool, "ann")
+	ended, known, err = keys.Revoke(t.Context(), db.Pool, "ann", "")
 	require.NoError(t, err)
 	require.Zero(t, ended)
 	require.True(t, known)
-	_, known, err = keys.Revoke(t.Context(), db.Pool, "bob")
+	_, known, err = keys.Revoke(t.Context(), db.Pool, "bob", "")
 	require.NoError(t, err)
 	require.False(t, known)
 	for _, name := range []string{"ann", "bob"} {
-		_, _, found, err = keys.Replace(t.Context(), db.Pool, name, hashOf(5), 0)
+		_, _, found, err = keys.Replace(t.Context(), db.Pool, name, hashOf(5), 0, "")
 		require.NoError(t, err)
 		require.False(t, found)
 	}
 	ann.Hash = hashOf(6)
-	_, taken, err = keys.Create(t.Context(), db.Pool, ann, 0)
+	_, taken, err = keys.Create(t.Context(), db.Pool, ann, 0, "")
 	require.NoError(t, err)
 	require.False(t, taken, "a revoked key's name is free")
 }
@@ -91,12 +91,12 @@ func TestConcurrentRotationsLeaveOneCurrentKey(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	keys := NewAPIKeys(db.Schema)
-	_, _, err := keys.Create(t.Context(), db.Pool, APIKey{Hash: hashOf(1), Name: "ann", Scopes: []string{"read"}}, 0)
+	_, _, err := keys.Create(t.Context(), db.Pool, APIKey{Hash: hashOf(1), Name: "ann", Scopes: []string{"read"}}, 0, "")
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	for i := range 8 {
 		wg.Go(func() {
-			_, _, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(byte(10+i)), time.Hour)
+			_, _, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(byte(10+i)), time.Hour, "")
 			if err != nil || !found {
 				t.Errorf("%v, found: %t", err, found)
 			}
@@ -128,7 +128,7 @@ func TestAPIKeyMayLastForever(t *testing.T) {
 	all, _, err := keys.Valid(t.Context(), db.Pool)
 	require.NoError(t, err)
 	require.Len(t, all, 1)
-	_, _, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(2), time.Hour)
+	_, _, found, err := keys.Replace(t.Context(), db.Pool, "ann", hashOf(2), time.Hour, "")
 	require.NoError(t, err)
 	require.True(t, found)
 }

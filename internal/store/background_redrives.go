@@ -3,12 +3,15 @@ package store
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/audittext"
 )
 
 // Choice selects the jobs of a background redrive.
@@ -75,7 +78,7 @@ with new as (
 )
 select ` + redriveColumns + ` from new r`)
 
-// StartRedrive stores a redrive for workers to run.
+// StartRedrive stores and audits a redrive for workers to run.
 func (s *Store) StartRedrive(ctx context.Context, q Querier, redrive *Redrive) (Redrive, error) {
 	keys, channels := redrive.recipientArrays()
 	row := q.QueryRow(ctx, s.sql(startRedriveSQL),
@@ -98,7 +101,45 @@ func (s *Store) StartRedrive(ctx context.Context, q Querier, redrive *Redrive) (
 		optionalTime(redrive.Created.Until),
 		optionalText(redrive.Contains),
 	)
-	return readRedrive(row)
+	started, err := readRedrive(row)
+	if err != nil {
+		return Redrive{}, err
+	}
+
+	return started, s.Audit(ctx, q, AuditRecord{
+		What:     "start_redrive",
+		By:       started.By,
+		Tenant:   started.Tenant,
+		Redrive:  started.ID,
+		BulkID:   started.ID,
+		Affected: started.Total,
+		Details:  started.details(),
+	})
+}
+
+// details describes the redrive's filter and rate for the audit log.
+func (r *Redrive) details() audittext.Details {
+	details := r.Bulk.Details().
+		With("channel", r.Channel).
+		WithTime("until", r.Before).
+		WithTime("createdSince", r.Created.Since).
+		WithTime("createdUntil", r.Created.Until).
+		WithHidden("error", r.Kind != "").
+		WithHidden("errorContains", r.Contains != "").
+		WithRate(r.PerSecond)
+	if r.More {
+		return details.With("more", "not counted")
+	}
+	return details
+}
+
+// Details describes the filter for the audit log.
+func (b *Bulk) Details() audittext.Details {
+	status := "DEAD_LETTERED"
+	if b.Status == StatusFailed {
+		status = "FAILED"
+	}
+	return audittext.Details("").With("status", status).WithHidden("recipient", b.RecipientKeys != nil).WithTime("since", b.Since)
 }
 
 func readRedrive(row pgx.Row, more ...any) (Redrive, error) {
@@ -189,17 +230,29 @@ update @redrives r
        ended_at = case when $3 = 'cancelled' then t.now end,
        recipient_keys = case when $3 <> 'cancelled' then recipient_keys end, recipient_channels = case when $3 <> 'cancelled' then recipient_channels end
   from (select statement_timestamp() as now offset 0) t
- where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])`)
+ where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])
+returning r.tenant, r.done`)
 
-// ChangeRedrive changes a redrive's state if the current state is in from, and reports whether it did.
+// redriveActions has the audit log's name for the change to each state.
+var redriveActions = map[string]string{"paused": "pause_redrive", "running": "resume_redrive", "cancelled": "cancel_redrive"}
+
+// ChangeRedrive changes a redrive's state if the current state is in from, audits that, and reports whether it did.
 func (s *Store) ChangeRedrive(
 	ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by By,
 ) (bool, error) {
-	tag, err := q.Exec(ctx, s.sql(changeRedriveSQL), pgUUID(id), owner, to, from, by.Actor, by.Reason)
+	record := AuditRecord{What: redriveActions[to], By: by, Redrive: id, Affected: 1}
+
+	var done int
+	err := q.QueryRow(ctx, s.sql(changeRedriveSQL), pgUUID(id), owner, to, from, by.Actor, by.Reason).Scan(&record.Tenant, &done)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return false, nil
+	}
 	if err != nil {
 		return false, err
 	}
-	return tag.RowsAffected() > 0, nil
+
+	record.Details = record.Details.With("redriven", strconv.Itoa(done))
+	return true, s.Audit(ctx, q, record)
 }
 
 // An erased recipient has no redrivable jobs and must be removed from stored filters.
@@ -374,8 +427,8 @@ with chosen as materialized (` + selectFinishedSQL + `
            case when $7::bigint > 0 then $12::uuid end as paced_by
       from chosen c
 ), ` + requeueSQL + `, operation as (
-    insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
-    select {operation_id}, 'redrive_many', $2, $10, $11, count(*) from paced having count(*) > 0
+    insert into @operations (id, what, tenant, actor, reason, affected, bulk_id, redrive_id) overriding system value
+    select {operation_id}, 'redrive_many', $2, $10, $11, count(*), $12::uuid, $12::uuid from paced having count(*) > 0
 )
 select array_agg(id), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced`)
 

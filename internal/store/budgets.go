@@ -48,9 +48,9 @@ insert into @tenant_usage_log (tenant, channel, day, sent, copies) select chr(10
 
 var setBudgetsSQL = register(`update @tenant_limits l set budgets = $1::text::jsonb, updated_at = statement_timestamp() where l.tenant = chr(10)`)
 
-// SetBudgets replaces all budgets and audits the change of one. The first budget also counts the jobs that were sent earlier
-// today. The caller must have locked the limits of AllTenants.
-func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Quota, changed string, by By) error {
+// SetBudgets replaces all budgets. The first budget also counts the jobs that were sent earlier today.
+// The caller must have locked the limits of AllTenants.
+func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Quota) error {
 	encoded, err := json.Marshal(budgets)
 	if err != nil {
 		return err
@@ -59,15 +59,8 @@ func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Q
 	if _, err := tx.Exec(ctx, s.sql(startBudgetsSQL)); err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, s.sql(setBudgetsSQL), string(encoded)); err != nil {
-		return err
-	}
 
-	what := "set_budget"
-	if budgets[changed].Daily == 0 {
-		what = "delete_budget"
-	}
-	_, err = tx.Exec(ctx, s.sql(operationSQL), what, nil, changed, by.Actor, by.Reason, budgets[changed].Daily)
+	_, err = tx.Exec(ctx, s.sql(setBudgetsSQL), string(encoded))
 	return err
 }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/audittext"
 )
 
 // PolicyKey identifies a category's default policy, or a tenant's override of it.
@@ -29,45 +31,39 @@ type Policy struct {
 	ExpireAfterSeconds int64
 }
 
-const auditPolicySQL = `, operation as (
-    insert into @operations (id, what, tenant, category, actor, reason) overriding system value
-    select {operation_id}, '{what}', case when override then tenant end, category, $4, $5 from changed
-)
-select count(*) from changed`
-
 var setPolicySQL = register(`
-with changed as (
-    insert into @category_policies as p (override, tenant, category, rules, expire_after_seconds, updated_at)
-    values ($1, $2, $3, $6::text::jsonb - 'expireAfterSeconds', ($6::text::jsonb ->> 'expireAfterSeconds')::integer, statement_timestamp())
-    on conflict (override, tenant, category) do update
-       set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at
-    returning p.override, p.tenant, p.category
-)`+auditPolicySQL, "{what}", "set_policy")
+insert into @category_policies as p (override, tenant, category, rules, expire_after_seconds, updated_at)
+values ($1, $2, $3, $4::text::jsonb - 'expireAfterSeconds', ($4::text::jsonb ->> 'expireAfterSeconds')::integer, statement_timestamp())
+on conflict (override, tenant, category) do update
+   set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at`)
 
-var deletePolicySQL = register(`
-with changed as (
-    delete from @category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3
-    returning p.override, p.tenant, p.category
-)`+auditPolicySQL, "{what}", "delete_policy")
+var deletePolicySQL = register(`delete from @category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3`)
 
 // SetPolicy creates or replaces a policy.
-func (s *Store) SetPolicy(ctx context.Context, q Querier, key PolicyKey, rules string, by By) error {
-	_, err := s.applyChange(ctx, q, setPolicySQL, key.Override, key.Tenant, key.Category, by.Actor, by.Reason, rules)
+func (s *Store) SetPolicy(ctx context.Context, q Querier, key PolicyKey, rules string) error {
+	_, err := q.Exec(ctx, s.sql(setPolicySQL), key.Override, key.Tenant, key.Category, rules)
 	return err
 }
 
-// DeletePolicy deletes a policy and reports whether it existed.
-func (s *Store) DeletePolicy(ctx context.Context, q Querier, key PolicyKey, by By) (bool, error) {
-	return s.applyChange(ctx, q, deletePolicySQL, key.Override, key.Tenant, key.Category, by.Actor, by.Reason)
+// DeletePolicy deletes a policy, audits that, and reports whether it existed.
+func (s *Store) DeletePolicy(ctx context.Context, tx Querier, key PolicyKey, by By) (bool, error) {
+	tag, err := tx.Exec(ctx, s.sql(deletePolicySQL), key.Override, key.Tenant, key.Category)
+	if err != nil {
+		return false, err
+	}
+	if tag.RowsAffected() == 0 {
+		return false, nil
+	}
+	return true, s.AuditPolicy(ctx, tx, "delete_policy", key, "", by)
 }
 
-var auditCategorySQL = register(`
-insert into @operations (id, what, category, actor, reason) overriding system value values ({operation_id}, $1, $2, $3, $4)`)
-
-// AuditCategory records a change to a category of package users.
-func (s *Store) AuditCategory(ctx context.Context, tx Querier, what, category string, by By) error {
-	_, err := tx.Exec(ctx, s.sql(auditCategorySQL), what, category, by.Actor, by.Reason)
-	return err
+// AuditPolicy records a change to a policy.
+func (s *Store) AuditPolicy(ctx context.Context, tx Querier, what string, key PolicyKey, details audittext.Details, by By) error {
+	record := AuditRecord{What: what, By: by, Category: key.Category, Affected: 1, Details: details}
+	if key.Override {
+		record.Tenant = &key.Tenant
+	}
+	return s.Audit(ctx, tx, record)
 }
 
 const (

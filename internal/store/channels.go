@@ -202,10 +202,6 @@ func (s *Store) channelsQuery(tenant *string) (sql string, args []any) {
 	return s.sql(channelsSQL), []any{readCap}
 }
 
-var operationSQL = register(`
-insert into @operations (id, what, tenant, channel, actor, reason, affected) overriding system value
-values ({operation_id}, $1, $2, $3, $4, $5, $6)`)
-
 var pauseSQL = register(`
 insert into @channel_states as c (channel, paused_at) values ($1, statement_timestamp())
 on conflict (channel) do update set paused_at = excluded.paused_at where c.paused_at is null`)
@@ -220,7 +216,7 @@ func (s *Store) PausedChannels(ctx context.Context, q Querier) ([]string, error)
 	return collect(ctx, q, s.sql(pausedChannelsSQL), nil, pgx.RowTo[string])
 }
 
-// SetPaused pauses or resumes a channel. It is idempotent, but every call is audited.
+// SetPaused pauses or resumes a channel. It audits only a change.
 func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by By) error {
 	sql := s.sql(resumeSQL)
 	what := "resume"
@@ -229,12 +225,16 @@ func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused
 		what = "pause"
 	}
 
-	if _, err := q.Exec(ctx, sql, channel); err != nil {
+	tag, err := q.Exec(ctx, sql, channel)
+	if err != nil {
 		return err
 	}
+	if tag.RowsAffected() == 0 {
+		// The earlier change may not be replicated yet. A write makes this commit wait for it.
+		return s.DurabilityWrite(ctx, q)
+	}
 
-	_, err := q.Exec(ctx, s.sql(operationSQL), what, nil, channel, by.Actor, by.Reason, 1)
-	return err
+	return s.Audit(ctx, q, AuditRecord{What: what, By: by, Channel: channel, Affected: 1})
 }
 
 // Each worker reserves at most a second ahead, so a next_start far in the future means that the clock was set back. The

@@ -41,7 +41,7 @@ func (s *Store) DecideCopy(ctx context.Context, tx Querier, decision CopyDecisio
 		return false, nil
 	}
 
-	if _, err := tx.Exec(ctx, s.sql(operationSQL), string(decision)+"_copy", nil, nil, by.Actor, by.Reason, 1); err != nil {
+	if err := s.Audit(ctx, tx, AuditRecord{What: string(decision) + "_copy", By: by, Affected: 1}); err != nil {
 		return false, err
 	}
 

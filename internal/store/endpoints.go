@@ -159,16 +159,19 @@ with enabled as (
      where w.name = k.name and w.target = k.target
     returning w.name, w.missed_since
 ), operation as (
-    insert into @operations (id, what, endpoint, actor, reason) overriding system value
-    select distinct {operation_id}, 'enable_endpoint', name, $2, $3 from enabled
+    insert into @operations (id, what, endpoint, actor, reason, bulk_id, details) overriding system value
+    select distinct {operation_id}, 'enable_endpoint', name, $2::text, $3::text, $4::uuid, $5::text from enabled
 )
 select count(*), min(missed_since) from enabled`)
 
 // EnableEndpoint enables an endpoint. found is false if it does not exist. since is when it started to miss events, or
 // zero.
-func (s *Store) EnableEndpoint(ctx context.Context, q Querier, name string, by By) (since time.Time, found bool, err error) {
+func (s *Store) EnableEndpoint(
+	ctx context.Context, q Querier, name string, action BulkAction,
+) (since time.Time, found bool, err error) {
 	var n int
-	err = q.QueryRow(ctx, s.sql(enableEndpointSQL), name, by.Actor, by.Reason).Scan(&n, timeScanner{&since})
+	args := append([]any{name}, action.args()...)
+	err = q.QueryRow(ctx, s.sql(enableEndpointSQL), args...).Scan(&n, timeScanner{&since})
 	if err != nil {
 		return time.Time{}, false, err
 	}

@@ -246,7 +246,7 @@ func TestReceiverIsDisabledByCombinedRelayReports(t *testing.T) {
 func (b *testStore) enabled(name string) (since time.Time, found bool) {
 	b.t.Helper()
 	err := InTx(b.t.Context(), b.Pool, func(q Querier) (err error) {
-		since, found, err = b.store.EnableEndpoint(b.t.Context(), q, name, By{Actor: "ann", Reason: "fixed"})
+		since, found, err = b.store.EnableEndpoint(b.t.Context(), q, name, BulkAction{By: By{Actor: "ann", Reason: "fixed"}})
 		return err
 	})
 	require.NoError(b.t, err)
@@ -325,7 +325,7 @@ func TestConcurrentEnablesReturnTheSameTime(t *testing.T) {
 	for i := range missedSince {
 		wg.Go(func() {
 			errs[i] = InTx(t.Context(), b.Pool, func(q Querier) (err error) {
-				missedSince[i], _, err = b.store.EnableEndpoint(t.Context(), q, "a", By{})
+				missedSince[i], _, err = b.store.EnableEndpoint(t.Context(), q, "a", BulkAction{})
 				return err
 			})
 		})

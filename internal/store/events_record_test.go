@@ -140,12 +140,12 @@ func TestAnEventIsHeldOnlyForAnEndpointThatIsDisabled(t *testing.T) {
 
 // enable is the operator's first step; redriveHeld then redrives the held events.
 func (b *testStore) enable(ctx context.Context, q Querier, name string) error {
-	_, _, err := b.store.EnableEndpoint(ctx, q, name, By{})
+	_, _, err := b.store.EnableEndpoint(ctx, q, name, BulkAction{})
 	return err
 }
 
 func (b *testStore) redriveHeld(ctx context.Context, q Querier, name string) error {
-	_, _, err := b.store.RedriveEvents(ctx, q, ParkedFilter{Endpoint: name, Reason: "disabled"}, 1000, 0, By{})
+	_, _, err := b.store.RedriveEvents(ctx, q, ParkedFilter{Endpoint: name, Reason: "disabled"}, 1000, 0, BulkAction{})
 	return err
 }
 

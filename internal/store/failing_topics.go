@@ -318,7 +318,7 @@ type TopicChange struct {
 // Waiting for a lock could deadlock with a relay that records outcomes, so a locked event counts as in flight.
 const changeTopicTemplate = `
 with eligible as materialized (
-    select e.id from unnest($1::uuid[]) as given(id)
+    select e.id from unnest($5::uuid[]) as given(id)
      cross join lateral (select e.id from @outbox_events e where e.id = given.id and ({applies}) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
@@ -326,8 +326,8 @@ with eligible as materialized (
                           where e.id = eligible.id and (({applies}) and not ` + isInFlightSQL + `) is true
                             for update skip locked) e
 ), {change}, operation as (
-    insert into @operations (id, what, topic, actor, reason, affected) overriding system value
-    select {operation_id}, '{what}', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+    insert into @operations (id, what, actor, reason, bulk_id, details, topic, affected) overriding system value
+    select {operation_id}, '{what}', $1::text, $2::text, $3::uuid, $4::text, $6::text, count(*) from target having count(*) > 0
 )
 select count(*), (select count(*) from eligible) - count(*) from changed`
 
@@ -335,7 +335,7 @@ var redriveTopicSQL = register(changeTopicTemplate,
 	"{what}", "redrive_events",
 	"{applies}", hasFailedSQL,
 	"{change}", `paced as materialized (
-    select id, statement_timestamp() + ($5::bigint + row_number() over () - 1) * $6::bigint * interval '1 microsecond' as due from target
+    select id, statement_timestamp() + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update @outbox_events e set `+resetEventSQL+`, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
@@ -345,8 +345,8 @@ var redriveTopicSQL = register(changeTopicTemplate,
 // An application can write a new event with the ID of a discarded one, which created_at tells apart.
 var discardTopicSQL = register(changeTopicTemplate,
 	"{what}", "discard_events",
-	"{applies}", `e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (`+isDiscardableTemplate+`)`,
-	"{untaken}", "$6",
+	"{applies}", `e.created_at <= $7::timestamptz and (e.parked_at is not null or not $9::boolean) and (`+isDiscardableTemplate+`)`,
+	"{untaken}", "$8",
 	"{change}", `changed as (
     delete from @outbox_events e using target t where e.id = any(array[t.id]) returning e.id, e.order_key
 ), `+signalChangedSQL)
@@ -354,20 +354,20 @@ var discardTopicSQL = register(changeTopicTemplate,
 // RedriveFailed redrives those of the events that have failed or are parked. They fall due at the given interval, after the
 // earlier events of the same redrive.
 func (s *Store) RedriveFailed(
-	ctx context.Context, q Querier, topic string, ids []uuid.UUID, earlier int, every time.Duration, by By,
+	ctx context.Context, q Querier, topic string, ids []uuid.UUID, earlier int, every time.Duration, action BulkAction,
 ) (TopicChange, error) {
 	var change TopicChange
-	err := q.QueryRow(ctx, s.sql(redriveTopicSQL), uuids(ids), topic, by.Actor, by.Reason, earlier, micros(every)).
-		Scan(&change.Done, &change.InFlight)
+	args := append(action.args(), uuids(ids), topic, earlier, micros(every))
+	err := q.QueryRow(ctx, s.sql(redriveTopicSQL), args...).Scan(&change.Done, &change.InFlight)
 	return change, err
 }
 
 // DiscardCounted deletes those of a discard's events that are still failing, or with ParkedOnly still parked.
 func (s *Store) DiscardCounted(
-	ctx context.Context, q Querier, discard Discard, ids []uuid.UUID, untaken []topics.Topic, by By,
+	ctx context.Context, q Querier, discard Discard, ids []uuid.UUID, untaken []topics.Topic, action BulkAction,
 ) (TopicChange, error) {
 	var change TopicChange
-	args := []any{uuids(ids), discard.Topic, by.Actor, by.Reason, optionalTime(discard.CountedAt), indexedTopics(untaken), discard.ParkedOnly}
+	args := append(action.args(), uuids(ids), discard.Topic, optionalTime(discard.CountedAt), indexedTopics(untaken), discard.ParkedOnly)
 	err := q.QueryRow(ctx, s.sql(discardTopicSQL), args...).Scan(&change.Done, &change.InFlight)
 	return change, err
 }

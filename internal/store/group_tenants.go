@@ -204,15 +204,11 @@ update @groups g
                           order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
  where g.tenant = any($1::text[]) and g.name = $2`, "{start}", uuid.Nil.String())
 
-var allTenantsOperationSQL = register(`
-insert into @operations (id, what, group_name, actor, reason, affected) overriding system value
-values ({operation_id}, $1, $2, $3, $4, $5)`)
-
 // changeInAllTenants writes one row for a pause, so that it covers tenants that have no jobs yet and waits for no tenant's
 // lock. Resuming and cancelling start a sweep in each tenant.
 func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by By) (Swept, error) {
 	// The pause is locked before the tenants are listed, because a worker holds that lock while it defers a job.
-	pauseEnded, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup)
+	pauseChanged, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup)
 	if err != nil {
 		return Swept{}, err
 	}
@@ -230,7 +226,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	switch {
 	case action == CancelGroup:
 		steps = []statement{lockTenantsSQL, cancelTenantsSQL}
-	case pauseEnded:
+	case action == ResumeGroup && pauseChanged:
 		steps = []statement{resumeTenantsSQL}
 	case action == ResumeGroup:
 		steps = []statement{resumeLostPausesSQL}
@@ -241,12 +237,9 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		}
 	}
 
-	what := string(action) + "_in_all_tenants"
-	if _, err := tx.Exec(ctx, s.sql(allTenantsOperationSQL), what, name, by.Actor, by.Reason, len(tenants)); err != nil {
-		return Swept{}, err
-	}
+	record := AuditRecord{What: string(action) + "_in_all_tenants", By: by, Group: name, Affected: len(tenants)}
 	if steps == nil { // no sweep was started
-		return Swept{}, nil
+		return Swept{}, s.auditGroup(ctx, tx, record, pauseChanged, Swept{})
 	}
 
 	var items int
@@ -258,15 +251,19 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	}
 
 	done, err := s.sweepTenants(ctx, tx, name, action, tenants)
+	if err != nil {
+		return done, err
+	}
+
 	done.Items = items
-	return done, err
+	return done, s.auditGroup(ctx, tx, record, pauseChanged || action == CancelGroup, done)
 }
 
-// setPauseInAllTenants starts or ends a group's pause, and reports whether it has ended one.
+// setPauseInAllTenants starts or ends a group's pause, and reports whether that was a change.
 func (s *Store) setPauseInAllTenants(ctx context.Context, tx Querier, name string, paused bool) (bool, error) {
 	if paused {
-		_, err := tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
-		return false, err
+		tag, err := tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
+		return tag.RowsAffected() > 0, err
 	}
 
 	ended, err := collectWithForcedPlan(ctx, s, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])

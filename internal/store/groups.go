@@ -89,10 +89,6 @@ update @groups g
                           order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
  where g.tenant = $1 and g.name = $2`, "{start}", uuid.Nil.String())
 
-var groupOperationSQL = register(`
-insert into @operations (id, what, tenant, group_name, actor, reason) overriding system value
-values ({operation_id}, $1, $2, $3, $4, $5)`)
-
 var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3::integer)`)
 
 // Swept is the result of one batch of a group's cancellation or resumption.
@@ -128,35 +124,55 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 	case CancelGroup:
 		change = cancelGroupSQL
 	}
-	if _, err := q.Exec(ctx, s.sql(change), group.Tenant, group.Name); err != nil {
-		return Swept{}, err
-	}
-
-	if action == ResumeGroup {
-		args := []any{[]string{group.Tenant}, group.Name}
-		if _, err := collectWithForcedPlan(ctx, s, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string]); err != nil {
-			return Swept{}, err
-		}
-	}
-
-	_, err := q.Exec(ctx, s.sql(groupOperationSQL), string(action), group.Tenant, group.Name, by.Actor, by.Reason)
+	tag, err := q.Exec(ctx, s.sql(change), group.Tenant, group.Name)
 	if err != nil {
 		return Swept{}, err
 	}
-	if action == PauseGroup {
-		return Swept{}, nil
+
+	done, err := s.startSweep(ctx, q, group, action)
+	if err != nil {
+		return done, err
 	}
 
-	var done Swept
-	if action == CancelGroup {
+	record := AuditRecord{What: string(action), By: by, Tenant: &group.Tenant, Group: group.Name, Affected: 1}
+	return done, s.auditGroup(ctx, q, record, tag.RowsAffected() > 0, done)
+}
+
+// startSweep does the first part of what follows from a change of one tenant's group.
+func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, action GroupAction) (done Swept, err error) {
+	switch action {
+	case PauseGroup:
+		return done, nil
+	case ResumeGroup:
+		args := []any{[]string{group.Tenant}, group.Name}
+		_, err = collectWithForcedPlan(ctx, s, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string])
+	case CancelGroup:
 		done.Items, err = s.DropScheduledItems(ctx, q, ItemFilter{GroupKey: group}, "")
-		if err != nil {
-			return done, err
-		}
+	}
+	if err != nil {
+		return done, err
 	}
 
 	err = s.sweepFirst(ctx, q, group, action, sweepBatch, &done)
 	return done, err
+}
+
+// auditGroup writes record with the counts of done, unless neither the group nor its jobs have changed.
+func (s *Store) auditGroup(ctx context.Context, tx Querier, record AuditRecord, groupChanged bool, done Swept) error {
+	if !groupChanged && done.Resumed == 0 {
+		// The earlier change may not be replicated yet. A write makes this commit wait for it.
+		return s.DurabilityWrite(ctx, tx)
+	}
+
+	record.Details = record.Details.
+		WithCount("cancelled", done.Cancelled).
+		WithCount("inFlight", done.InFlight).
+		WithCount("resumed", done.Resumed).
+		WithCount("inboxItems", done.Items)
+	if done.More {
+		record.Details = record.Details.With("more", "left to workers")
+	}
+	return s.Audit(ctx, tx, record)
 }
 
 // sweepFirst sweeps the first batch of a group's jobs, and sets their counts in done.

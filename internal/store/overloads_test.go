@@ -52,7 +52,7 @@ func TestOverloadsCaptureNoCall(t *testing.T) {
 	_, _, err = b.store.RevokeTenantKeys(t.Context(), conn, "acme", By{Actor: "test"})
 	require.NoError(t, err)
 
-	found, err := NewAPIKeys(b.Schema).Grant(t.Context(), b.Pool, b.Pool.Config().ConnConfig.User)
+	found, err := NewAPIKeys(b.Schema).Grant(t.Context(), b.Pool, b.Pool.Config().ConnConfig.User, "")
 	require.NoError(t, err)
 	require.True(t, found)
 }

@@ -174,8 +174,9 @@ with chosen as materialized (
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
-    insert into @operations (id, what, endpoint, actor, reason, affected, paced_until) overriding system value
-    select {operation_id}, 'redrive_events', $1, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+    insert into @operations (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until) overriding system value
+    select {operation_id}, 'redrive_events', $1, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
 select count(*), max(id::text)::uuid from back`
@@ -195,7 +196,7 @@ var (
 
 // RedriveEvents redrives up to limit parked events, and returns their number and the last ID.
 func (s *Store) RedriveEvents(
-	ctx context.Context, q Querier, filter ParkedFilter, limit int, every time.Duration, by By,
+	ctx context.Context, q Querier, filter ParkedFilter, limit int, every time.Duration, action BulkAction,
 ) (redriven int, last uuid.UUID, err error) {
 	redrive := s.sql(redriveEventsSQL)
 	if filter.Endpoint != "" {
@@ -209,7 +210,8 @@ func (s *Store) RedriveEvents(
 	}
 
 	var id pgtype.UUID
-	args := append(filter.filterArgs(filter.After), limit, micros(every), by.Actor, by.Reason)
+	args := append(filter.filterArgs(filter.After), limit, micros(every))
+	args = append(args, action.args()...)
 	if err := q.QueryRow(ctx, redrive, args...).Scan(&redriven, &id); err != nil {
 		return 0, uuid.Nil, err
 	}

@@ -71,7 +71,7 @@ func parkedArgs(endpoint string) []any {
 }
 
 func redriveArgs(endpoint string) []any {
-	return append(parkedArgs(endpoint), planBatch, micros(time.Second), "actor", "reason")
+	return append(parkedArgs(endpoint), planBatch, micros(time.Second), "actor", "reason", nil, nil)
 }
 
 // endpointPlans cover the parked events of given endpoints. An endpoint with few events must not scan those of the others.
@@ -257,8 +257,8 @@ func TestSystemPlansOfAFailingTopic(t *testing.T) {
 		"list":         plan(failingSQL, []any{start, planBatch, "small", untaken}, 3, failed, byTopic, byID),
 		"untaken keys": plan(untakenKeysSQL, []any{untaken, planBatch}, 0, byTopic),
 		"overdue":      plan(overdueEventsSQL, []any{"small", cursorTime(Cursor{}), start, planBatch}, 0, byTopic),
-		"redrive":      plan(redriveTopicSQL, []any{ids, "small", "actor", "reason", 0, 0}, 0, byID),
-		"discard":      plan(discardTopicSQL, []any{ids, "small", "actor", "reason", time.Now(), untaken, false}, 0, byID),
+		"redrive":      plan(redriveTopicSQL, append(BulkAction{}.args(), ids, "small", 0, 0), 0, byID),
+		"discard":      plan(discardTopicSQL, append(BulkAction{}.args(), ids, "small", time.Now(), untaken, false), 0, byID),
 		"retried":      plan(retriedIDsSQL, []any{start, planBatch, "failing"}, 1, failed),
 		"parked":       plan(parkedIDsSQL, []any{start, planBatch, "was refused"}, 1, failed),
 		"requests":     plan(forwardedRequestsSQL, []any{ids}, 0, byID),

@@ -18,7 +18,7 @@ func (p *planTables) tenantListPlans() map[string]planned {
 			sql: p.store.sql(monthUsageSQL), args: []any{tenants, int32(today - 30), int32(today)},
 			reads: []string{"tenant_usage_pkey", "tenant_usage_log_pkey"},
 		},
-		"audit log":          {sql: p.store.sql(auditLogSQL), args: audit(nil), reads: []string{"operations_pkey", "users_ref"}},
-		"tenant's audit log": {sql: p.store.sql(auditLogOfTenantSQL), args: audit(new("rare")), reads: []string{"operations_tenant", "users_ref"}},
+		"audit log":          {sql: p.store.sql(auditLogSQL), args: audit(nil), reads: []string{"operations_pkey", "operations_bulk", "users_ref"}},
+		"tenant's audit log": {sql: p.store.sql(auditLogOfTenantSQL), args: audit(new("rare")), reads: []string{"operations_tenant", "operations_bulk", "users_ref"}},
 	}
 }

@@ -167,7 +167,10 @@ func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits,
 	}
 
 	stopped := TenantLimits{Tenant: limits.Tenant, PausedAt: limits.UpdatedAt, Backlog: 1}
-	if _, err := s.SetTenantLimits(ctx, tx, stopped, "purge_tenant", by); err != nil {
+	if _, err := s.SetTenantLimits(ctx, tx, stopped); err != nil {
+		return Purge{}, err
+	}
+	if err := s.Audit(ctx, tx, AuditRecord{What: "purge_tenant", By: by, Tenant: &limits.Tenant, Affected: 1}); err != nil {
 		return Purge{}, err
 	}
 	if _, err := tx.Exec(ctx, s.sql(startPurgeSQL), limits.Tenant, by.Actor); err != nil {
@@ -588,8 +591,11 @@ func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor strin
 		return nil
 	}
 
-	cleared, err := s.SetTenantLimits(ctx, tx, TenantLimits{Tenant: tenant}, "finish_purge", By{Actor: actor})
+	cleared, err := s.SetTenantLimits(ctx, tx, TenantLimits{Tenant: tenant})
 	if err != nil {
+		return err
+	}
+	if err := s.Audit(ctx, tx, AuditRecord{What: "finish_purge", By: By{Actor: actor}, Tenant: &tenant, Affected: 1}); err != nil {
 		return err
 	}
 

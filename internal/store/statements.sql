@@ -575,10 +575,6 @@ select o.* from (select n.id from "notifyq".notifications n where $3::text is no
  cross join lateral (
      select o.reason, o.private_reason from "notifyq".notification_outcomes o where o.id = n.id and o.status + 0 = 5 offset 0) o limit $2) o;
 
--- name: store.allTenantsOperationSQL
-insert into "notifyq".operations (id, what, group_name, actor, reason, affected) overriding system value
-values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5);
-
 -- name: store.allTenantsProgressSQL
 select count(*), count(*) filter (where j.status = 0), count(*) filter (where j.status = 1),
        count(*) filter (where j.status = 2), count(*) filter (where j.status = 3),
@@ -658,27 +654,36 @@ select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', '', ''
   from "notifyq".notification_outcomes o where o.id = $1 and o.status = 2 and o.reason is distinct from 'reported'
  order by 1, 2;
 
--- name: store.auditCategorySQL
-insert into "notifyq".operations (id, what, category, actor, reason) overriding system value values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4);
-
 -- name: store.auditItemsSQL
 insert into "notifyq".operations (id, what, tenant, group_name, affected, actor, reason) overriding system value
 values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'cancel_items', $1, $2, $3::integer, $4, $5);
 
+-- name: store.auditKeySQL
+insert into "notifyq".operations (id, what, tenant, key_name, actor, reason, details) overriding system value
+values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5, $6);
+
 -- name: store.auditLogOfTenantSQL
-select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.affected,
+select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.redrive_id,
+       coalesce((select sum(b.affected) filter (where b.what = o.what) from "notifyq".operations b where b.bulk_id = any(array[o.bulk_id])), o.affected),
+       coalesce((select sum(b.affected) filter (where b.what <> o.what) from "notifyq".operations b where b.bulk_id = any(array[o.bulk_id])), 0), coalesce(o.details, ''),
        coalesce(o.channel, ''), coalesce(o.group_name, ''), coalesce(o.category, ''), coalesce(o.endpoint, o.tenant_endpoint, ''),
        coalesce(o.topic, ''), coalesce(o.key_name, ''), coalesce((select u.id from "notifyq".users u where u.ref = o.user_ref and not u.erasing), '')
-  from (select o.*, $3::text in ('', o.what) and $4::text in ('', o.actor) as matches, row_number() over (order by o.tenant desc, o.id desc) as n
+  from (select o.*, row_number() over (order by o.tenant desc, o.id desc) as n,
+               $3::text in ('', o.what) and $4::text in ('', o.actor)
+               and (o.bulk_id is null or o.id = (select b.id from "notifyq".operations b where b.bulk_id = any(array[o.bulk_id]) order by b.bulk_id, b.id limit 1)) as matches
           from (select * from "notifyq".operations o where (o.tenant, o.id) < ($1::text, $2::bigint) and o.tenant >= $1::text and isfinite(o.at) order by o.tenant desc, o.id desc limit $6::int) o) o
  where o.matches or o.n = $6::int
  order by o.tenant desc, o.id desc limit $5;
 
 -- name: store.auditLogSQL
-select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.affected,
+select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.redrive_id,
+       coalesce((select sum(b.affected) filter (where b.what = o.what) from "notifyq".operations b where b.bulk_id = any(array[o.bulk_id])), o.affected),
+       coalesce((select sum(b.affected) filter (where b.what <> o.what) from "notifyq".operations b where b.bulk_id = any(array[o.bulk_id])), 0), coalesce(o.details, ''),
        coalesce(o.channel, ''), coalesce(o.group_name, ''), coalesce(o.category, ''), coalesce(o.endpoint, o.tenant_endpoint, ''),
        coalesce(o.topic, ''), coalesce(o.key_name, ''), coalesce((select u.id from "notifyq".users u where u.ref = o.user_ref and not u.erasing), '')
-  from (select o.*, $3::text in ('', o.what) and $4::text in ('', o.actor) as matches, row_number() over (order by o.id desc) as n
+  from (select o.*, row_number() over (order by o.id desc) as n,
+               $3::text in ('', o.what) and $4::text in ('', o.actor)
+               and (o.bulk_id is null or o.id = (select b.id from "notifyq".operations b where b.bulk_id = any(array[o.bulk_id]) order by b.bulk_id, b.id limit 1)) as matches
           from (select * from "notifyq".operations o where $1::text is null and o.id < $2::bigint order by o.id desc limit $6::int) o) o
  where o.matches or o.n = $6::int
  order by o.id desc limit $5;
@@ -702,8 +707,9 @@ insert into "notifyq".operations (id, what, tenant, job_id, actor, reason) overr
 select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'reveal', tenant, id, $3, $4 from seen
 returning 1;
 
--- name: store.auditSendersSQL
-insert into "notifyq".operations (id, what, tenant, actor, reason, affected) overriding system value values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5);
+-- name: store.auditSQL
+insert into "notifyq".operations (id, what, actor, reason, tenant, affected, details, bulk_id, channel, group_name, category, tenant_endpoint, redrive_id)
+overriding system value values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12);
 
 -- name: store.auditSuppressionsSQL
 insert into "notifyq".operations (id, what, tenant, actor, reason, affected) overriding system value
@@ -712,13 +718,6 @@ values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + 
 -- name: store.auditTenantEndpointSQL
 insert into "notifyq".operations (id, what, tenant, tenant_endpoint, actor, reason) overriding system value
 values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5);
-
--- name: store.auditTenantLimitsSQL
-insert into "notifyq".operations (id, what, tenant, actor, reason) overriding system value select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1::text, nullif($2::text, ''), $3::text, $4::text;
-
--- name: store.auditTenantLimitsSQL on Citus
-insert into "notifyq".operations (id, what, tenant, actor, reason) overriding system value select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1::text, nullif($2::text, ''), $3::text, $4::text
-returning 1;
 
 -- name: store.auditUserRetractionSQL
 insert into "notifyq".operations (id, what, tenant, group_name, user_ref, affected, actor, reason) overriding system value
@@ -1180,7 +1179,8 @@ update "notifyq".redrives r
        ended_at = case when $3 = 'cancelled' then t.now end,
        recipient_keys = case when $3 <> 'cancelled' then recipient_keys end, recipient_channels = case when $3 <> 'cancelled' then recipient_channels end
   from (select statement_timestamp() as now offset 0) t
- where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[]);
+ where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])
+returning r.tenant, r.done;
 
 -- name: store.changeTenantKeySQL
 select c.result, c.key_scopes, c.created, c.expires
@@ -2677,27 +2677,7 @@ with mine as materialized (
 delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[mine.id]) returning e.id;
 
 -- name: store.deletePolicySQL
-with changed as (
-    delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3
-    returning p.override, p.tenant, p.category
-), operation as (
-    insert into "notifyq".operations (id, what, tenant, category, actor, reason) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'delete_policy', case when override then tenant end, category, $4, $5 from changed
-)
-select count(*) from changed;
-
--- name: store.deletePolicySQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), changed as (
-    delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3
-    returning p.override, p.tenant, p.category
-), operation_rows (id, what, tenant, category, actor, reason, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'delete_policy', case when override then tenant end, category, $4, $5 from changed
-) r (id, what, tenant, category, actor, reason)
-), operation as (
-    insert into "notifyq".operations (id, what, tenant, category, actor, reason, at) overriding system value
-    select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-select count(*) from changed;
+delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3;
 
 -- name: store.deletePreferenceSQL
 delete from "notifyq".user_preferences p
@@ -2883,18 +2863,18 @@ select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select
 
 -- name: store.discardTopicSQL
 with eligible as materialized (
-    select e.id from unnest($1::uuid[]) as given(id)
-     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+    select e.id from unnest($5::uuid[]) as given(id)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $7::timestamptz and (e.parked_at is not null or not $9::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
-           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($8::text[]))) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
      cross join lateral (select e.id from "notifyq".outbox_events e
-                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+                          where e.id = eligible.id and ((e.created_at <= $7::timestamptz and (e.parked_at is not null or not $9::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= statement_timestamp() - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
-           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($8::text[]))) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
                             for update skip locked) e
 ), changed as (
     delete from "notifyq".outbox_events e using target t where e.id = any(array[t.id]) returning e.id, e.order_key
@@ -2902,25 +2882,25 @@ with eligible as materialized (
     insert into "notifyq".outbox_signals (created_at, event_id, order_key)
     select statement_timestamp(), id, order_key from changed where order_key is not null
 ), operation as (
-    insert into "notifyq".operations (id, what, topic, actor, reason, affected) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+    insert into "notifyq".operations (id, what, actor, reason, bulk_id, details, topic, affected) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_events', $1::text, $2::text, $3::uuid, $4::text, $6::text, count(*) from target having count(*) > 0
 )
 select count(*), (select count(*) from eligible) - count(*) from changed;
 
 -- name: store.discardTopicSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), eligible as materialized (
-    select e.id from unnest($1::uuid[]) as given(id)
-     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+    select e.id from unnest($5::uuid[]) as given(id)
+     cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.created_at <= $7::timestamptz and (e.parked_at is not null or not $9::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
-           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) is true offset 0) e
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($8::text[]))) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
      cross join lateral (select e.id from "notifyq".outbox_events e
-                          where e.id = eligible.id and ((e.created_at <= $5::timestamptz and (e.parked_at is not null or not $7::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
+                          where e.id = eligible.id and ((e.created_at <= $7::timestamptz and (e.parked_at is not null or not $9::boolean) and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)
         or (e.order_key is not null or (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.'))) and e.failure_count = 0 and e.topic is not null and num_nonnulls(e.published_at, e.parked_at) = 0 and isfinite(e.next_attempt_at) and e.next_attempt_at <= (select now from shared_clock) - interval '30 seconds'
        and (case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
-           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($6::text[]))) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
+           'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C" = any($8::text[]))) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
                             for update skip locked) e
 ), changed as (
     delete from "notifyq".outbox_events e using target t where e.id = any(array[t.id]) returning e.id, e.order_key
@@ -2930,11 +2910,11 @@ with shared_clock as materialized (select statement_timestamp() as now), eligibl
 ), signalled as (
     insert into "notifyq".outbox_signals (created_at, event_id, order_key)
     select * from signalled_rows where not exists (select from "notifyq".schema_version limit 0)
-    ), operation_rows (id, what, topic, actor, reason, affected, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
-) r (id, what, topic, actor, reason, affected)
+    ), operation_rows (id, what, actor, reason, bulk_id, details, topic, affected, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'discard_events', $1::text, $2::text, $3::uuid, $4::text, $6::text, count(*) from target having count(*) > 0
+) r (id, what, actor, reason, bulk_id, details, topic, affected)
 ), operation as (
-    insert into "notifyq".operations (id, what, topic, actor, reason, affected, at) overriding system value
+    insert into "notifyq".operations (id, what, actor, reason, bulk_id, details, topic, affected, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), (select count(*) from eligible) - count(*) from changed;
@@ -3201,8 +3181,8 @@ with enabled as (
      where w.name = k.name and w.target = k.target
     returning w.name, w.missed_since
 ), operation as (
-    insert into "notifyq".operations (id, what, endpoint, actor, reason) overriding system value
-    select distinct ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'enable_endpoint', name, $2, $3 from enabled
+    insert into "notifyq".operations (id, what, endpoint, actor, reason, bulk_id, details) overriding system value
+    select distinct ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'enable_endpoint', name, $2::text, $3::text, $4::uuid, $5::text from enabled
 )
 select count(*), min(missed_since) from enabled;
 
@@ -3214,11 +3194,11 @@ with shared_clock as materialized (select statement_timestamp() as now), enabled
       from (select k.name, k.target from "notifyq".webhook_endpoints k where k.name = $1 order by k.target for update) k
      where w.name = k.name and w.target = k.target
     returning w.name, w.missed_since
-), operation_rows (id, what, endpoint, actor, reason, at) as materialized (
-    select *, (select now from shared_clock) from (select distinct ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'enable_endpoint', name, $2, $3 from enabled
-) r (id, what, endpoint, actor, reason)
+), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, at) as materialized (
+    select *, (select now from shared_clock) from (select distinct ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'enable_endpoint', name, $2::text, $3::text, $4::uuid, $5::text from enabled
+) r (id, what, endpoint, actor, reason, bulk_id, details)
 ), operation as (
-    insert into "notifyq".operations (id, what, endpoint, actor, reason, at) overriding system value
+    insert into "notifyq".operations (id, what, endpoint, actor, reason, bulk_id, details, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), min(missed_since) from enabled;
@@ -4953,10 +4933,6 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
 select (select true from "notifyq".notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
          order by r.group_name, r.tenant, r.created_at limit 1) is not null;
 
--- name: store.groupOperationSQL
-insert into "notifyq".operations (id, what, tenant, group_name, actor, reason) overriding system value
-values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5);
-
 -- name: store.groupProgressSQL
 select count(*), count(*) filter (where j.status = 0), count(*) filter (where j.status = 1),
        count(*) filter (where j.status = 2), count(*) filter (where j.status = 3),
@@ -6554,7 +6530,9 @@ select has_table_privilege('"notifyq".suppression_secret', 'select') and has_tab
    and has_table_privilege('"notifyq".worker_options', 'select');
 
 -- name: store.mayGrantKeysSQL
-select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regprocedure;
+select r.oid is not null, pg_has_role(p.proowner, 'usage'),
+       (has_function_privilege(r.oid, p.oid, 'execute') and not has_function_privilege('public', p.oid, 'execute')) is true
+  from pg_proc p left join pg_roles r on r.rolname::text = $2::text where p.oid = $1::text::regprocedure;
 
 -- name: store.mayHaveTenantsSQL
 select coalesce((select true from "notifyq".notifications x where x.tenant <> '' order by x.tenant, x.id limit 1),
@@ -6854,10 +6832,6 @@ on conflict (job_id) do update
    set claim_token = least(u.claim_token, excluded.claim_token), used_at = excluded.used_at,
        channel = case when excluded.claim_token = 'ffffffff-ffff-ffff-ffff-ffffffffffff' then u.channel else excluded.channel end,
        keep_until = case when u.keep_until > excluded.used_at then u.keep_until else excluded.keep_until end;
-
--- name: store.operationSQL
-insert into "notifyq".operations (id, what, tenant, channel, actor, reason, affected) overriding system value
-values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5, $6);
 
 -- name: store.operatorFailuresSQL
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
@@ -8560,8 +8534,9 @@ with chosen as materialized (
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
-    insert into "notifyq".operations (id, what, endpoint, actor, reason, affected, paced_until) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+    insert into "notifyq".operations (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
 select count(*), max(id::text)::uuid from back;
@@ -8588,12 +8563,13 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
        set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
-), operation_rows (id, what, endpoint, actor, reason, affected, paced_until, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
-) r (id, what, endpoint, actor, reason, affected, paced_until)
+) r (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until)
 ), operation as (
-    insert into "notifyq".operations (id, what, endpoint, actor, reason, affected, paced_until, at) overriding system value
+    insert into "notifyq".operations (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), max(id::text)::uuid from back;
@@ -8621,8 +8597,9 @@ with chosen as materialized (
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
-    insert into "notifyq".operations (id, what, endpoint, actor, reason, affected, paced_until) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+    insert into "notifyq".operations (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
 select count(*), max(id::text)::uuid from back;
@@ -8649,12 +8626,13 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
        set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
-), operation_rows (id, what, endpoint, actor, reason, affected, paced_until, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
-) r (id, what, endpoint, actor, reason, affected, paced_until)
+) r (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until)
 ), operation as (
-    insert into "notifyq".operations (id, what, endpoint, actor, reason, affected, paced_until, at) overriding system value
+    insert into "notifyq".operations (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), max(id::text)::uuid from back;
@@ -8897,7 +8875,7 @@ select count(*) from (select from "notifyq".notification_outcomes x where x.tena
 
 -- name: store.redriveTopicSQL
 with eligible as materialized (
-    select e.id from unnest($1::uuid[]) as given(id)
+    select e.id from unnest($5::uuid[]) as given(id)
      cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
@@ -8905,21 +8883,21 @@ with eligible as materialized (
                           where e.id = eligible.id and ((e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) and not (e.claim_token is not null and e.next_attempt_at > statement_timestamp())) is true
                             for update skip locked) e
 ), paced as materialized (
-    select id, statement_timestamp() + ($5::bigint + row_number() over () - 1) * $6::bigint * interval '1 microsecond' as due from target
+    select id, statement_timestamp() + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
            claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
-    insert into "notifyq".operations (id, what, topic, actor, reason, affected) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
+    insert into "notifyq".operations (id, what, actor, reason, bulk_id, details, topic, affected) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1::text, $2::text, $3::uuid, $4::text, $6::text, count(*) from target having count(*) > 0
 )
 select count(*), (select count(*) from eligible) - count(*) from changed;
 
 -- name: store.redriveTopicSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), eligible as materialized (
-    select e.id from unnest($1::uuid[]) as given(id)
+    select e.id from unnest($5::uuid[]) as given(id)
      cross join lateral (select e.id from "notifyq".outbox_events e where e.id = given.id and (e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true offset 0) e
 ), target as materialized (
     select e.id from eligible
@@ -8927,17 +8905,17 @@ with shared_clock as materialized (select statement_timestamp() as now), eligibl
                           where e.id = eligible.id and ((e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) and not (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock))) is true
                             for update skip locked) e
 ), paced as materialized (
-    select id, (select now from shared_clock) + ($5::bigint + row_number() over () - 1) * $6::bigint * interval '1 microsecond' as due from target
+    select id, (select now from shared_clock) + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
            claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
-), operation_rows (id, what, topic, actor, reason, affected, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $2::text, $3::text, $4::text, count(*) from target having count(*) > 0
-) r (id, what, topic, actor, reason, affected)
+), operation_rows (id, what, actor, reason, bulk_id, details, topic, affected, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_events', $1::text, $2::text, $3::uuid, $4::text, $6::text, count(*) from target having count(*) > 0
+) r (id, what, actor, reason, bulk_id, details, topic, affected)
 ), operation as (
-    insert into "notifyq".operations (id, what, topic, actor, reason, affected, at) overriding system value
+    insert into "notifyq".operations (id, what, actor, reason, bulk_id, details, topic, affected, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*), (select count(*) from eligible) - count(*) from changed;
@@ -10077,9 +10055,9 @@ select x.id from (select unnest($1::uuid[]) as id, unnest($2::text[]) as tenant,
 with revoked as (
     update "notifyq".api_keys k set revoked_at = statement_timestamp()
      where k.name = $1 and k.revoked_at is null and (k.replaced_at is null or k.expires_at > statement_timestamp())
-    returning 1
+    returning k.tenant
 )
-select (select count(*) from revoked), exists(select from "notifyq".api_keys k where k.name = $1);
+select count(*), coalesce(min(tenant), ''), exists(select from "notifyq".api_keys k where k.name = $1) from revoked;
 
 -- name: store.revokePublicKeysSQL
 revoke execute on function "notifyq".change_tenant_key(text, text, text, bytea, text[], bigint, text, text) from public;
@@ -10441,6 +10419,9 @@ select distinct c.name from (select w.channels from "notifyq".workers w order by
 -- name: store.sessionEndedSQL
 select exists(select from "notifyq".console_signouts s where s.session = $1);
 
+-- name: store.sessionRoleSQL
+select session_user::text;
+
 -- name: store.sessionSQL
 select current_setting('server_encoding'), current_setting('client_encoding'),
        current_setting('datestyle') like 'ISO%' and current_setting('bytea_output') = 'hex' and current_setting('array_nulls') = 'on',
@@ -10454,33 +10435,10 @@ update "notifyq".notifications n set delivery_state = x.state, delivery_state_at
   from unnest($1::uuid[], $2::text[], $3::timestamptz[]) x (id, state, state_at) where n.id = any(array[x.id]);
 
 -- name: store.setPolicySQL
-with changed as (
-    insert into "notifyq".category_policies as p (override, tenant, category, rules, expire_after_seconds, updated_at)
-    values ($1, $2, $3, $6::text::jsonb - 'expireAfterSeconds', ($6::text::jsonb ->> 'expireAfterSeconds')::integer, statement_timestamp())
-    on conflict (override, tenant, category) do update
-       set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at
-    returning p.override, p.tenant, p.category
-), operation as (
-    insert into "notifyq".operations (id, what, tenant, category, actor, reason) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'set_policy', case when override then tenant end, category, $4, $5 from changed
-)
-select count(*) from changed;
-
--- name: store.setPolicySQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), changed as (
-    insert into "notifyq".category_policies as p (override, tenant, category, rules, expire_after_seconds, updated_at)
-    values ($1, $2, $3, $6::text::jsonb - 'expireAfterSeconds', ($6::text::jsonb ->> 'expireAfterSeconds')::integer, statement_timestamp())
-    on conflict (override, tenant, category) do update
-       set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at
-    returning p.override, p.tenant, p.category
-), operation_rows (id, what, tenant, category, actor, reason, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'set_policy', case when override then tenant end, category, $4, $5 from changed
-) r (id, what, tenant, category, actor, reason)
-), operation as (
-    insert into "notifyq".operations (id, what, tenant, category, actor, reason, at) overriding system value
-    select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-select count(*) from changed;
+insert into "notifyq".category_policies as p (override, tenant, category, rules, expire_after_seconds, updated_at)
+values ($1, $2, $3, $4::text::jsonb - 'expireAfterSeconds', ($4::text::jsonb ->> 'expireAfterSeconds')::integer, statement_timestamp())
+on conflict (override, tenant, category) do update
+   set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at;
 
 -- name: store.setSendersSQL
 insert into "notifyq".tenant_senders (tenant, senders) values ($1, $2::text[]) on conflict (tenant) do update set senders = excluded.senders;
@@ -10873,8 +10831,8 @@ with chosen as materialized (
       from paced p
       join gone on gone.id = p.id
 ), operation as (
-    insert into "notifyq".operations (id, what, tenant, actor, reason, affected) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $10, $11, count(*) from paced having count(*) > 0
+    insert into "notifyq".operations (id, what, tenant, actor, reason, affected, bulk_id, redrive_id) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $10, $11, count(*), $12::uuid, $12::uuid from paced having count(*) > 0
 )
 select array_agg(id), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced;
 
@@ -10919,11 +10877,11 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
 ), back as (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at, paced_by)
     select * from back_rows where not exists (select from "notifyq".schema_version limit 0)
-    ), operation_rows (id, what, tenant, actor, reason, affected, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $10, $11, count(*) from paced having count(*) > 0
-) r (id, what, tenant, actor, reason, affected)
+    ), operation_rows (id, what, tenant, actor, reason, affected, bulk_id, redrive_id, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $10, $11, count(*), $12::uuid, $12::uuid from paced having count(*) > 0
+) r (id, what, tenant, actor, reason, affected, bulk_id, redrive_id)
 ), operation as (
-    insert into "notifyq".operations (id, what, tenant, actor, reason, affected, at) overriding system value
+    insert into "notifyq".operations (id, what, tenant, actor, reason, affected, bulk_id, redrive_id, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select array_agg(id), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end from paced;

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -65,7 +66,9 @@ func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, change KeyChang
 
 // A role that does not own the function gets only a warning from GRANT, so ownership is checked first.
 const mayGrantKeysSQL = `
-select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regprocedure`
+select r.oid is not null, pg_has_role(p.proowner, 'usage'),
+       (has_function_privilege(r.oid, p.oid, 'execute') and not has_function_privilege('public', p.oid, 'execute')) is true
+  from pg_proc p left join pg_roles r on r.rolname::text = $2::text where p.oid = $1::text::regprocedure`
 
 const (
 	// keyFunction has the argument types, because the application may have an overload.
@@ -77,9 +80,9 @@ const (
 
 // Grant lets a role call change_tenant_key(), and takes that right from PUBLIC. It returns false if the role does not exist,
 // and ErrKeysNotGranted if the pool's role does not own the function.
-func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (found bool, err error) {
-	var owns bool
-	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.changeFunction, role).Scan(&found, &owns); err != nil {
+func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role, reason string) (found bool, err error) {
+	var owns, hadRight bool
+	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.changeFunction, role).Scan(&found, &owns, &hadRight); err != nil {
 		return false, err
 	}
 	if !found {
@@ -89,9 +92,17 @@ func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (f
 		return true, ErrKeysNotGranted
 	}
 
-	return true, pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.revokePublicQuery)
-		b.Queue(strings.Replace(s.grantQuery, "{role}", schema.Quote(role), 1))
+	return true, InTx(ctx, pool, func(tx Querier) error {
+		if _, err := tx.Exec(ctx, s.revokePublicQuery); err != nil {
+			return err
+		}
+		if _, err := tx.Exec(ctx, strings.Replace(s.grantQuery, "{role}", schema.Quote(role), 1)); err != nil {
+			return err
+		}
+		if hadRight {
+			return nil
+		}
+		return s.audit(ctx, tx, "grant_keys", APIKey{Tenant: "*"}, audittext.Details("").With("role", role), reason)
 	})
 }
 

@@ -281,19 +281,15 @@ func (s *Store) LockTenantLimits(ctx context.Context, tx Querier, tenant string)
 	return found[0], nil
 }
 
-var (
-	setTenantLimitsSQL = register(`
+var setTenantLimitsSQL = register(`
 update @tenant_limits l
    set rate = $2, quotas = $3::text::jsonb, backlog = $4, weight = $5, horizon_us = $6, paused_at = $7, backlog_reserve = $8,
        options = nullif($9::text::jsonb, jsonb_build_object()), updated_at = statement_timestamp()
  where l.tenant = $1
 returning ` + tenantLimitColumnsSQL)
-	auditTenantLimitsSQL = register(`
-insert into @operations (id, what, tenant, actor, reason) overriding system value select {operation_id}, $1::text, nullif($2::text, ''), $3::text, $4::text`)
-)
 
-// SetTenantLimits replaces the row that LockTenantLimits locked, and writes an audit entry for the named operation.
-func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, limits TenantLimits, operation string, by By) (TenantLimits, error) {
+// SetTenantLimits replaces the row that LockTenantLimits locked.
+func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, limits TenantLimits) (TenantLimits, error) {
 	if limits.Quotas == nil {
 		limits.Quotas = map[string]Quota{}
 	}
@@ -322,11 +318,6 @@ func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, limits TenantLi
 	stored, err := collect(ctx, tx, s.sql(setTenantLimitsSQL), args, scanTenantLimits)
 	if err != nil {
 		return limits, err
-	}
-
-	_, err = tx.Exec(ctx, s.sql(auditTenantLimitsSQL), operation, limits.Tenant, by.Actor, by.Reason)
-	if err != nil {
-		return TenantLimits{}, err
 	}
 	return stored[0], nil
 }

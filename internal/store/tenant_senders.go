@@ -27,17 +27,11 @@ var (
 	setSendersSQL = register(`
 insert into @tenant_senders (tenant, senders) values ($1, $2::text[]) on conflict (tenant) do update set senders = excluded.senders`)
 	deleteSendersSQL = register(`delete from @tenant_senders s where s.tenant = $1`)
-	auditSendersSQL  = register(`
-insert into @operations (id, what, tenant, actor, reason, affected) overriding system value values ({operation_id}, $1, $2, $3, $4, $5)`)
 )
 
-// SetSenders replaces a tenant's list, which must not be nil, and writes an audit entry.
-func (s *Store) SetSenders(ctx context.Context, tx Querier, tenant string, senders []string, by By) error {
-	if _, err := tx.Exec(ctx, s.sql(setSendersSQL), tenant, senders); err != nil {
-		return err
-	}
-
-	_, err := tx.Exec(ctx, s.sql(auditSendersSQL), "set_senders", tenant, by.Actor, by.Reason, len(senders))
+// SetSenders replaces a tenant's list, which must not be nil.
+func (s *Store) SetSenders(ctx context.Context, tx Querier, tenant string, senders []string) error {
+	_, err := tx.Exec(ctx, s.sql(setSendersSQL), tenant, senders)
 	return err
 }
 
@@ -51,6 +45,5 @@ func (s *Store) DeleteSenders(ctx context.Context, tx Querier, tenant string, by
 		return false, nil
 	}
 
-	_, err = tx.Exec(ctx, s.sql(auditSendersSQL), "delete_senders", tenant, by.Actor, by.Reason, 1)
-	return true, err
+	return true, s.Audit(ctx, tx, AuditRecord{What: "delete_senders", By: by, Tenant: &tenant, Affected: 1})
 }

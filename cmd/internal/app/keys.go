@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/typo"
@@ -31,7 +33,19 @@ type keyArgs struct {
 	scopes  []string
 	expires time.Duration // 0 means no expiry
 	grace   time.Duration // 0 means no grace period
+	reason  string
 	json    bool
+}
+
+func (a *keyArgs) setReason(text string) error {
+	const maxBytes = 255
+
+	if len(text) > maxBytes || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
+		return errors.New("must be at most 255 bytes of UTF-8, without control characters")
+	}
+
+	a.reason = text
+	return nil
 }
 
 // keyCommand is a keys subcommand.
@@ -162,6 +176,9 @@ func (c *keyCommand) parse(opts *keyArgs, args []string) error {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // the caller prints errors
 	c.flags(flags, opts)
+	if !c.takesNoName { // a command with a name changes something
+		flags.Func("reason", "", opts.setReason)
+	}
 
 	var names []string
 	for {

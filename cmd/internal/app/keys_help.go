@@ -12,7 +12,7 @@ Usage:
   notifyq-api keys grant ROLE
 
 DATABASE_URL and DATABASE_SCHEMA select the database. All commands except list require the role that runs migrations.
-Run a command with -help for details.
+The audit log records each change, with that role as its actor. Run a command with -help for details.
 
 Exit codes:
   0  success
@@ -31,6 +31,7 @@ NAME identifies the key in logs and in the audit log. Use up to 64 lowercase let
   -tenant TENANT  the tenant whose jobs the key can access; '*' for all tenants, or '' if you have no tenants
   -scopes SCOPES  one or more of schedule, read, reveal, operate, users and tenants, joined by +; tenants needs -tenant '*'
   -expires TIME   the key's lifetime, such as 90d or 12h (default: valid until revoked)
+  -reason TEXT    the reason to record in the audit log
 `
 
 const listHelp = `notifyq-api keys list shows active, expired and revoked keys. It never shows their secret values.
@@ -48,16 +49,21 @@ It has the same name, tenant, scopes and lifetime as the old key.
   notifyq-api keys rotate ann -grace 1h > ann-next.key
 
   -grace TIME     how long the old key stays valid, such as 7d or 1h; use 0 if it has leaked (default: 24h)
+  -reason TEXT    the reason to record in the audit log
 `
 
 const revokeHelp = `notifyq-api keys revoke invalidates a key and any older keys that it replaced. All API servers reject them
 within five seconds.
 
   notifyq-api keys revoke ann
+
+  -reason TEXT    the reason to record in the audit log
 `
 
 const grantHelp = `notifyq-api keys grant lets the service's database role create, rotate and revoke tenants' keys, for callers with
 the scope tenants. The role still cannot change keys for all tenants.
 
   notifyq-api keys grant notifyq_app
+
+  -reason TEXT    the reason to record in the audit log
 `

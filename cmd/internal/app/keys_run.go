@@ -45,7 +45,7 @@ func describeKeysError(err error) string {
 func (k *keyTool) create(ctx context.Context, opts *keyArgs) error {
 	secret := apikey.NewSecret()
 	key := store.APIKey{Hash: apikey.Hash(secret), Name: opts.name, Tenant: opts.tenant, Scopes: opts.scopes}
-	expires, taken, err := k.table.Create(ctx, k.pool, key, opts.expires)
+	expires, taken, err := k.table.Create(ctx, k.pool, key, opts.expires, opts.reason)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (k *keyTool) create(ctx context.Context, opts *keyArgs) error {
 
 func (k *keyTool) rotate(ctx context.Context, opts *keyArgs) error {
 	secret := apikey.NewSecret()
-	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, opts.name, apikey.Hash(secret), opts.grace)
+	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, opts.name, apikey.Hash(secret), opts.grace, opts.reason)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (k *keyTool) printNote(format string, args ...any) {
 }
 
 func (k *keyTool) revoke(ctx context.Context, opts *keyArgs) error {
-	revoked, found, err := k.table.Revoke(ctx, k.pool, opts.name)
+	revoked, found, err := k.table.Revoke(ctx, k.pool, opts.name, opts.reason)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (k *keyTool) revoke(ctx context.Context, opts *keyArgs) error {
 }
 
 func (k *keyTool) grant(ctx context.Context, opts *keyArgs) error {
-	found, err := k.table.Grant(ctx, k.pool, opts.name)
+	found, err := k.table.Grant(ctx, k.pool, opts.name, opts.reason)
 	if errors.Is(err, store.ErrKeysNotGranted) {
 		return keyRefusal("the role is not allowed to grant this; use the role that runs migrations")
 	}

@@ -79,6 +79,38 @@ func TestKeysCreateRotateRevokeAndList(t *testing.T) {
 	require.NotContains(t, out, "notifyq_")
 }
 
+func TestKeysCommandsAreAuditedOnce(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	environ := []string{"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema}
+	run := func(code int, args ...string) {
+		t.Helper()
+		_, stderr, got := keysCommand(t, environ, args...)
+		require.Equal(t, code, got, stderr)
+	}
+
+	run(exitOK, "create", "ann", "-tenant", "shop", "-scopes", "read+operate", "-reason", "hired")
+	run(exitFailed, "create", "ann", "-tenant", "shop", "-scopes", "read")
+	run(exitOK, "create", "ops", "-tenant", "*", "-scopes", "read")
+	run(exitOK, "rotate", "ann", "-reason", "leaked")
+	run(exitSettings, "revoke", "ann", "-reason", "two\nlines")
+	run(exitOK, "revoke", "ann", "-reason", "left")
+	run(exitOK, "revoke", "ann", "-reason", "repeated")
+	run(exitNotFound, "rotate", "bob")
+
+	var entries []string
+	err := db.Pool.QueryRow(t.Context(), `
+		select array_agg(concat_ws('|', what, coalesce(tenant, 'all'), key_name, reason, substring(details from '^scopes.*')) order by id)
+		  from `+db.Schema+`.operations where actor = 'role ' || session_user`).Scan(&entries)
+	require.NoError(t, err)
+	require.Equal(t, []string{
+		"create_key|shop|ann|hired|scopes: read+operate",
+		"create_key|all|ops||scopes: read",
+		"rotate_key|shop|ann|leaked",
+		"revoke_key|shop|ann|left",
+	}, entries)
+}
+
 func TestKeysCreateWarnsAboutAMisspelledTenant(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

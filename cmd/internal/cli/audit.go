@@ -1,13 +1,15 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -15,7 +17,8 @@ func auditCommand() command {
 	return command{
 		name:    "audit",
 		summary: "list the audit log, newest first",
-		details: "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.",
+		details: "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.\n\n" +
+			actionsHelp(),
 		example: "notifyq audit -tenant acme -action reveal",
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) runFunc {
@@ -38,6 +41,17 @@ func auditCommand() command {
 	}
 }
 
+// actionsHelp lists the values of -action.
+func actionsHelp() string {
+	const perLine = 6
+
+	var lines []string
+	for names := range slices.Chunk(audittext.Actions(), perLine) {
+		lines = append(lines, strings.Join(names, ", "))
+	}
+	return "The actions are " + strings.Join(lines, ",\n") + "."
+}
+
 var auditColumns = []column{
 	{name: "TIME"},
 	{name: "ACTION"},
@@ -45,6 +59,7 @@ var auditColumns = []column{
 	{name: "SUBJECT"},
 	{name: "ACTOR", minWidth: 12},
 	{name: "REASON", minWidth: 16},
+	{name: "DETAILS", minWidth: 24},
 }
 
 func (s *session) listAudit(ctx context.Context, query url.Values, limit int) error {
@@ -71,22 +86,40 @@ func (s *session) listAudit(ctx context.Context, query url.Values, limit int) er
 		defer s.warn("More entries match. Use a higher -limit to list them.")
 	}
 
-	return printItems(s, entries, "No entries found. Filters are case-sensitive.", auditColumns, s.auditRow)
+	empty := "No entries found. Filters are case-sensitive."
+	if action := query.Get("action"); action != "" && !slices.Contains(audittext.Actions(), action) {
+		empty = "No entries found. The action is unknown; notifyq audit -help lists the actions."
+	}
+	return printItems(s, entries, empty, auditColumns, s.auditRow)
 }
 
 func (s *session) auditRow(e *api.AuditEntry) []string {
 	tenant := string(e.Tenant)
-	subject := string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.Topic, e.KeyName, e.User))
-
 	if e.AllTenants {
 		tenant = "(all)"
 	}
-	if subject == "" && e.Affected != 1 {
-		subject = formatNumber(e.Affected) + " affected"
-	}
-	if e.Topic != "" {
-		subject += " (" + formatNumber(e.Affected) + " affected)"
+
+	details := audittext.Label(e.Action)
+	if e.Details != "" {
+		details += " (" + string(e.Details) + ")"
 	}
 
-	return []string{s.formatTime(e.At.Time), e.Action, tenant, subject, string(e.Actor), string(e.Reason)}
+	return []string{s.formatTime(e.At.Time), e.Action, tenant, auditSubject(e), string(e.Actor), string(e.Reason), details}
+}
+
+// auditSubject names what an action applied to, with its count.
+func auditSubject(e *api.AuditEntry) string {
+	var parts []string
+	for _, name := range []api.Text{e.JobID, e.EventID, e.RedriveID, e.Channel, e.Group, e.Category, e.Endpoint, e.Topic, e.KeyName, e.User} {
+		if name != "" {
+			parts = append(parts, string(name))
+		}
+	}
+
+	if counts := audittext.Counts(e.Action); counts != "" {
+		parts = append(parts, countNoun(e.Affected, counts))
+	} else if e.Affected > 1 {
+		parts = append(parts, formatNumber(e.Affected)+" affected")
+	}
+	return strings.Join(parts, ", ")
 }

@@ -271,7 +271,7 @@ func TestFailingTopicIsListedRedrivenAndDiscarded(t *testing.T) {
 	l.exec(t, `update @outbox_events set claim_token = null, locked_by = null`)
 	require.Contains(t, events(resume).out, "1 event discarded.")
 	require.NotEqual(t, exitDone, events(resume).code)
-	require.Regexp(t, `discard_events .* a \(1 affected\)`, l.ok(t, "audit"))
+	require.Regexp(t, `discard_events .* a, 1 event `, l.ok(t, "audit"))
 }
 
 func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
@@ -302,7 +302,7 @@ func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
 	first := events(discard + " -yes")
 	require.Equal(t, exitDone, first.code)
 	require.Regexp(t, `^1 event discarded.*Kept: 3 requests`, first.out)
-	require.Regexp(t, `discard_events .*\(1 affected\)`, l.ok(t, "audit"))
+	require.Regexp(t, `discard_events .*, 1 event `, l.ok(t, "audit"))
 
 	repeated := events(discard + " " + regexp.MustCompile(`-confirm\s+\S+`).FindString(count))
 	require.NotEqual(t, exitDone, repeated.code)

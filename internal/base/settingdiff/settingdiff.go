@@ -26,6 +26,45 @@ func Of[T any](old, next T, kind Kind) []string {
 	return kind.compare("", reflect.ValueOf(old), reflect.ValueOf(next))
 }
 
+// Changes lists the values that differ, as in "backlog: 500 to 100; weight: none to 2". It returns "" if none does. T is a struct.
+func Changes[T any](old, next T) string {
+	return List(changes("", reflect.ValueOf(old), reflect.ValueOf(next)))
+}
+
+func changes(path string, old, next reflect.Value) []string {
+	var found []string
+	switch {
+	case old.Kind() == reflect.Map:
+		for _, key := range sortedKeys(old, next) {
+			found = append(found, changes(path+"."+key.String(), entryOf(old, key), entryOf(next, key))...)
+		}
+	case hasFields(old):
+		for i := range old.NumField() {
+			fieldPath := strings.TrimPrefix(path+"."+nameOf(old, i), ".")
+			found = append(found, changes(fieldPath, old.Field(i), next.Field(i))...)
+		}
+	case describe(old) != describe(next):
+		return []string{path + ": " + describe(old) + " to " + describe(next)}
+	}
+
+	return found
+}
+
+// describe is like format, but names a missing value and formats the entries of a list.
+func describe(v reflect.Value) string {
+	switch {
+	case v.Kind() == reflect.Slice && v.Len() > 0:
+		var entries []string
+		for _, entry := range v.Seq2() {
+			entries = append(entries, format(entry))
+		}
+		return "[" + strings.Join(entries, ", ") + "]"
+	case v.Kind() == reflect.Slice, v.IsZero() && v.Kind() != reflect.Bool:
+		return "none"
+	}
+	return format(v)
+}
+
 // maxBytes keeps a warning small enough for the console's cookie.
 const maxBytes = 2000
 

@@ -204,13 +204,16 @@ type AuditEntry struct {
 	_          struct{} `additionalProperties:"true"`
 	At         Time     `json:"at"`
 	Action     string   `json:"action" example:"set_limits" doc:"Future versions may add actions"`
+	Summary    string   `json:"summary,omitempty" example:"Limits changed" doc:"The action in words"`
+	Details    Text     `json:"details" example:"backlog: 500 to 100" doc:"The action's filter and rate, or the values that it changed, as text for people"`
 	Actor      Text     `json:"actor" doc:"Hidden from keys restricted to a tenant"`
 	Reason     Text     `json:"reason" doc:"Can contain personal data. Hidden from keys restricted to a tenant"`
 	Tenant     Text     `json:"tenant"`
 	AllTenants bool     `json:"allTenants" doc:"The action was not limited to one tenant"`
-	Affected   int      `json:"affected" doc:"The number of jobs, events, notices, suppressions or tenants that a bulk action changed. For set_budget, the daily number of jobs"`
+	Affected   int      `json:"affected" doc:"The number of jobs, events, notices, suppressions or tenants that a bulk action changed. For set_budget, the daily number of jobs. For start_redrive, the jobs that matched"`
 	JobID      Text     `json:"jobId" format:"uuid"`
 	EventID    Text     `json:"eventId" format:"uuid"`
+	RedriveID  Text     `json:"redriveId" format:"uuid"`
 	Channel    Text     `json:"channel"`
 	Group      Text     `json:"group"`
 	Category   Text     `json:"category"`
