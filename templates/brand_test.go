@@ -236,7 +236,7 @@ func TestCheckCoversBrands(t *testing.T) {
 		"t/"+brand.FileName, `{}`,
 		"t/sms.tmpl", `{{slice .Brand.Name 0 1}}{{if false}}{{.Brand.Logo}}{{end}}`,
 	))
-	require.Contains(t, got, `WARN notifyq-brand.json: "tenants.acme.color" must have six`)
+	require.Contains(t, got, `WARN notifyq-brand.json:1: "tenants.acme.color" must have six`)
 	require.Contains(t, got, `WARN t/notifyq-brand.json: is unused; did you mean notifyq-brand.json?`)
 	require.Regexp(t, `ERROR t/sms.tmpl:.* \(with an empty brand\)`, got)
 	require.Contains(t, got, "has no field Logo")

@@ -30,7 +30,7 @@ import (
 
 // Finding is a result of [Set.Check].
 type Finding struct {
-	// File is a path in Config.FS. It is empty if the files cannot be loaded.
+	// File is a path in Config.FS. It is empty if the directory cannot be read.
 	File string `json:"file"`
 
 	// Severity is slog.LevelError if a job would be refused or arrive broken, slog.LevelWarn for a likely mistake, and
@@ -73,8 +73,16 @@ func (s *Set) Check() []Finding {
 		faultsByCall: map[string]note{},
 		blamesSample: map[Finding]bool{},
 	}
+	for _, m := range c.mistakes {
+		c.findings = append(c.findings, Finding{File: m.file, Severity: slog.LevelError, Message: m.text})
+	}
+
 	for _, key := range slices.Sorted(maps.Keys(c.files)) {
 		if path.Dir(key) == combinedDir {
+			continue
+		}
+		if c.files[key].mistake != nil {
+			c.checkSampleOf(c.files[key])
 			continue
 		}
 
@@ -179,6 +187,14 @@ func (c *checker) addWarnings(supplied map[string]bool) {
 	for _, warning := range warnings {
 		name, _, _ := strings.Cut(warning, ":")
 		c.addFinding(slog.LevelWarn, name, warning)
+	}
+}
+
+// checkSampleOf reports the sample of a file that cannot be rendered.
+func (c *checker) checkSampleOf(f *file) {
+	samplePath := path.Join(path.Dir(f.path), sampleName)
+	if _, err := readSample(c.fs, samplePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.addFinding(slog.LevelError, samplePath, err.Error())
 	}
 }
 
@@ -388,6 +404,9 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 }
 
 func (c *checker) addDigestError(f *file, err error) {
+	if isMistake(err) { // it has its own finding
+		return
+	}
 	if strings.HasPrefix(err.Error(), digestTemplate+"/") { // this template may never be part of a digest
 		c.addFinding(slog.LevelWarn, f.path, "cannot be an item of a digest: "+err.Error())
 		return
@@ -539,6 +558,9 @@ func (s *Set) preview(name string, digest bool) (channel string, payload []byte,
 	f := l.files[fileKey(name)]
 	if f == nil { // a layout, a sample or an unused file
 		return "", nil, nil
+	}
+	if f.mistake != nil {
+		return "", nil, f.mistake
 	}
 
 	data, err := readSample(s.cfg.FS, path.Join(path.Dir(name), sampleName))

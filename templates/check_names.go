@@ -96,11 +96,11 @@ func fileKey(name string) string {
 }
 
 // withRightName explains that a file such as sms_de.tmpl may fail to load because of its name.
-func (l *library) withRightName(name string, err error) error {
-	if right := l.rightName(name, nil); right != "" {
-		return fmt.Errorf("%w; did you mean %s?", err, right)
+func (l *library) withRightName(m *mistake) *mistake {
+	if right := l.rightName(m.file, nil); right != "" {
+		return &mistake{file: m.file, text: m.text + "; did you mean " + right + "?"}
 	}
-	return err
+	return m
 }
 
 func isTemplate(name string) bool { return strings.EqualFold(path.Ext(name), extension) }

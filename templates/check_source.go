@@ -70,7 +70,7 @@ type visit struct {
 func (c *checker) inspect(key string, ofSample []Finding) {
 	f := c.files[key]
 	fileDefs, _ := c.parseFile(f.path, c.sources[f.path]) // it has loaded
-	layoutDefs := c.layoutOf(key)
+	layoutDefs := c.layouts[c.layoutKeyOf(key)]
 
 	in := &inspection{
 		checker:        c,

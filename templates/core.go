@@ -20,13 +20,28 @@ func (coreTemplates) Wrap(s *Set) core.Templates { return coreTemplates{set: s} 
 func (t coreTemplates) Unwrap() *Set { return t.set }
 
 func (t coreTemplates) Files() map[string][]string {
-	l, _ := t.set.current() // while a file is broken, it is the previous version
+	l, _ := t.set.current() // the previous version will do
 	return l.stems
 }
 
 func (t coreTemplates) Unused() []string {
 	l, _ := t.set.current() // the previous version will do
 	return l.unused
+}
+
+func (t coreTemplates) Mistakes() []string {
+	l, _ := t.set.current() // the previous version will do
+
+	var texts []string
+	for _, m := range l.mistakes {
+		texts = append(texts, m.text)
+	}
+	return texts
+}
+
+func (t coreTemplates) IsBroken(template string) bool {
+	l, _ := t.set.current() // the previous version will do
+	return l.brokenNames[template]
 }
 
 func (t coreTemplates) Preview(file string, digest bool) (channel string, payload []byte, err error) {

@@ -51,37 +51,53 @@ var itemsMark = rand.Text()
 func (f *file) isCombined() bool { return strings.HasPrefix(f.path, combinedDir+"/") }
 
 // addCombined compiles the built-in digest mail for each top-level layout.
-func (l *library) addCombined() error {
+func (l *library) addCombined() {
 	sources := map[string]string{
 		"email":         combinedMail,
 		sectionsChannel: strings.Replace(combinedMail, heading, "", 1),
 	}
 
-	keys := append(slices.Collect(maps.Keys(l.layouts)), layout)
+	keys := append(slices.Sorted(maps.Keys(l.layouts)), layout)
 	for _, key := range keys {
 		if path.Dir(key) != "." {
 			continue
 		}
 
 		frame := l.compileFrame(key)
-		for channel, source := range sources {
+		for _, channel := range slices.Sorted(maps.Keys(sources)) {
 			name := combinedDir + "/" + channel + strings.TrimPrefix(key, layout)
-			fileDefs, err := l.parseFile(name, source)
-			if err != nil {
-				return err
-			}
-
-			l.files[name], err = l.compile(name, name, fileDefs, l.layouts[key])
-			if err != nil {
-				return err
-			}
-
-			l.files[name].frame = frame
 			l.addLocale(name)
+
+			f, m := l.compileCombined(name, sources[channel], key)
+			if m != nil {
+				l.brokenLayouts[key] = m
+				l.addBroken(name, name, m)
+				continue
+			}
+
+			f.frame = frame
+			l.files[name] = f
 		}
 	}
+}
 
-	return nil
+// compileCombined blames the layout for any mistake, because authors cannot see the built-in source.
+func (l *library) compileCombined(name, source, layoutKey string) (*file, *mistake) {
+	if m := l.brokenLayouts[layoutKey]; m != nil {
+		return nil, m
+	}
+
+	fileDefs, _ := l.parseFile(name, source) // the text is valid
+	f, err := l.compile(name, name, fileDefs, l.layouts[layoutKey])
+	if err == nil {
+		return f, nil
+	}
+
+	m := asMistake(name, err)
+	if wrapper := l.layouts[layoutKey]["html"]; m.file == name && wrapper != nil {
+		m = startOf(wrapper).mistake(`a layout's "html" must have {{template "content" .}} between tags`)
+	}
+	return nil, m
 }
 
 // compileFrame returns nil unless a layout has HTML and no text.
@@ -116,6 +132,10 @@ type item struct {
 func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, error) {
 	items, err := j.parseItems(stored)
 	if err != nil {
+		return nil, err
+	}
+
+	if err := j.checkDigestFiles(items); err != nil {
 		return nil, err
 	}
 

@@ -30,7 +30,7 @@ func buildHTML(allDefs trees, funcs template.FuncMap, own []string) (executor, e
 	dropped := comments
 	t, _ = buildProtected(allDefs, funcs, allowed, dropped)
 	if t == nil {
-		return escapeHTML(allDefs, funcs, allowed) // its error quotes the source without signs
+		return escapeHTML(allDefs, funcs, allowed)
 	}
 
 	// Bring back each comment that is not at fault.

@@ -105,7 +105,7 @@ func TestConditionalComments(t *testing.T) {
 	assert.Equal(t, `<!--[if mso]><a href="a%20b"><![endif]-->`, page)
 
 	_, err := htmlSet(`<!--[if mso]>{{.Data.a}}`)
-	require.ErrorContains(t, err, "ends in a non-text context")
+	require.ErrorContains(t, err, "the comment has no closing -->")
 }
 
 func TestMalformedConditionalCommentIsRemovedAlone(t *testing.T) {

@@ -66,6 +66,11 @@ type library struct {
 	catalogue *locale.Catalogue
 	brandFile brand.File
 
+	// mistakes are those that keep files from loading. brokenNames has the templates that they affect.
+	mistakes      []*mistake
+	brokenNames   map[string]bool
+	brokenLayouts map[string]*mistake // by key
+
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
 
@@ -76,7 +81,9 @@ type library struct {
 // file is a template for one channel and locale.
 type file struct {
 	path     string
+	mistake  *mistake // if it is set, only path is too
 	version  string
+	jsonAt   string // the location of the part "json"
 	language string // "" if neither the name nor Config.Locale gives one
 	markup   markup
 	limits   size.Format // "" if only a message's members can reveal them
@@ -179,27 +186,27 @@ func readEntry(fsys fs.FS, name string, into map[string]string) error {
 	return nil
 }
 
+// load adds the mistakes of single files to the library, instead of returning them.
 func load(cfg Config, sources map[string]string) (*library, error) {
 	if err := checkFunctions(cfg.Funcs); err != nil {
 		return nil, err
 	}
 
 	l := &library{
-		sources:      sources,
-		locale:       cfg.Locale,
-		funcs:        cfg.Funcs,
-		schemes:      cfg.URLSchemes,
-		modifiesData: mayModifyArguments(cfg.Funcs),
-		hasBrandFunc: cfg.Brand != nil,
-		files:        map[string]*file{},
-		layouts:      map[string]trees{},
-		names:        map[string]bool{},
-		locales:      map[string][]string{},
+		sources:       sources,
+		locale:        cfg.Locale,
+		funcs:         cfg.Funcs,
+		schemes:       cfg.URLSchemes,
+		modifiesData:  mayModifyArguments(cfg.Funcs),
+		hasBrandFunc:  cfg.Brand != nil,
+		files:         map[string]*file{},
+		layouts:       map[string]trees{},
+		names:         map[string]bool{},
+		locales:       map[string][]string{},
+		brokenNames:   map[string]bool{},
+		brokenLayouts: map[string]*mistake{},
 	}
-	parsed, paths, err := l.parseSources()
-	if err != nil {
-		return nil, err
-	}
+	parsed, paths := l.parseSources()
 
 	catalogues := map[string]string{}
 	for name, source := range sources {
@@ -208,7 +215,8 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 		}
 	}
 	brandSource, hasBrand := sources[brand.FileName]
-	if len(parsed) == 0 && len(catalogues) == 0 && !hasBrand && !cfg.Reload {
+	isEmpty := len(parsed) == 0 && len(l.mistakes) == 0 && len(catalogues) == 0 && !hasBrand
+	if isEmpty && !cfg.Reload {
 		return nil, content.ErrNoTemplates
 	}
 
@@ -221,23 +229,16 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 	l.findUnused()
 	l.checkAutoText()
 
+	l.addCombined()
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
-		f, err := l.compile(paths[key], key, parsed[key], l.layoutOf(key))
-		if err != nil {
-			return nil, l.withRightName(paths[key], err)
-		}
-		l.files[key] = f
+		l.addFile(paths[key], key, parsed[key])
 	}
 	l.listStems()
-
-	if err := l.addCombined(); err != nil {
-		return nil, err
-	}
 	return l, nil
 }
 
 // parseSources adds the layouts, names and locales to l. It returns the other files' definitions and all paths, by key.
-func (l *library) parseSources() (parsed map[string]trees, paths map[string]string, err error) {
+func (l *library) parseSources() (parsed map[string]trees, paths map[string]string) {
 	parsed = map[string]trees{}
 	paths = map[string]string{}
 
@@ -247,34 +248,81 @@ func (l *library) parseSources() (parsed map[string]trees, paths map[string]stri
 		}
 
 		key := fileKey(name)
-		if paths[key] != "" {
-			return nil, nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
-		}
-		paths[key] = name
-		l.addLocale(key)
-
 		defined, err := l.parseFile(name, l.sources[name])
-		if err != nil {
-			return nil, nil, err
+		if other := paths[key]; other != "" {
+			err = &mistake{file: name, text: name + " and " + other + " are for the same channel and locale"}
+		} else {
+			paths[key] = name
+			l.addLocale(key)
 		}
 
 		if baseOf(path.Base(name)) == layout {
-			if defined[name] != nil {
-				return nil, nil, fmt.Errorf(`%s: a layout must have its text inside {{define "html"}} or {{define "text"}}`, name)
-			}
-			l.layouts[key] = defined
+			l.addLayout(name, key, defined, err)
 			continue
 		}
 
 		dir := path.Dir(name)
 		if len(dir) > maxNameBytes || !validName.MatchString(dir) {
-			return nil, nil, fmt.Errorf("%s: must be in a directory, as in welcome/email.tmpl, whose name %s", name, nameRule)
+			l.addMistake(mistakeIn(name, "must be in a directory, as in welcome/email.tmpl, whose name "+nameRule))
+			continue
+		}
+		l.names[dir] = true
+
+		if err != nil {
+			delete(parsed, key)
+			l.addBroken(key, name, asMistake(name, err))
+			continue
 		}
 		parsed[key] = defined
-		l.names[dir] = true
 	}
 
-	return parsed, paths, nil
+	return parsed, paths
+}
+
+// addLayout takes the result of parseFile. A broken layout is added without definitions, so that no other takes its place.
+func (l *library) addLayout(name, key string, defined trees, err error) {
+	if err == nil && defined[name] != nil {
+		err = startOf(defined[name]).mistake(`a layout must have its text inside {{define "html"}} or {{define "text"}}`)
+	}
+
+	if err != nil {
+		l.brokenLayouts[key] = asMistake(name, err)
+		l.addMistake(l.brokenLayouts[key])
+		defined = trees{}
+	}
+	l.layouts[key] = defined
+}
+
+// addFile compiles a file. A mistake in its layout breaks it only if it is a mail, or needs the layout's definitions.
+func (l *library) addFile(name, key string, fileDefs trees) {
+	layoutKey := l.layoutKeyOf(key)
+	layoutDefs := l.layouts[layoutKey]
+	inLayout := l.brokenLayouts[layoutKey]
+
+	// Without a broken layout's definitions, a right file may seem wrong.
+	if inLayout == nil || len(layoutDefs) > 0 {
+		f, err := l.compile(name, key, fileDefs, layoutDefs)
+		if err == nil && (inLayout == nil || !f.isMail) {
+			l.files[key] = f
+			return
+		}
+
+		if err != nil {
+			m := asMistake(name, err)
+			if m.file == name {
+				l.addBroken(key, name, l.withRightName(m))
+				return
+			}
+			l.addMistake(m)
+			inLayout = m
+		}
+	}
+
+	if f, err := l.compile(name, key, fileDefs, nil); err == nil && !f.isMail {
+		l.files[key] = f
+		return
+	}
+	l.addBroken(key, name, inLayout)
 }
 
 // normalize makes file names, channels and locales comparable.
@@ -290,14 +338,17 @@ func baseOf(name string) string {
 func (l *library) parseFile(name, source string) (trees, error) {
 	for i, line := range strings.Split(source, "\n") {
 		if !utf8.ValidString(line) || strings.Contains(line, valueMark) {
-			return nil, fmt.Errorf("%s:%d: must be UTF-8 text without NUL characters", name, i+1)
+			return nil, mistakeInLine(name, i+1, "must be UTF-8 text without NUL characters")
 		}
 	}
 
 	funcs := new(file).functions(l.funcs) // parsing needs only their names
 	t, err := template.New(name).Funcs(funcs).Parse(source)
 	if err != nil {
-		return nil, errors.New(strings.TrimPrefix(err.Error(), "template: "))
+		if m := findUnclosed(name, source); m != nil {
+			return nil, m
+		}
+		return nil, &mistake{file: name, text: strings.ReplaceAll(err.Error(), "template: ", "")}
 	}
 
 	defined := trees{}
@@ -312,6 +363,9 @@ func (l *library) parseFile(name, source string) (trees, error) {
 func (l *library) listStems() {
 	l.stems = map[string][]string{}
 	for _, key := range slices.Sorted(maps.Keys(l.files)) {
+		if path.Dir(key) == combinedDir {
+			continue
+		}
 		if locale.IsLanguage(strings.TrimPrefix(path.Ext(key), ".")) {
 			key = strings.TrimSuffix(key, path.Ext(key))
 		}
@@ -362,14 +416,14 @@ func (l *library) nearestKey(stem, wanted string, stemExists bool) string {
 	return stem + "." + named[i]
 }
 
-// layoutOf returns the nearest layout in the file's own language, so that a message never mixes two.
-func (l *library) layoutOf(key string) trees {
+// layoutKeyOf returns the nearest layout in the file's own language, so that a message never mixes two. It may not exist.
+func (l *library) layoutKeyOf(key string) string {
 	language := strings.TrimPrefix(path.Ext(key), ".")
 	for dir := path.Dir(key); ; dir = path.Dir(dir) {
 		stem := path.Join(dir, layout)
 		nearest := l.nearestKey(stem, language, l.layouts[stem] != nil)
-		if found := l.layouts[nearest]; found != nil || dir == "." {
-			return found
+		if l.layouts[nearest] != nil || dir == "." {
+			return nearest
 		}
 	}
 }
@@ -384,7 +438,11 @@ func (l *library) nearestFile(stem, wanted string) *file {
 func (l *library) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
 	stem := normalize(string(channel))
 	for stem != "" {
-		if f := l.nearestFile(name+"/"+stem, wanted); f != nil {
+		f := l.nearestFile(name+"/"+stem, wanted)
+		if f != nil && f.mistake != nil {
+			return nil, f.mistake
+		}
+		if f != nil {
 			return f.forReader(wanted)
 		}
 
@@ -413,6 +471,7 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 		return l.compileParts(name, key, fileDefs, layoutDefs)
 	}
 
+	fileDefs = maps.Clone(fileDefs)
 	delete(fileDefs, name)
 	m, _ := markupOf(base, fileDefs) // compileParts reports its error
 
@@ -436,7 +495,7 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 
 	switch {
 	case fileDefs["text"] != nil || fileDefs["body"] != nil || fileDefs["html"] != nil:
-		return nil, fmt.Errorf("%s: has text outside its definitions", location(outside, outside.Root))
+		return nil, startOf(outside).mistake("has text outside its definitions")
 	case base == "inbox":
 		fileDefs["body"] = outside
 	default:
@@ -449,8 +508,8 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 	}
 
 	if htmlErr != nil {
-		const fault = `%s: its HTML has a mistake: %v; if the mail is plain text, put it inside {{define "text"}}`
-		f.refusals = append(f.refusals, note{text: fmt.Sprintf(fault, name, htmlErr), refused: true})
+		const advice = `; if the mail is plain text, put it inside {{define "text"}}`
+		f.refusals = append(f.refusals, note{text: htmlErr.Error() + advice, refused: true})
 	}
 	return f, nil
 }
@@ -458,8 +517,11 @@ func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, 
 func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*file, error) {
 	base := baseOf(path.Base(name))
 	m, err := markupOf(base, fileDefs)
+	if err != nil && fileDefs["markup"] != nil {
+		return nil, startOf(fileDefs["markup"]).mistake(err.Error())
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, mistakeIn(name, err.Error())
 	}
 
 	isMail := fileDefs["subject"] != nil
@@ -475,6 +537,9 @@ func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*f
 	}
 	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
 		f.language = ending
+	}
+	if tree := fileDefs["json"]; tree != nil {
+		f.jsonAt = startOf(tree).String()
 	}
 
 	if f.autoText && fileDefs["html"] != nil && fileDefs["text"] == nil && fileDefs["body"] == nil {
@@ -505,7 +570,7 @@ func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*f
 		return nil, err
 	}
 	if len(f.parts) == 0 {
-		return nil, fmt.Errorf("%s: must define one of %s", name, strings.Join(partNames, ", "))
+		return nil, mistakeIn(name, "must define one of "+strings.Join(partNames, ", "))
 	}
 	return f, nil
 }
@@ -623,14 +688,14 @@ func checkCalls(fileDefs, allDefs, layoutDefs trees) error {
 				case call.Name == "content" && inLayout:
 					wrapsContent = true
 				case allDefs[call.Name] == nil:
-					err = fmt.Errorf("%s: %q is not defined", location(tree, call), call.Name)
+					err = placeOf(tree, call).mistake(fmt.Sprintf("%q is not defined", call.Name))
 				default:
 					called[call.Name] = true
 				}
 			})
 
 			if inLayout && slices.Contains(partNames, name) && !wrapsContent {
-				err = fmt.Errorf(`%s: a layout's %q must contain {{template "content" .}}`, location(tree, tree.Root), name)
+				err = placeOf(tree, tree.Root).mistake(fmt.Sprintf(`a layout's %q must contain {{template "content" .}}`, name))
 			}
 		}
 	}
@@ -641,11 +706,11 @@ func checkCalls(fileDefs, allDefs, layoutDefs trees) error {
 			continue
 		}
 
-		at := location(fileDefs[name], fileDefs[name].Root)
+		at := placeOf(fileDefs[name], fileDefs[name].Root)
 		if name == "limits" {
-			err = fmt.Errorf(`%s: "limits" must be sms, push, inbox, slack, telegram or none`, at)
+			err = at.mistake(`"limits" must be sms, push, inbox, slack, telegram or none`)
 		} else {
-			err = fmt.Errorf("%s: %q is never used, and is not one of %s", at, name, strings.Join(partNames, ", "))
+			err = at.mistake(fmt.Sprintf("%q is never used, and is not one of %s", name, strings.Join(partNames, ", ")))
 		}
 	}
 	return err
@@ -656,8 +721,31 @@ func location(tree *parse.Tree, node parse.Node) string {
 	return at
 }
 
-// buildPart returns the template for one part. It copies the definitions, because each part rewrites them differently.
+// buildPart returns the template for one part.
 func (l *library) buildPart(part string, allDefs trees, funcs template.FuncMap) (executor, error) {
+	if part == "html" {
+		t, err := buildHTML(guardedCopies(part, allDefs), funcs, l.schemes)
+		if err != nil {
+			return nil, explainHTML(allDefs, err, func(changed trees) error {
+				_, err := escapeHTML(guardedCopies(part, changed), funcs, nil)
+				return err
+			})
+		}
+		return t, nil
+	}
+
+	set := template.New("").Option("missingkey=error").Funcs(textFunctions).Funcs(funcs)
+	for name, tree := range guardedCopies(part, allDefs) {
+		if _, err := set.AddParseTree(name, tree); err != nil {
+			return nil, err
+		}
+	}
+
+	return set.Lookup(part), nil
+}
+
+// guardedCopies copies the definitions, because each part rewrites them differently.
+func guardedCopies(part string, allDefs trees) trees {
 	copies := make(trees, len(allDefs))
 	for name, tree := range allDefs {
 		copies[name] = tree.Copy()
@@ -666,23 +754,7 @@ func (l *library) buildPart(part string, allDefs trees, funcs template.FuncMap) 
 		}
 		guard(part, copies[name].Root)
 	}
-
-	if part == "html" {
-		t, err := buildHTML(copies, funcs, l.schemes)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", allDefs[part].ParseName, err)
-		}
-		return t, nil
-	}
-
-	set := template.New("").Option("missingkey=error").Funcs(textFunctions).Funcs(funcs)
-	for name, tree := range copies {
-		if _, err := set.AddParseTree(name, tree); err != nil {
-			return nil, err
-		}
-	}
-
-	return set.Lookup(part), nil
+	return copies
 }
 
 func trimOuterSpace(nodes []parse.Node) {

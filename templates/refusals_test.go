@@ -74,7 +74,7 @@ func TestBracesThatAreNotOurActionsAreAccepted(t *testing.T) {
 func TestAMailWithAnHTMLMistakeIsRefused(t *testing.T) {
 	t.Parallel()
 	const page = `<p>Hi</p><a href="https://a.example>Open</a>`
-	sent := assertOnlySchedulingRefuses(t, "its HTML has a mistake", "", page)
+	sent := assertOnlySchedulingRefuses(t, "the attribute href has no closing quote", "", page)
 	assert.JSONEq(t, fmt.Sprintf(`{"subject":"s","text":%q}`, page), sent)
 
 	assertAccepted(t, "", `<p>Hi</p><a href="https://a.example">Open</a>`)

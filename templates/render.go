@@ -426,7 +426,7 @@ func (j *job) setPart(d *draft, f *file, part, s string) error {
 	case part == "json":
 		extra, err := parseExtra([]byte(s))
 		if err != nil {
-			return fmt.Errorf(`%s: "json" %w`, f.path, err)
+			return fmt.Errorf(`%s: "json" %w`, f.jsonAt, err)
 		}
 		d.members = extra.with(d.members)
 	case part == "html":

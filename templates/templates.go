@@ -59,12 +59,17 @@ type Config struct {
 	// is cached for one second. While calls keep failing, messages wait only 50 ms. The error's text is not logged.
 	Brand func(ctx context.Context, tenant string) (Brand, error)
 
-	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.
+	// Reload picks up changed files, for development. If a change breaks a file, its jobs are refused or wait, and the other
+	// files still render.
 	Reload bool
 
 	// Logger reports the jobs that Prepare cannot render. The default is slog.Default.
 	Logger *slog.Logger
+
+	hiddenOptions
 }
+
+type hiddenOptions = core.Hidden[core.TemplateOptions]
 
 // Set is a set of parsed templates. It is safe for concurrent use.
 type Set struct {
@@ -113,8 +118,8 @@ func New(cfg Config) (*Set, error) {
 	return s, nil
 }
 
-// current returns the parsed files, and first reloads them if that is due. While a file is broken, it returns the previous
-// version with the error.
+// current returns the parsed files, and first reloads them if that is due. While the directory cannot be read, it returns the
+// previous version with the error.
 func (s *Set) current() (*library, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,7 +148,15 @@ func (s *Set) reload() error {
 		return err
 	}
 
+	refusesMistakes := s.library == nil && !core.Of(&s.cfg).AcceptsBroken
+	if refusesMistakes && len(loaded.mistakes) > 0 {
+		return loaded.mistakes[0]
+	}
+
 	s.library = loaded
+	for _, m := range loaded.mistakes {
+		s.cfg.Logger.Warn("template.load_warning", "warning", m.text)
+	}
 	for _, warning := range loaded.warnings {
 		s.cfg.Logger.Warn("template.load_warning", "warning", warning)
 	}
@@ -429,7 +442,7 @@ func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery, memory content.M
 		malformed = err
 	}
 
-	// A broken file is reported before a malformed payload.
+	// An unreadable directory is reported before a malformed payload.
 	l, err := s.current()
 	if err != nil {
 		return prepareResult{}, err
@@ -476,7 +489,7 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepa
 
 	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
 	fault := cmp.Or(err, first.refusal())
-	if fault == nil || errors.Is(fault, errNotJoined) {
+	if fault == nil || errors.Is(fault, errNotJoined) || isMistake(fault) { // a broken file is about to be repaired
 		return result, err
 	}
 

@@ -15,6 +15,10 @@ type Templates interface {
 	Files() map[string][]string
 	// Unused returns the paths of the files that no job is likely to use. The result must not be modified.
 	Unused() []string
+	// Mistakes describes why files did not load. There are none without Config.Reload or [TemplateOptions].
+	Mistakes() []string
+	// IsBroken reports whether one of those mistakes affects a file of the template.
+	IsBroken(template string) bool
 
 	// Preview renders a file with its directory's sample.json, alone or as a digest, as Set.Check does.
 	Preview(file string, digest bool) (channel string, payload []byte, err error)
@@ -23,6 +27,12 @@ type Templates interface {
 	Display(ctx context.Context, j *TemplateJob) (payload []byte, version string, err error)
 	// RenderItem is like Set.Render, but a template that fails gives a *content.RenderError.
 	RenderItem(item *TemplateItem) ([]byte, error)
+}
+
+// TemplateOptions is hidden in templates.Config.
+type TemplateOptions struct {
+	// AcceptsBroken lets templates.New succeed although some files do not load. Their jobs are refused or wait.
+	AcceptsBroken bool
 }
 
 // DeliveryFacts is hidden in the notifyq.Delivery that a Prepare hook gets.

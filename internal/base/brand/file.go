@@ -3,7 +3,6 @@ package brand
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/url"
 	"path"
 	"slices"
@@ -23,8 +22,9 @@ const (
 
 // File is the content of the brand file. The zero value has only empty brands.
 type File struct {
-	own     Brand
-	tenants map[string]Brand
+	own       Brand
+	tenants   map[string]Brand
+	logoNotes []string
 }
 
 // For returns the tenant's entry, or else the application's brand. It never merges them, because a customer's mail would then show
@@ -37,29 +37,23 @@ func (f File) For(tenant string) Brand {
 }
 
 // LogoNotes describes the logos whose extensions name a format that is unsuitable for mail.
-func (f File) LogoNotes() []string {
-	var p parser
-	p.checkLogo("logoUrl", f.own.LogoURL)
-	for _, tenant := range slices.Sorted(maps.Keys(f.tenants)) {
-		p.checkLogo("tenants."+tenant+".logoUrl", f.tenants[tenant].LogoURL)
-	}
-	return p.problems
-}
+func (f File) LogoNotes() []string { return f.logoNotes }
 
-func (p *parser) checkLogo(member, link string) {
+func logoNote(link string) string {
 	u, err := url.Parse(link)
 	if err != nil {
-		return
+		return ""
 	}
 
 	switch strings.ToLower(path.Ext(u.Path)) {
 	case ".svg", ".svgz":
-		p.report(member, "is an SVG image, which Gmail does not show; use PNG or JPEG")
+		return "is an SVG image, which Gmail does not show; use PNG or JPEG"
 	case ".webp":
-		p.report(member, "is a WebP image, which some mail clients do not show; use PNG or JPEG")
+		return "is a WebP image, which some mail clients do not show; use PNG or JPEG"
 	case ".avif", ".heic", ".heif", ".jxl", ".tif", ".tiff":
-		p.report(member, "has a format that some mail clients do not show; use PNG or JPEG")
+		return "has a format that some mail clients do not show; use PNG or JPEG"
 	}
+	return ""
 }
 
 // Parse reads a brand file, and skips what is invalid. Each problem starts with the file's name and a colon.
@@ -76,12 +70,12 @@ func Parse(source []byte) (f File, problems []string) {
 		return File{}, []string{err.Error()}
 	}
 
-	p := &parser{tenants: map[string]Brand{}}
+	p := &parser{text: object, tenants: map[string]Brand{}}
 	own := p.readBrand("", object)
 	if p.lostTenants { // they would get the application's brand
 		return File{}, p.problems
 	}
-	return File{own: withoutPlaceholders(own), tenants: p.tenants}, p.problems
+	return File{own: withoutPlaceholders(own), tenants: p.tenants, logoNotes: p.logoNotes}, p.problems
 }
 
 // withoutPlaceholders removes the invented company that "notifyq templates init" of 0.9.0 wrote. Applications own that file, so
@@ -99,15 +93,22 @@ func withoutPlaceholders(b Brand) Brand {
 }
 
 type parser struct {
+	text        []byte
 	tenants     map[string]Brand
 	lostTenants bool
 	problems    []string
+	logoNotes   []string
 }
 
-func (p *parser) report(path, rule string) {
-	if len(p.problems) < maxProblems {
-		p.problems = append(p.problems, fmt.Sprintf("%s: %.200q %s", FileName, path, rule))
+func (p *parser) report(path string, value []byte, rule string) {
+	p.problems = p.appendProblem(p.problems, path, value, rule)
+}
+
+func (p *parser) appendProblem(problems []string, path string, value []byte, rule string) []string {
+	if len(problems) == maxProblems {
+		return problems
 	}
+	return append(problems, fmt.Sprintf("%s:%d: %.200q %s", FileName, textfile.Line(p.text, value), path, rule))
 }
 
 // readBrand reads the object whose members' paths start with prefix. That is empty for the whole file.
@@ -124,10 +125,10 @@ func (p *parser) readBrand(prefix string, object []byte) Brand {
 		case prefix == "" && name == "$schema":
 			// Editors add it.
 		case i < 0:
-			p.report(prefix+name, "is unknown; a brand has name, url, logoUrl, color and footer, and the file also has tenants")
+			p.report(prefix+name, value, "is unknown; a brand has name, url, logoUrl, color and footer, and the file also has tenants")
 		case seen[i]:
 			*fields[i].value = ""
-			p.report(prefix+name, "is given twice")
+			p.report(prefix+name, value, "is given twice")
 		default:
 			seen[i] = true
 			p.readField(prefix+name, fields[i], value)
@@ -139,11 +140,18 @@ func (p *parser) readBrand(prefix string, object []byte) Brand {
 func (p *parser) readField(path string, f field, value []byte) {
 	var text string
 	if err := json.Unmarshal(value, &text); err != nil {
-		p.report(path, "must be a string")
+		p.report(path, value, "must be a string")
 		return
 	}
 	if rule := f.set(text); rule != "" {
-		p.report(path, rule)
+		p.report(path, value, rule)
+		return
+	}
+
+	if f.member == "logoUrl" {
+		if note := logoNote(*f.value); note != "" {
+			p.logoNotes = p.appendProblem(p.logoNotes, path, value, note)
+		}
 	}
 }
 
@@ -152,7 +160,7 @@ func (p *parser) readTenants(object []byte) {
 		return
 	}
 	if object[0] != '{' {
-		p.report("tenants", "must be an object with a brand for each tenant, so the file is skipped")
+		p.report("tenants", object, "must be an object with a brand for each tenant, so the file is skipped")
 		p.lostTenants = true
 		return
 	}
@@ -163,13 +171,13 @@ func (p *parser) readTenants(object []byte) {
 
 		switch {
 		case tenant == "" || tenant != strings.TrimSpace(tenant):
-			p.report(path, "must be a tenant's name, without surrounding spaces")
+			p.report(path, value, "must be a tenant's name, without surrounding spaces")
 		case repeated: // one of the entries is probably another customer's
 			p.tenants[tenant] = Brand{}
-			p.report(path, "is given twice, so its brand is empty")
+			p.report(path, value, "is given twice, so its brand is empty")
 		case value[0] != '{':
 			p.tenants[tenant] = Brand{}
-			p.report(path, "must be an object")
+			p.report(path, value, "must be an object")
 		default:
 			p.tenants[tenant] = p.readBrand(path+".", value)
 		}

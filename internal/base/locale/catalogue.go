@@ -77,7 +77,7 @@ func Load(files map[string]string) (c *Catalogue, problems []string) {
 		f := readFile(t, object)
 		c.merge(tag, f)
 		for _, problem := range f.problems {
-			problems = append(problems, path+": "+problem)
+			problems = append(problems, path+":"+problem)
 		}
 	}
 

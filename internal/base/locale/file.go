@@ -40,11 +40,14 @@ func tagOf(path string) string {
 type file struct {
 	language language.Tag
 	entries  map[string]entry // by lower-case key; nil if it is broken
-	problems []string
+	problems []string         // each starts with its line
+
+	text   []byte
+	values map[string][]byte // the last value of each key, as a slice of text
 }
 
 func readFile(t language.Tag, object []byte) *file {
-	f := &file{language: t, entries: map[string]entry{}}
+	f := &file{language: t, entries: map[string]entry{}, text: object, values: map[string][]byte{}}
 	for key, value := range textfile.Members(object) {
 		f.readMember(strings.ToLower(key), value)
 	}
@@ -52,18 +55,20 @@ func readFile(t language.Tag, object []byte) *file {
 }
 
 func (f *file) report(key, rule string) {
-	f.problems = append(f.problems, fmt.Sprintf("%.100q %s", key, rule))
+	f.problems = append(f.problems, fmt.Sprintf("%d: %.100q %s", textfile.Line(f.text, f.values[key]), key, rule))
 }
 
 // readMember adds a member, which may be a group of keys, as in {"digest": {"title": …}}.
 func (f *file) readMember(key string, value []byte) {
 	if value[0] != '{' || isEntry(key, value) {
 		key, form := f.splitForm(key)
+		f.values[key] = value
 		f.addValue(key, form, value)
 		return
 	}
 
 	if len(key) > maxTextBytes { // it also limits the depth
+		f.values[key] = value
 		f.report(key, "is not a key of the catalogue")
 		return
 	}

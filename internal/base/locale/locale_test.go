@@ -175,7 +175,7 @@ func TestBrokenEntriesAreSkippedAndListed(t *testing.T) {
 	} {
 		c, problems := Load(map[string]string{"messages.de.json": `{` + entry + `, "button.save": "Sichern"}`})
 		require.Len(t, problems, 1, entry)
-		assert.Contains(t, problems[0], "messages.de.json: "+want)
+		assert.Contains(t, problems[0], "messages.de.json:1: "+want)
 		assert.Equal(t, "Sichern", c.In("de").Text("button.save"))
 		assert.Equal(t, "2 neue Benachrichtigungen", c.In("de").Count("digest.title", 2))
 	}
@@ -266,7 +266,7 @@ func TestFilesOfTranslationTools(t *testing.T) {
 func TestAMissingPluralFormIsListed(t *testing.T) {
 	for forms, want := range map[string]string{`"other": "pliki: {count}"`: "pliki: 5", `"many": ""`: "5 new notifications"} {
 		c, problems := Load(map[string]string{"messages.pl.json": `{"digest.title": {"one": "plik", ` + forms + `}}`})
-		assert.Equal(t, []string{`messages.pl.json: "digest.title" lacks plural forms of its language: few, many`}, problems)
+		assert.Equal(t, []string{`messages.pl.json:1: "digest.title" lacks plural forms of its language: few, many`}, problems)
 		assert.Equal(t, "plik", c.In("pl").Count("digest.title", 1))
 		assert.Equal(t, want, c.In("pl").Count("digest.title", 5))
 	}
@@ -290,7 +290,7 @@ func TestAFileIsReadInItsEncodingOrSkipped(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"L\xf6schen": ":2: must be saved as UTF-8", "LÃ¶schen": ":2: has garbled text", "Itâ€™s": ":2: has garbled text",
-		"L\ufffdschen": `: "button.save" has U+FFFD`, `L\ud800schen`: `: "button.save" has U+FFFD`,
+		"L\ufffdschen": `:2: "button.save" has U+FFFD`, `L\ud800schen`: `:2: "button.save" has U+FFFD`,
 	} {
 		c, problems := Load(map[string]string{"messages.de.json": "{\n\"button.save\": \"" + text + `"}`})
 		require.Len(t, problems, 1, text)

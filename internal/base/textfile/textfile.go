@@ -86,7 +86,14 @@ func Position(text []byte, offset int) (line, column int) {
 	return bytes.Count(before, []byte("\n")) + 1, utf8.RuneCount(before[lineStart:]) + 1
 }
 
-// Members yields the members of a valid JSON object in their order, also those whose name is repeated.
+// Line returns the line on which a value starts. The value must be a slice of text, as from nested calls of [Members].
+func Line(text, value []byte) int {
+	offset := cap(text) - cap(value)
+	return bytes.Count(text[:offset], []byte("\n")) + 1
+}
+
+// Members yields the members of a valid JSON object in their order, also those whose name is repeated. Each value is a slice of
+// object, for [Line].
 func Members(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		d := json.NewDecoder(bytes.NewReader(object))
@@ -102,7 +109,9 @@ func Members(object []byte) iter.Seq2[string, []byte] {
 			if err := d.Decode(&value); err != nil {
 				return
 			}
-			if !yield(name, value) {
+
+			end := int(d.InputOffset())
+			if !yield(name, object[end-len(value):end]) {
 				return
 			}
 		}
