@@ -271,7 +271,7 @@ func (c *checker) checkLinks(f *file, j *job, m members, digest bool) {
 		if slices.Contains(fromSample, link) {
 			c.addFinding(slog.LevelInfo, f.path, fmt.Sprintf("has the relative link %.100q from %s, %s", link, sampleName, relativeLinkRule))
 		} else {
-			c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has the relative link %.100q, %s", link, relativeLinkRule))
+			c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("%s: has the relative link %.100q, %s", c.placeOfLink(f, link), link, relativeLinkRule))
 		}
 	}
 }

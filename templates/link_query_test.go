@@ -255,7 +255,7 @@ func TestATemplatesOwnRelativeLinkIsAWarningWhateverTheSampleHas(t *testing.T) {
 	} {
 		set := load(t, "layout.tmpl", linkButton, "t/email.tmpl", "«subject:s»«html:"+element+"»", "t/sample.json", sample)
 		if warns {
-			assert.Regexp(t, `^WARN t/email.tmpl: has the relative link "[^\n]*$`, findingsOf(set), element)
+			assert.Regexp(t, `^WARN t/email.tmpl(:1)?: has the relative link "[^\n]*$`, findingsOf(set), element)
 		} else {
 			assert.Empty(t, findingsOf(set), element)
 		}

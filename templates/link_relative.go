@@ -4,10 +4,13 @@ package templates
 
 import (
 	"cmp"
+	"fmt"
+	"html"
 	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/brand"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/maillink"
 )
 
@@ -44,13 +47,38 @@ func (j *job) finishPage(f *file, v *view, printed string) string {
 
 	// The note quotes no link, which may be secret.
 	if !complete && !v.keepsHTML && !j.hasRelativeLink() {
-		text := f.path + ": has a relative link, "
-		if f.isCombined() {
-			text = "the digest has a relative link, "
+		text := "the digest has a relative link, "
+		if !f.isCombined() {
+			text = j.placeOfLink(f, relativeLinks(page)...) + ": has a relative link, "
 		}
 		j.addNote(note{text: text + relativeLinkRule, refused: true, ofRelativeLink: true})
 	}
 	return page
+}
+
+// linkInSource matches a URL attribute or an action's string, up to its end or up to its first action.
+var linkInSource = lazyregexp.New(`(?i)(?:\b(?:href|src|background)\s*=\s*["']?|\s")([^"'\s>{]+)(\{\{)?`)
+
+// placeOfLink returns the line of a file or its layout that starts one of the links. If variables start them, it returns f.path.
+func (l *library) placeOfLink(f *file, links ...string) string {
+	names := []string{f.path}
+	for _, tree := range l.layouts[l.layoutKeyOf(fileKey(f.path))] {
+		names = append(names, tree.ParseName)
+	}
+
+	for _, name := range slices.Compact(names) {
+		for i, line := range strings.Split(l.sources[name], "\n") {
+			for _, match := range linkInSource().FindAllStringSubmatch(line, -1) {
+				start := html.UnescapeString(match[1])
+				continues := match[2] != ""
+				isLink := func(link string) bool { return link == start || (continues && strings.HasPrefix(link, start)) }
+				if slices.ContainsFunc(links, isLink) {
+					return fmt.Sprintf("%s:%d", name, i+1)
+				}
+			}
+		}
+	}
+	return f.path
 }
 
 // site returns the base of relative links, or "". If a worker's brand has no URL, the file's applies, because scheduling has

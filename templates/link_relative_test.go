@@ -91,7 +91,7 @@ func TestALinkThatCannotBeResolvedIsRefusedButAStoredJobIsSent(t *testing.T) {
 		for _, digest := range []*notifyq.Digest{nil, {}} {
 			_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Tenant: c.tenant, Payload: p, Digest: digest})
 			require.ErrorIs(t, err, notifyq.ErrInvalid, c.url)
-			assert.ErrorContains(t, err, "t/email.tmpl: has a relative link")
+			assert.Regexp(t, `t/email.tmpl(:1)?: has a relative link`, err)
 			assert.NotContains(t, err.Error(), "secret")
 		}
 

@@ -69,6 +69,8 @@ func TestAMistakeHasItsFileAndLine(t *testing.T) {
 		{mail, page(`{{.Data.a | html | print}}`), `3: html and urlquery are not needed, because values are escaped; remove the call`},
 		{mail, page(`<p style="content: '\{{.Data.a}}'">`), `3: a backslash in a style or script must not come directly before an action`},
 		{mail, "«subject:s»\n<p>Hi</p>\n<a href=\"a>", `3: the attribute href has no closing quote; if the mail is plain text, put it inside {{define "text"}}`},
+		{mail, page(`<a href="/posts/{{.User.ID}}">a</a>`), `3: has the relative link "/posts/ann", which leads nowhere in a mail; ` +
+			`start it with https://, or with "/" if notifyq-brand.json has a "url"`},
 		{"t/email.de.tmpl", page(`<!-- a`), `3: the comment has no closing -->`},
 		{"layout.tmpl", "«html:\n<td {{template \"content\" .}}>»", `2: the tag <td has no closing >`},
 
@@ -99,6 +101,13 @@ func TestAMistakeHasItsFileAndLine(t *testing.T) {
 			assert.Regexp(t, want, firstMistake(files(mail, page(""), "layout.tmpl", layout, c.file, source)), source)
 		}
 	}
+}
+
+func TestSchedulingNamesTheLineOfARelativeLink(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", "«subject:s»«html:Hi»", "layout.tmpl", "«html:{{template \"content\" .}}\n<img src=\"logo.png\">»")
+	_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: payload("t", "", "{}")})
+	require.ErrorContains(t, err, "layout.tmpl:2: has a relative link")
 }
 
 // mutations damage the first match in a line. Outlook's comments are left alone, because their HTML is not read.

@@ -509,7 +509,7 @@ func (p *payloadBuilder) renderItem(u *User) ([]byte, error) {
 	}
 
 	stems := p.templates.Files()[p.notice.Template]
-	if !p.lenient || !slices.Contains(stems, "inbox") {
+	if !p.lenient || !slices.Contains(stems, "inbox") || p.templates.IsBroken(p.notice.Template) {
 		return nil, templateRefusal(err)
 	}
 

@@ -127,10 +127,10 @@ func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice)
 	return a.notifyInGroup(ctx, tx, notice, from)
 }
 
-// lacksTemplate reports whether another process may be able to render a notice that this one cannot.
+// lacksTemplate reports whether a notice that cannot be rendered here may work in another process, or after a repair.
 func (c *Client) lacksTemplate(n *Notice) bool {
 	if set := c.templatesFor(n.Category, ""); set != nil {
-		return len(set.Files()[n.Template]) == 0
+		return len(set.Files()[n.Template]) == 0 || set.IsBroken(n.Template)
 	}
 
 	hasData := !slices.Contains([]string{"", "null", "{}"}, string(n.Data))

@@ -46,8 +46,8 @@ func (n *Node) attachHooks(cfg *notifyq.WorkerConfig) {
 	}
 }
 
-// loadTemplates returns nil without TEMPLATES_DIR.
-func loadTemplates(s settings.Settings, reload bool, log *slog.Logger) (*templates.Set, error) {
+// loadTemplates returns nil without TEMPLATES_DIR. In development, it follows changes and accepts broken files.
+func loadTemplates(s settings.Settings, development bool, log *slog.Logger) (*templates.Set, error) {
 	dir := s.TemplatesDir
 	if dir == "" {
 		return nil, nil
@@ -58,13 +58,22 @@ func loadTemplates(s settings.Settings, reload bool, log *slog.Logger) (*templat
 	}
 
 	cfg := s.Templates()
-	cfg.Reload = reload
+	cfg.Reload = development
+	core.Of(&cfg).AcceptsBroken = development
 	cfg.Logger = log
 	set, err := templates.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %w", err)
 	}
 	return set, nil
+}
+
+// TemplateMistakes describes the files that -dev could not load.
+func (n *Node) TemplateMistakes() []string {
+	if n.templates == nil {
+		return nil
+	}
+	return core.InterfaceOf(n.templates).Mistakes()
 }
 
 func isDir(path string) bool {

@@ -48,7 +48,7 @@ func (n *Node) newClientWithSamples(cfg notifyq.ClientConfig) (*notifyq.Client, 
 
 	stages := core.Of(&cfg)
 	stages.SampleTemplates = func(category, user string) core.Templates {
-		if start.IsSample(category, user) && !start.CanRender(n.templates) {
+		if start.IsSample(category, user) && !start.UsesOwn(n.templates) {
 			return starterStages.Templates
 		}
 		return nil

@@ -10,13 +10,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/categoryjson"
 	"github.com/notifyq/notifyq/internal/starter"
-	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -126,10 +125,7 @@ func (s *session) initTemplates(args []string, strict bool, categories string) e
 	return nil
 }
 
-var (
-	templateSettings = map[string]string{"Locale": "TEMPLATES_LOCALE", "URLSchemes": "TEMPLATES_URL_SCHEMES"}
-	leadingFile      = regexp.MustCompile(`^(?i:[^:]*?\.tmpl\b)`)
-)
+var templateSettings = map[string]string{"Locale": "TEMPLATES_LOCALE", "URLSchemes": "TEMPLATES_URL_SCHEMES"}
 
 // checkFiles prints the findings for a directory of templates and a file of categories. Either may be "".
 func (s *session) checkFiles(dir, categories string, strict bool) error {
@@ -184,29 +180,28 @@ func (s *session) checkCategories(path string, set *templates.Set) []templates.F
 	return findings
 }
 
-// checkTemplates returns no set if the templates do not load.
+// checkTemplates returns no set if the directory is empty or cannot be read.
 func (s *session) checkTemplates(dir string) (*templates.Set, []templates.Finding, error) {
 	if !isDir(dir) {
 		return nil, nil, fmt.Errorf("%s is not a readable directory", dir)
 	}
 
-	set, err := templates.New(templates.Config{
+	cfg := templates.Config{
 		FS:         os.DirFS(dir),
 		Logger:     slog.New(slog.DiscardHandler),
 		Locale:     s.env("TEMPLATES_LOCALE"),
 		URLSchemes: strings.Fields(strings.ReplaceAll(strings.ToLower(s.env("TEMPLATES_URL_SCHEMES")), ",", " ")),
-	})
+	}
+	core.Of(&cfg).AcceptsBroken = true
+
+	set, err := templates.New(cfg)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		field, _, _ := strings.Cut(invalid.Field, "[")
 		return nil, nil, usageError("%s %s", cmp.Or(templateSettings[field], field), invalid.Rule)
 	}
 	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "templates: ")
-		finding := templates.Finding{Severity: slog.LevelError, Message: text}
-		if !errors.Is(err, content.ErrNoTemplates) { // every other error starts with its file
-			finding.File = leadingFile.FindString(text)
-		}
-		return nil, []templates.Finding{finding}, nil
+		return nil, []templates.Finding{{Severity: slog.LevelError, Message: text}}, nil
 	}
 
 	return set, set.Check(), nil

@@ -14,18 +14,22 @@ func TestTemplatesCheck(t *testing.T) {
 	t.Parallel()
 	dir, api := t.TempDir(), newFake(t, nil)
 	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
-		"good/a/sms.tmpl":      {Data: []byte("Hi")},
-		"good/a/sms.de.tmpl":   {Data: []byte("Hallo")},
-		"good/a/sample.json":   {Data: []byte("{}")},
-		"warning/a/push.tmpl":  {Data: []byte("Hi")},
-		"warning/a/email.html": {},
-		"error/a/push.tmpl":    {Data: []byte("{{.Data.x}}")},
-		"broken/a/push.tmpl":   {Data: []byte("\n{{")},
-		"link/a/email.tmpl":    {Data: []byte(`{{define "subject"}}Hi{{end}}{{define "html"}}<a href="{{.Data.url}}">Open</a>{{end}}`)},
-		"link/a/sample.json":   {Data: []byte(`{"url":"shop://orders/7"}`)},
-		"sms.json":             {Data: []byte(`{"a": {"via": [{"channel": "SMS"}], "policy": {"unsubscribe": true}}}`)},
-		"push.json":            {Data: []byte(`{"a": {"via": [{"channel": "PUSH"}]}}`)},
-		"empty/README.md":      {},
+		"good/a/sms.tmpl":       {Data: []byte("Hi")},
+		"good/a/sms.de.tmpl":    {Data: []byte("Hallo")},
+		"good/a/sample.json":    {Data: []byte("{}")},
+		"warning/a/push.tmpl":   {Data: []byte("Hi")},
+		"warning/a/email.html":  {},
+		"error/a/push.tmpl":     {Data: []byte("{{.Data.x}}")},
+		"broken/a/push.tmpl":    {Data: []byte("\n{{")},
+		"several/layout.tmpl":   {Data: []byte("{{if 1}}")},
+		"several/a/push.tmpl":   {Data: []byte("{{")},
+		"several/a/sample.json": {Data: []byte("{")},
+		"several/b/push.tmpl":   {Data: []byte("{{.Data.x}}")},
+		"link/a/email.tmpl":     {Data: []byte(`{{define "subject"}}Hi{{end}}{{define "html"}}<a href="{{.Data.url}}">Open</a>{{end}}`)},
+		"link/a/sample.json":    {Data: []byte(`{"url":"shop://orders/7"}`)},
+		"sms.json":              {Data: []byte(`{"a": {"via": [{"channel": "SMS"}], "policy": {"unsubscribe": true}}}`)},
+		"push.json":             {Data: []byte(`{"a": {"via": [{"channel": "PUSH"}]}}`)},
+		"empty/README.md":       {},
 	}))
 	for _, c := range []struct {
 		environ, args, want string
@@ -36,6 +40,7 @@ func TestTemplatesCheck(t *testing.T) {
 		{"TEMPLATES_DIR=DIR/good", "check DIR/warning -strict", `has 0 errors and 1 warning\n$`, exitFailed},
 		{"", "check DIR/error", `ERROR a/push.tmpl:1:7: .Data.x is missing`, exitFailed},
 		{"", "check DIR/broken -o json", `^{"file":"a/push.tmpl","severity":"ERROR","message":"a/push.tmpl:2: [^\n]*"}\nnotifyq templates: `, exitFailed},
+		{"", "check DIR/several", `(?s)a/push.tmpl:1: .*a/sample.json:1: .*b/push.tmpl:1:.*layout.tmpl:1: .*has 4 errors`, exitFailed},
 		{"", "check DIR/good -o json", `^({.*}\n){2}$`, exitDone},
 		{"", "check DIR/empty -o json", `"file":"".*found no templates`, exitFailed},
 		{"", "check DIR/good/a", `must be in a directory`, exitFailed},

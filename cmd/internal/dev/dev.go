@@ -92,6 +92,13 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	baseURL := "http://" + address.String()
 	s.PublicURL = cmp.Or(s.PublicURL, baseURL)
 
+	var node *app.Node
+	welcome := func() {
+		show := screen{out: d.Stdout}
+		show.printWelcome(s, baseURL, app.NoSamples(s, temporaryDB) == "")
+		show.printMistakes(node.TemplateMistakes())
+	}
+
 	node, err := app.NewNode(ctx, app.NodeConfig{
 		Name:        "notifyq-api",
 		Settings:    s,
@@ -103,7 +110,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 		Inbox:       true,
 		BaseURL:     baseURL,
 		TemporaryDB: temporaryDB,
-		OnReady:     func() { screen{out: d.Stdout}.printWelcome(s, baseURL, app.NoSamples(s, temporaryDB) == "") },
+		OnReady:     welcome,
 	})
 	if err != nil {
 		return err

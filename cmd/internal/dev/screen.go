@@ -85,6 +85,18 @@ func (s screen) printWelcome(set settings.Settings, base string, hasSamples bool
 	s.printLine("Press Ctrl-C to stop.\n")
 }
 
+func (s screen) printMistakes(mistakes []string) {
+	if len(mistakes) == 0 {
+		return
+	}
+
+	s.printLine("These files in TEMPLATES_DIR are broken. Their messages are refused or wait until you repair them:\n")
+	for _, mistake := range mistakes {
+		s.printLine("  %s", mistake)
+	}
+	s.printLine("")
+}
+
 func describeProviders(set settings.Settings) string {
 	names := []string{set.Provider}
 	for _, own := range set.Own {

@@ -31,6 +31,8 @@ type visitor struct {
 	t    *testing.T
 	base string
 	key  string
+
+	process *running
 }
 
 // runAsTemporary starts -dev as if db were its temporary database, which saves starting a server.
@@ -53,7 +55,7 @@ func runAsTemporary(t *testing.T, db *dbtest.DB, environ ...string) visitor {
 
 	base := "http://" + listener.Addr().String()
 	r.shows(t, base+"/ and send a sample")
-	return visitor{t: t, base: base}
+	return visitor{t: t, base: base, process: &r}
 }
 
 func (v visitor) call(method, path, body string, changes ...func(*http.Request)) (status int, response string) {

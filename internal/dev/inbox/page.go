@@ -81,7 +81,14 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	switch {
 	case query.Has("template") && p.HasTemplates:
-		p.showPreview(in.checkTemplates(), query.Get("template"), query.Has("digest"))
+		dir := in.checkTemplates()
+		if other := dir.replacementFor(query.Get("template"), query.Get("back")); other != "" {
+			w.Header().Set("Location", other) // http.Redirect would drop a proxy's prefix
+			w.WriteHeader(http.StatusSeeOther)
+			return
+		}
+
+		p.showPreview(dir, query)
 		p.render(w, "previews")
 	case query.Has("bell") && p.Users:
 		p.Bell = &bell{User: cmp.Or(query.Get("bell"), in.SampleUser, "u1")}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -20,7 +21,8 @@ import (
 type preview struct {
 	Files    map[string]findings // the templates, and any other file that has a finding
 	Selected string
-	Renders  bool // the selected file is a template
+	Back     string // the template to show when the selected file no longer has a finding
+	Renders  bool   // the selected file is a template
 	Digest   bool
 	Error    string
 	Version  uint32 // changes with the files
@@ -43,10 +45,14 @@ func (all findings) Of(severity string) []string {
 // Unused reports whether no job is likely to use a file.
 func (v *preview) Unused(file string) bool { return slices.Contains(v.unused, file) }
 
+// LeadsBack reports whether the link to a file needs Back.
+func (v *preview) LeadsBack(file string) bool { return v.Back != "" && !isMessage(file) }
+
 // directory is the result of checking one version of the templates.
 type directory struct {
 	checksum uint32
 	files    map[string]findings
+	listed   map[string]bool // in this or an earlier version
 	unused   []string
 	set      core.Templates
 	err      error
@@ -64,6 +70,15 @@ func (in *Inbox) checkTemplates() *directory {
 	}
 
 	dir.err = dir.check(in.Templates)
+
+	dir.listed = map[string]bool{}
+	if in.lastChecked != nil {
+		maps.Copy(dir.listed, in.lastChecked.listed)
+	}
+	for name := range dir.files {
+		dir.listed[name] = true
+	}
+
 	in.lastChecked = dir
 	return dir
 }
@@ -72,6 +87,7 @@ func (in *Inbox) checkTemplates() *directory {
 func (d *directory) check(cfg templates.Config) error {
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	cfg.Reload = true // an empty directory is no error here
+	core.Of(&cfg).AcceptsBroken = true
 
 	set, err := templates.New(cfg)
 	if err != nil {
@@ -102,7 +118,7 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 		switch {
 		case ext == ".tmpl" || ext == ".json":
 			source, _ = fs.ReadFile(fsys, name)
-			if ext == ".tmpl" && !strings.HasPrefix(base, "layout.") {
+			if isMessage(name) {
 				d.files[name] = nil
 			}
 		case !entry.Type().IsRegular() && strings.Count(name, "/") < maxDepth:
@@ -113,9 +129,41 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 	}
 }
 
+func isMessage(name string) bool {
+	base := strings.ToLower(path.Base(name))
+	return path.Ext(base) == ".tmpl" && !strings.HasPrefix(base, "layout.")
+}
+
+// replacementFor returns the query to go to if a file has left the list, because it was corrected or renamed. Otherwise, it
+// returns "".
+func (d *directory) replacementFor(name, back string) string {
+	if _, present := d.files[name]; present || !d.listed[name] {
+		return ""
+	}
+	if _, present := d.files[back]; present {
+		return "?template=" + url.QueryEscape(back)
+	}
+
+	messages := slices.DeleteFunc(slices.Sorted(maps.Keys(d.files)), func(other string) bool { return !isMessage(other) })
+	if len(messages) == 0 {
+		return "?template"
+	}
+
+	beside := slices.IndexFunc(messages, func(other string) bool { return path.Dir(other) == path.Dir(name) })
+	return "?template=" + url.QueryEscape(messages[max(beside, 0)])
+}
+
 // showPreview renders one file, or shows why it is broken.
-func (p *page) showPreview(dir *directory, selected string, digest bool) {
-	view := &preview{Files: dir.files, Selected: selected, Digest: digest, Version: dir.checksum, unused: dir.unused}
+func (p *page) showPreview(dir *directory, query url.Values) {
+	selected := query.Get("template")
+	view := &preview{
+		Files:    dir.files,
+		Selected: selected,
+		Back:     query.Get("back"),
+		Digest:   query.Has("digest"),
+		Version:  dir.checksum,
+		unused:   dir.unused,
+	}
 	p.Preview = view
 
 	if selected == "" && len(view.Files) > 0 {
@@ -128,12 +176,16 @@ func (p *page) showPreview(dir *directory, selected string, digest bool) {
 		return
 	}
 
+	if isMessage(view.Selected) {
+		view.Back = view.Selected
+	}
+
 	if dir.err != nil {
 		view.Error = dir.err.Error()
 		return
 	}
 
-	channel, payload, err := dir.set.Preview(view.Selected, digest)
+	channel, payload, err := dir.set.Preview(view.Selected, view.Digest)
 	view.Renders = channel != ""
 	if err != nil {
 		alreadyShown := strings.Contains(fmt.Sprint(view.Files[view.Selected]), err.Error())

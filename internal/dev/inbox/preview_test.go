@@ -1,8 +1,10 @@
 package inbox
 
 import (
+	"html"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -45,7 +47,7 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 		"?template=digest/email.de.tmpl": `(?s)Neu.*The text of the item`,
 		"?template=a/sms.fil.tmpl":       `(?s)sms.fil.tmpl <span class="warn">Warning.*1 SMS segment in UCS-2.*Warnings.*woh is optional.*class="bubble" dir="auto">filō`,
 		"?template=b/email.html":         `(?s)email.html <span class="warn">Unused.*b/sms.tmpl <span class="bad">Error.*did you mean b/email.tmpl`,
-		"?template=a/sample.json":        `Template not found`,
+		"?template=a/none.tmpl":          `Template not found`,
 	} {
 		require.Regexp(t, want, get(query))
 	}
@@ -60,5 +62,48 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 	dir["b/sms.tmpl"].Data = []byte("In {{.Locale}}")
 	require.Contains(t, get("?template=b/sms.tmpl"), "In fr")
 	dir["b/sms.tmpl"].Data = []byte("\n{{")
-	require.Contains(t, get("?template"), "b/sms.tmpl:2")
+	require.Contains(t, get("?template=b/sms.tmpl"), "b/sms.tmpl:2")
+	require.Regexp(t, `(?s)b/sms.tmpl <span class="bad">Error.*Hallo de`, get("?template"))
+}
+
+func TestCorrectingAFileLeadsBackToTheMail(t *testing.T) {
+	t.Parallel()
+	const mail = `{{define "subject"}}s{{end}}{{define "text"}}t{{end}}`
+
+	for _, c := range []struct{ file, broken, repaired, from, want string }{
+		{"notifyq-brand.json", `{"color":"blue"}`, `{}`, "b/email.tmpl", "b/email.tmpl"},
+		{"notifyq-brand.json", `{`, `{}`, "", "a/email.tmpl"},
+		{"messages.de.json", `{"a":"b"}`, `{}`, "b/email.tmpl", "b/email.tmpl"},
+		{"layout.tmpl", `{{`, ``, "b/email.tmpl", "b/email.tmpl"},
+		{"b/sample.json", `{`, `{}`, "", "b/email.tmpl"},
+		{"b/sms.html", `a`, "deleted", "", "b/email.tmpl"},
+	} {
+		dir := fstest.MapFS{
+			"a/email.tmpl": {Data: []byte(mail)},
+			"b/email.tmpl": {Data: []byte(mail)},
+			c.file:         {Data: []byte(c.broken)},
+		}
+		in := &Inbox{Templates: templates.Config{FS: dir}}
+		get := func(query string) *httptest.ResponseRecorder {
+			w := httptest.NewRecorder()
+			in.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/inbox"+query, nil))
+			return w
+		}
+
+		link := "?template=" + c.file
+		if c.from != "" {
+			inList := regexp.MustCompile(`href="(\?template=` + c.file + `[^"]*)"`)
+			link = html.UnescapeString(inList.FindStringSubmatch(get("?template=" + c.from).Body.String())[1])
+		}
+		require.Contains(t, get(link).Body.String(), "<h1>"+c.file+"</h1>")
+
+		dir[c.file].Data = []byte(c.repaired)
+		if c.repaired == "deleted" {
+			delete(dir, c.file)
+		}
+
+		moved := get(link)
+		require.Equal(t, http.StatusSeeOther, moved.Code, c)
+		require.Contains(t, get(moved.Header().Get("Location")).Body.String(), "<h1>"+c.want+"</h1>", c)
+	}
 }

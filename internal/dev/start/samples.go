@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -58,10 +59,14 @@ func (m mention) encode() string {
 	return string(encoded)
 }
 
-// CanRender reports whether set has a template "mention" that works with the samples' variables. set may be nil.
-func CanRender(set *templates.Set) bool {
+// UsesOwn reports whether set has a template "mention" that works with the samples' variables. A broken one counts, so that the
+// starter does not hide its mistake. set may be nil.
+func UsesOwn(set *templates.Set) bool {
 	if set == nil {
 		return false
+	}
+	if core.InterfaceOf(set).IsBroken("mention") {
+		return true
 	}
 
 	reference := `{"name":"mention","data":` + mentions[0].encode() + `}`

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/dev/inbox"
 	"github.com/notifyq/notifyq/internal/server/mailpreview"
 	"github.com/notifyq/notifyq/templates"
@@ -54,6 +55,7 @@ type view struct {
 	Nonce        string
 	NeedsKey     bool
 	OwnTemplates bool
+	Mistakes     []string // of the templates that do not load
 	Plan         plan
 	Code         code
 
@@ -75,6 +77,9 @@ type sent struct {
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := view{Page: p, Nonce: rand.Text(), NeedsKey: r.Header.Get("Authorization") != ""}
 	inbox.SetHeaders(w.Header(), v.Nonce)
+	if p.Templates != nil {
+		v.Mistakes = core.InterfaceOf(p.Templates).Mistakes()
+	}
 
 	if p.NoSamples == "" {
 		if err := v.loadSamples(r.Context()); err != nil {
@@ -96,7 +101,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // loadSamples adds what earlier clicks have left, so that a reload keeps it.
 func (v *view) loadSamples(ctx context.Context) error {
 	v.Plan = newPlan()
-	v.OwnTemplates = CanRender(v.Templates)
+	v.OwnTemplates = UsesOwn(v.Templates)
 
 	var err error
 	if v.Mention, err = v.latest(ctx, mentionCategory, Reader); err != nil {
