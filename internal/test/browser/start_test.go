@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -89,7 +90,7 @@ func TestTheBellsPageAndThePreviewShowAWorkingBell(t *testing.T) {
 	page.await(reader, "sample-ann")
 	t.Run("the bell's page is accessible", func(t *testing.T) { checkAccessible(t, tab) })
 
-	do(t, tab, chromedp.Click("#send button"))
+	do(t, tab, doubleClick("#send button", 400*time.Millisecond))
 	page.await(`document.querySelector('[role=status]').textContent.includes('was sent')`, true)
 	page.awaitCount("1")
 
