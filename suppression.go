@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
@@ -361,7 +362,8 @@ func (ss Suppressions) addAll(
 ) (added, refused int, err error) {
 	writer := suppressionWriter{client: ss.client, tx: q, secret: secret}
 
-	var tenant *string // for the audit log, if all entries have the same
+	var tenant *string            // for the audit log, if all entries have the same
+	var details audittext.Details // likewise
 	first := true
 	for s, yielded := range entries {
 		if yielded != nil {
@@ -382,6 +384,12 @@ func (ss Suppressions) addAll(
 		} else if tenant != nil && (entry.AllTenants || entry.Tenant != *tenant) {
 			tenant = nil
 		}
+
+		if own := suppressionDetails(entry.Channel, entry.Category, entry.Reason); first {
+			details = own
+		} else if details != own {
+			details = ""
+		}
 		first = false
 
 		writer.batch = append(writer.batch, entry)
@@ -399,8 +407,18 @@ func (ss Suppressions) addAll(
 		return 0, writer.refused, nil
 	}
 
-	err = ss.client.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), writer.added)
+	err = ss.client.store.Audit(ctx, q, store.AuditRecord{
+		What:     "add_suppressions",
+		By:       store.By(op),
+		Tenant:   tenant,
+		Affected: writer.added,
+		Details:  details,
+	})
 	return writer.added, writer.refused, err
+}
+
+func suppressionDetails(channel, category, reason string) audittext.Details {
+	return audittext.Details("").With("channel", channel).With("category", category).With("type", reason)
 }
 
 // toEntry validates s and returns its stored form.

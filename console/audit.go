@@ -57,7 +57,7 @@ func (e auditRow) Subjects(viewer Viewer) []auditSubject {
 	}
 
 	switch e.Action {
-	case "set_limits", "pause_tenant", "resume_tenant", "purge_tenant", "finish_purge", "set_senders", "delete_senders":
+	case "set_limits", "pause_tenant", "resume_tenant", "purge_tenant", "finish_purge", "move_tenant", "set_senders", "delete_senders":
 		if e.AllTenants {
 			add("Default", "limits", "tenants")
 		}

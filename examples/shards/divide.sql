@@ -162,6 +162,9 @@ end $$;
 
 delete from tenant_limits where tenant <> '' and tenant in (select tenant from leaving); -- keeps the defaults
 insert into tenant_limits (tenant, updated_at, moved_at, backlog) select tenant, now(), now(), 1 from leaving where tenant <> '';
+insert into operations (id, what, tenant, actor, reason) overriding system value
+select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + row_number() over (), 'move_tenant', tenant, 'role ' || session_user, ''
+  from leaving where not (table this_copy);
 insert into moved_users (ref, tenant) select ref, tenant from users where tenant <> '' and (:gone) on conflict do nothing;
 
 -- Without its job's owner, a late complaint would suppress the address for all tenants. Waiting jobs count too, because their

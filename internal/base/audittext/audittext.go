@@ -58,6 +58,7 @@ var actions = map[string]action{
 	"replay":                      {text: "History replayed after a restore", counts: "event"},
 
 	"purge_tenant":          {text: "Tenant purge started"},
+	"move_tenant":           {text: "Tenant moved to another database"},
 	"finish_purge":          {text: "Tenant purge finished"},
 	"add_suppressions":      {text: "Suppressions added", counts: "suppression"},
 	"remove_suppressions":   {text: "Suppressions removed", counts: "suppression"},

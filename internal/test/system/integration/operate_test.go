@@ -459,7 +459,7 @@ func TestPauseAffectsOnlyItsChannel(t *testing.T) {
 	require.NoError(t, b.client.ResumeChannel(t.Context(), "NEVER-SEEN", notifyq.Operation{}))
 	require.NoError(t, w.stop())
 	require.Equal(t, []string{
-		"pause EMAIL ann bounces", "pause EMAIL ann bounces", "resume EMAIL ann bounces", "resume EMAIL ann bounces", "resume NEVER-SEEN",
+		"pause EMAIL ann bounces", "resume EMAIL ann bounces",
 	}, b.operations())
 	for _, channel := range []notifyq.Channel{"", "E MAIL", "%"} {
 		requireInvalid(t, b.client.PauseChannel(t.Context(), channel, op), "Channel")

@@ -66,6 +66,13 @@ func TestBackgroundRedriveTakesAllJobsThatHadEnded(t *testing.T) {
 	all, err := b.client.Redrives(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []notifyq.Redrive{r}, all)
+
+	entries, _, err := b.client.AuditLog(t.Context(), notifyq.AuditParams{})
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+	require.Equal(t, r.ID, entries[0].RedriveID)
+	require.Equal(t, "status: DEAD_LETTERED; perSecond: unlimited; redriven: 1300", entries[0].Details)
+	require.Equal(t, []string{"redrive_many " + operator.Actor + " " + operator.Reason}, b.auditTrail(b.client, ids[1299]))
 }
 
 func TestBackgroundRedriveIsNarrowedByEachFilter(t *testing.T) {
@@ -182,7 +189,7 @@ func TestAnotherWorkerResumesARedrive(t *testing.T) {
 	b.redriver()
 	require.Equal(t, 700, b.awaitRedrive(r.ID, isDone).Done)
 	require.ElementsMatch(t, ids, b.redriven())
-	require.EqualValues(t, 700, one[int64](b, `select sum(affected) from @operations`))
+	require.EqualValues(t, 700, one[int64](b, `select sum(affected) from @operations where what = 'redrive_many'`))
 }
 
 func TestRateLimitedRedriveEnqueuesJobsGradually(t *testing.T) {

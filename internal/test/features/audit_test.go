@@ -1,0 +1,70 @@
+package features
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+// auditLines returns a client's audit log, oldest first. It reads pages of two entries.
+func auditLines(t *testing.T, client *notifyq.Client) (lines []string) {
+	t.Helper()
+	p := notifyq.AuditParams{Limit: 2}
+	for {
+		page, next, err := client.AuditLog(t.Context(), p)
+		require.NoError(t, err)
+		for _, e := range page {
+			lines = slices.Insert(lines, 0, fmt.Sprintf("%s %d %s", e.Action, e.Affected, e.Details))
+		}
+
+		if next == "" {
+			return lines
+		}
+		p.Cursor = next
+	}
+}
+
+func TestAuditLogHasOnlyChanges(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	ctx := t.Context()
+	limits := notifyq.TenantLimits{Backlog: 500, Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Daily: 9}}}
+	group := f.client.ForTenant("acme").Group("spring")
+
+	for _, act := range []func() error{
+		func() error { return f.client.PauseChannel(ctx, "EMAIL", byOperator) },
+		func() error { return f.client.ResumeChannel(ctx, "EMAIL", byOperator) },
+		func() error { _, err := group.SetPaused(ctx, true, byOperator); return err },
+		func() error { _, err := group.SetPaused(ctx, false, byOperator); return err },
+		func() error { return f.client.Limits().Set(ctx, "acme", limits, byOperator) },
+		func() error {
+			return f.client.Limits().Set(ctx, "acme", notifyq.TenantLimits{Backlog: 100}, byOperator)
+		},
+		func() error {
+			return f.client.Policies().Set(ctx, "news", notifyq.Policy{ExpireAfter: time.Hour}, byOperator)
+		},
+		func() error {
+			return f.client.Policies().Set(ctx, "news", notifyq.Policy{ExpireAfter: time.Minute}, byOperator)
+		},
+	} {
+		require.NoError(t, act())
+		require.NoError(t, act())
+	}
+
+	require.Equal(t, []string{
+		"pause 1 ",
+		"resume 1 ",
+		"pause_group 1 ",
+		"resume_group 1 ",
+		"set_limits 1 quotas.EMAIL.daily: none to 9; backlog: none to 500",
+		"set_limits 1 quotas.EMAIL.daily: 9 to none; backlog: 500 to 100",
+		"set_policy 1 expireAfter: none to 1h0m0s",
+		"set_policy 1 expireAfter: 1h0m0s to 1m0s",
+	}, auditLines(t, f.client))
+	require.Empty(t, auditLines(t, f.client.ForTenant("bolt")))
+}
