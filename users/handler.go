@@ -622,7 +622,7 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, sess se
 			return preferenceList{}, err
 		}
 
-		list, err := sess.client.setPreferences(ctx, sess.id, fromToken, subject{}, changes)
+		list, err := sess.client.setPreferences(ctx, sess.id, fromToken, changes)
 		if err != nil {
 			return preferenceList{}, err
 		}

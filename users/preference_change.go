@@ -24,10 +24,10 @@ import (
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
 // keeps the address unsubscribed.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
-	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
+	return c.setPreferences(ctx, id, fromAPI, changes)
 }
 
-func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) ([]Preference, error) {
+func (c *Client) setPreferences(ctx context.Context, id, source string, changes []Preference) ([]Preference, error) {
 	if err := c.checkID("ID", id); err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 			}
 		}
 
-		defaults, err := c.defaultPreferences(ctx, q, linked)
+		defaults, err := c.defaultPreferences(ctx, q, subject{})
 		if err != nil {
 			return err
 		}

@@ -106,8 +106,8 @@ func (p *recipientPages) preferences() []users.Preference {
 }
 
 const (
-	unsubscribeButton = "button[value=unsubscribe]"
-	undoButton        = "button[value=undo]"
+	unsubscribeButton = "main button[value=unsubscribe]"
+	undoButton        = "main button[value=undo]"
 )
 
 // requireInOwnHalf checks that only Undo is in the second half of the page, whatever the width and the label.
