@@ -40,7 +40,6 @@ func TestInboxTabsShareOneStreamWithoutWebLocks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 6*time.Minute) // reached only by a failing test
 	t.Cleanup(cancel)
 	s := serveInbox(t)
-	// The shared browser cannot resolve insecureHost.
 	ctx, closeBrowser := openBrowser(ctx, chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP "+insecureHost+" 127.0.0.1"))
 	t.Cleanup(closeBrowser)
 	browser := visit(t, ctx, "about:blank")
