@@ -5,7 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
-	_ "embed"
+	"embed"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	//go:embed component.js
-	componentJS string
+	//go:embed component*.js
+	componentFiles embed.FS
 	//go:embed component.css
 	componentCSS string
 
@@ -30,8 +30,16 @@ type scriptModule struct {
 }
 
 var componentModule = sync.OnceValue(func() scriptModule {
-	// No string in the script spans lines, so its indentation and comment lines can go.
-	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?`).ReplaceAllString(componentJS, "")
+	// The files' order does not matter, because the element uses the others only after its first request.
+	var source strings.Builder
+	files, _ := componentFiles.ReadDir(".") // embedded files cannot fail
+	for _, file := range files {
+		text, _ := componentFiles.ReadFile(file.Name())
+		source.Write(text)
+	}
+
+	// No string in the script spans lines or has " // ", so its indentation and comments can go.
+	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?| // .*`).ReplaceAllString(source.String(), "")
 	plain := []byte(strings.Replace(script, "/* component.css */", componentCSS, 1))
 
 	var compressed bytes.Buffer

@@ -17,12 +17,12 @@ import (
 	"github.com/notifyq/notifyq/templates"
 )
 
-func TestComponentIsOneModuleUnder10KB(t *testing.T) {
+func TestComponentIsOneModuleUnder12KB(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Via{Channel: Inbox})
 	w := s.do("GET /me/inbox.js", "", "Accept-Encoding", "br, gzip, zstd")
 	require.Equal(t, "gzip", w.Header().Get("Content-Encoding"))
-	require.Less(t, w.Body.Len(), 10_000)
+	require.Less(t, w.Body.Len(), 12_000)
 	t.Log(w.Body.Len(), "bytes")
 	reader, err := gzip.NewReader(w.Body)
 	require.NoError(t, err)

@@ -212,13 +212,3 @@ func (p inboxTab) awaitTitles(want string) {
 	p.t.Helper()
 	p.await(`$('ul').ariaBusy === 'false' && $$('[part=title]').map(n => n.textContent)`, want)
 }
-
-// click uses the mouse, so it fails on an element that is covered.
-func (p inboxTab) click(selector string) {
-	p.t.Helper()
-	p.await(fmt.Sprintf(`$(%q).checkVisibility()`, selector), true)
-	at := got(p.t, p.ctx, chromedp.Evaluate[[]float64](fmt.Sprintf(`new Promise(requestAnimationFrame).then(() => {%s
-		$(%q).scrollIntoView({block: 'nearest'}); const r = $(%[2]q).getBoundingClientRect(); return [r.x + r.width/2, r.y + r.height/2]})`,
-		inboxScope, selector), chromedp.EvalAwaitPromise))
-	do(p.t, p.ctx, chromedp.MouseClickXY(at[0], at[1]))
-}

@@ -242,7 +242,7 @@ func TestInboxWorksByKeyboard(t *testing.T) {
 	p := visit(t, tab, s.url)
 	reach := func(name string, keys ...string) {
 		t.Helper()
-		do(t, tab, press(keys...))
+		p.press(keys...)
 		p.await(`(n => n.ariaLabel || n.value || n.textContent)(root.activeElement.querySelector(':scope > [part=title]') ?? root.activeElement)`, name)
 	}
 	p.awaitCount(2)
@@ -254,13 +254,15 @@ func TestInboxWorksByKeyboard(t *testing.T) {
 	p.awaitTitles("three,two,one")
 	p.await(`$('[role=status]').textContent`, "Notifications, 3 unread")
 	reach("two")
-	reach("Mark as unread", kb.Tab, kb.Enter)
-	reach("one", kb.Tab, kb.Enter) // archives the item before it
+	reach("Mark as unread", kb.ArrowRight, kb.Enter)
+	p.press(kb.ArrowRight, kb.Enter)
+	p.awaitTitles("three,one")
+	reach("one", kb.ArrowLeft, kb.ArrowLeft)
 	reach("Notifications, 2 unread", kb.Escape)
 
 	reach("Archived", kb.Enter, kb.Tab, kb.Tab, kb.Tab, kb.Tab, kb.Tab, kb.Enter)
 	p.awaitTitles("two")
-	reach("Notifications", kb.Tab, kb.Tab, kb.Enter) // restores it
+	reach("Notifications", kb.Tab, kb.ArrowRight, kb.Enter) // restores it
 	p.await(`$('[part=empty]').checkVisibility()`, true)
 	p.awaitCount(3)
 

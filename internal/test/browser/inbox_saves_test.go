@@ -1,0 +1,197 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/users"
+)
+
+func (p inboxTab) openPreferences() {
+	p.t.Helper()
+	// Another test's window would take the focus, which ends the typing of a number.
+	dispatch(p, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
+	p.awaitCount(0)
+	p.watchRequests()
+	p.click(bell)
+	p.click(`[name=preferences]`)
+	p.await(`!!$('[part=switch]')`, true)
+}
+
+// typeTime types into a field such as 10:00 PM, from its hour.
+func (p inboxTab) typeTime(name, keys string) {
+	p.t.Helper()
+	p.run(fmt.Sprintf(`$('[name=%s]').focus()`, name))
+	p.press(strings.Split(keys, "")...)
+}
+
+func (s *inboxSite) setQuietHours(from, until string) {
+	s.t.Helper()
+	_, err := s.people.SetTiming(s.t.Context(), "ann", users.Timing{QuietHours: &users.QuietHours{From: from, Until: until}})
+	require.NoError(s.t, err)
+}
+
+func (s *inboxSite) quietHours() string {
+	s.t.Helper()
+	timing, err := s.people.Timing(s.t.Context(), "ann")
+	require.NoError(s.t, err)
+	return timing.QuietHours.From + "-" + timing.QuietHours.Until
+}
+
+func TestInboxKeepsATypedTime(t *testing.T) {
+	for name, leave := range map[string]func(p inboxTab){
+		"reload":   func(p inboxTab) { do(p.t, p.ctx, reload()) },
+		"navigate": func(p inboxTab) { do(p.t, p.ctx, chromedp.Navigate("about:blank")) },
+		"close":    func(p inboxTab) { p.press(kb.Escape) },
+		"remove":   func(p inboxTab) { p.run(`inbox.remove()`) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			tab := openTab(t)
+			s, _ := serveTiming(t)
+			s.setQuietHours("22:00", "07:00")
+			p := visit(t, tab, s.url)
+			p.openPreferences()
+			p.run(`const start = setTimeout; window.setTimeout = (f, ms, ...rest) => ms === 2000 ? -1 : start(f, ms, ...rest)`) // she never pauses
+
+			p.typeTime("from", "1130")
+			p.typeTime("until", "1") // the start of 10:00
+			leave(p)
+			s.awaitTiming("immediately{23:30 07:00}")
+		})
+	}
+}
+
+func TestInboxWaitsForTheRestOfATime(t *testing.T) {
+	tab := openTab(t)
+	s, _ := serveTiming(t)
+	s.setQuietHours("22:00", "07:00")
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+
+	p.typeTime("from", "113")
+	p.await(`$('small[role=alert]').textContent`, "This time is not saved yet. Finish it, or press Enter.")
+	s.tell("ann", "one")
+	p.awaitCount(1)
+	p.run(`dispatchEvent(new Event('focus'))`) // loads the preferences again
+	p.settle()
+	require.Equal(t, "22:00-07:00", s.quietHours())
+
+	p.press("5", kb.Enter)
+	p.await(`$('[name=from]').value`, "23:35")
+	s.awaitTiming("immediately{23:35 07:00}")
+	p.typeTime("until", "1"+kb.Enter)
+	s.awaitTiming("immediately{23:35 01:00}")
+	p.await(`$('small[role=alert]').textContent`, "")
+
+	// Tab passes the minute, AM and the picker's button, and then stays in the panel.
+	p.press(kb.Tab, kb.Tab, kb.Tab, kb.Tab)
+	p.await(`root.activeElement.name`, "back")
+}
+
+func TestInboxSendsWaitingChangesBeforeThePageGoes(t *testing.T) {
+	tab := openTab(t)
+	s := serveInbox(t)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+	p.run(`const send = fetch; window.fetch = (url, options) => send(url, options).then(() => new Promise(() => {}))`) // no response arrives
+
+	p.click(`[value="activity PUSH"]`)
+	p.click(`[value="activity EMAIL"]`)
+	do(t, tab, reload())
+	s.await("both changes are stored", func() bool { return s.enabled("activity", "PUSH") && !s.enabled("activity", "EMAIL") })
+}
+
+func TestAStaleInboxSavesOnlyWhatChanged(t *testing.T) {
+	tab := openTab(t, "status of 400", "notifyq-inbox:")
+	s, _ := serveTiming(t)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+
+	s.setQuietHours("21:00", "06:00")
+	p.click(`[name=quiet]`)
+	p.settle()
+	require.Equal(t, "21:00-06:00", s.quietHours(), "the suggested times are not her choice")
+	p.await(`$('[name=from]').value`, "21:00")
+
+	s.setQuietHours("21:00", "08:00")
+	p.typeTime("from", "1130"+kb.Enter)
+	s.awaitTiming("immediately{23:30 08:00}")
+	p.await(`$('[name=until]').value`, "08:00")
+
+	s.setQuietHours("", "")
+	p.typeTime("until", "0900"+kb.Enter)
+	p.await(`[$('[part=error]').hidden, $('[name=quiet]').checked]`, "false,false")
+	require.Equal(t, "-", s.quietHours())
+
+	optOut := func(channel notifyq.Channel) {
+		_, err := s.people.SetPreferences(t.Context(), "ann", users.Preference{Category: "activity", Channel: channel})
+		require.NoError(t, err)
+	}
+	optOut(notifyq.ChannelEmail)
+	p.click(`[value="alerts INBOX"]`)
+	p.settle()
+	require.False(t, s.enabled("alerts", "INBOX"))
+	require.False(t, s.enabled("activity", "EMAIL"))
+
+	optOut(notifyq.ChannelPush)
+	p.run(`dispatchEvent(new Event('focus'))`)
+	p.await(`$('[value="activity PUSH"]').checked`, false)
+}
+
+func TestInboxNamesATopicThatIsOnWhileItsChannelIsOff(t *testing.T) {
+	tab := openTab(t)
+	s := serveInbox(t)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+
+	p.click(`[value="* EMAIL"]`)
+	p.await(`$('[value="activity EMAIL"]').checked`, false)
+	p.click(`[value="activity EMAIL"]`)
+	p.await(`$('label:has([value="* EMAIL"]) small').textContent`, "Off, except for Mentions and reviews (Email).")
+	require.True(t, s.enabled("activity", "EMAIL"))
+}
+
+func TestInboxShowsARefusedChangeAndTheStoredState(t *testing.T) {
+	tab := openTab(t, "notifyq-inbox:")
+	s := serveInbox(t)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+	const email = `[value="activity EMAIL"]`
+	const shown = `[$('[part=error]').checkVisibility(), $('` + email + `').checked]`
+
+	// Two changes of one switch fail, and so does the reload.
+	for _, status := range []int{503, 429} {
+		p.run(fmt.Sprintf(`window.refuse = () => new Response('', {status: %d}); window.gate = new Promise(open => window.release = open)`, status))
+		p.click(email)
+		p.click(email)
+		p.run(`release()`)
+		p.settle()
+		p.await(shown, "true,true")
+	}
+
+	// The panel is closed when the change fails.
+	p.run(`window.gate = new Promise(open => window.release = open)`)
+	p.click(email)
+	p.press(kb.Escape)
+	p.run(`release()`)
+	p.await(`[$('[part=badge]').checkVisibility(), $('[part=badge]').textContent]`, "true,!")
+
+	// The token is refused even after its renewal, so the element starts again.
+	p.run(`window.refuse = ({method}) => method === 'PATCH' && new Response('', {status: 401})`)
+	p.click(bell)
+	p.awaitCount(0)
+	p.click(`[name=preferences]`)
+	p.click(email)
+	p.awaitCount("!")
+	p.click(bell)
+	p.click(`[name=preferences]`)
+	p.await(shown, "true,true")
+	require.True(t, s.enabled("activity", "EMAIL"))
+}
