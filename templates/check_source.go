@@ -90,6 +90,12 @@ func (c *checker) inspect(key string, ofSample []Finding) {
 			in.checkDefinition(layoutDefs[part], root)
 		}
 	}
+
+	for _, page := range []*parse.Tree{fileDefs["html"], layoutDefs["html"]} {
+		for _, m := range findOverruns(page, in.definitions) {
+			c.addFinding(slog.LevelWarn, m.file, m.text)
+		}
+	}
 }
 
 // inspectUnreached covers the definitions of layouts that no file uses yet.

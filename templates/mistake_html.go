@@ -75,6 +75,9 @@ type htmlReader struct {
 	calls       int
 	texts       []place // in the order of reading
 	mistake     *mistake
+
+	// overruns are the comments and elements that end only with a later one, and so hide the HTML in between.
+	overruns []*mistake
 }
 
 // A depth orders the kinds of markup. If two branches differ, the one that ends deeper has left something open.
@@ -158,6 +161,20 @@ func (r *htmlReader) readBranches(tree *parse.Tree, keyword string, branch parse
 // rawElements are those whose content html/template does not read as HTML.
 var rawElements = []string{"script", "style", "textarea", "title"}
 
+// nestedComment allows <!--[if !mso]><!-->, which shows the HTML after it.
+var nestedComment = lazyregexp.New(`(?s)^<!--.*<!--.*[^\s!<>-].*-->$`)
+
+// findOverruns returns the mistakes of a part "html" with which it still loads.
+func findOverruns(page *parse.Tree, allDefs trees) []*mistake {
+	if page == nil {
+		return nil
+	}
+
+	r := &htmlReader{definitions: allDefs}
+	r.readList(page, page.Root, unclosed{})
+	return r.overruns
+}
+
 // readText continues the open markup with a text, and returns what is open after it.
 func (r *htmlReader) readText(open unclosed, text string, start place) unclosed {
 	page := open.text + text
@@ -177,10 +194,17 @@ func (r *htmlReader) readText(open unclosed, text string, start place) unclosed 
 		raw := string(z.Raw())
 
 		switch kind {
-		case html.TextToken, html.DoctypeToken:
+		case html.DoctypeToken:
+		case html.TextToken:
+			if strings.HasPrefix(element.text, "<style") && strings.Contains(raw, "<style") {
+				r.overruns = append(r.overruns, element.at.mistake(element.rule+" before the next <style>"))
+			}
 		case html.CommentToken:
 			if strings.HasPrefix(raw, "<!--") && !commentEnd.MatchString(raw) {
 				return from(at, inElement, "the comment has no closing -->")
+			}
+			if nestedComment().MatchString(raw) {
+				r.overruns = append(r.overruns, places[at].mistake("the comment has no closing --> before the next <!--"))
 			}
 		case html.ErrorToken: // the page ends inside a tag
 			fault := faultOfTag(page[at:])

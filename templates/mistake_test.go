@@ -60,6 +60,8 @@ func TestAMistakeHasItsFileAndLine(t *testing.T) {
 		{mail, page(`<!-- a`), `3: the comment has no closing -->`},
 		{mail, page(`<!--[if mso]>{{.Data.a}}`), `3: the comment has no closing -->`},
 		{mail, page(`<style>p { color: red }`), `3: <style> has no closing </style>`},
+		{mail, page("<style>p {}\n<style>a {}</style>"), `3: <style> has no closing </style> before the next <style>`},
+		{mail, page("<!--[if !mso]><!-- --><!--[if !mso]><!-->\n<!-- a\n<!-- b -->"), `4: the comment has no closing --> before the next <!--`},
 		{mail, page(`<SCRIPT>{{.Data.a}}`), `3: <script> has no closing </script>`},
 		{mail, page("{{if .Data.a}}\n<a href=\"{{end}}\">"), `4: the attribute href has no closing quote in one branch of {{if .Data.a}}`},
 		{mail, page("{{if .Data.a}}a{{else}}\n<b{{end}}>"), `4: the tag <b has no closing > in one branch of {{if .Data.a}}`},
