@@ -184,6 +184,7 @@ type groupChange struct {
 	GroupCancellation
 	paused  bool
 	suspect bool
+	grew    bool // see store.Swept
 }
 
 func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
@@ -232,8 +233,12 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		return groupChange{}, err
 	}
 
+	if result.grew {
+		result.Warning = strings.TrimSpace(result.Warning + " The group got jobs or inbox items after it was counted. They were not cancelled.")
+	}
+
 	// Skip this check in a caller's transaction, which may hold the pool's last connection.
-	if change == store.CancelGroup && tx == nil {
+	if change == store.CancelGroup && tx == nil && !result.grew {
 		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.margins.Warning)
 		defer cancel()
 
@@ -262,9 +267,14 @@ func (g Group) apply(
 		capped = []string{g.target.Tenant}
 	}
 
+	asOf := g.client.options.AsOf
+	if err := g.client.store.LockGroupFor(ctx, q, g.target.GroupKey, change, asOf); err != nil {
+		return groupChange{}, err
+	}
+
 	var swept store.Swept
 	err := g.client.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
-		swept, err = g.client.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+		swept, err = g.client.store.ChangeGroup(ctx, q, g.target.GroupKey, change, asOf, store.By(op))
 		return err
 	})
 	if err != nil {
@@ -282,6 +292,7 @@ func (g Group) apply(
 		},
 		paused:  change == store.PauseGroup || match.StaysPaused(),
 		suspect: match.Suspect(),
+		grew:    swept.Grew,
 	}, nil
 }
 
@@ -307,8 +318,8 @@ type GroupProgress struct {
 	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time.
 	//
 	// It is zero if the group is finished, paused or being cancelled, or if all its jobs are due and none finished
-	// recently. It ignores fallbacks that wait for their primaries. A job on a [CategoryLimit]'s waitlist counts as due
-	// at the limit's next opening.
+	// recently. It is also zero, with a Warning, if jobs wait for a paused channel or tenant. It ignores fallbacks that
+	// wait for their primaries. A job on a [CategoryLimit]'s waitlist counts as due at the limit's next opening.
 	EstimatedEnd time.Time
 
 	PausedInAllTenants bool   // resuming the group in one tenant does not end the pause
@@ -359,9 +370,21 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		Warning:            match.Warning(""),
 	}
 
-	if row.Left > 0 && progress.PausedAt.IsZero() && !progress.Cancelling {
-		progress.EstimatedEnd = estimateEnd(&row)
+	if row.Left == 0 || !progress.PausedAt.IsZero() || progress.Cancelling {
+		return progress, nil
 	}
+
+	pauses, err := g.client.store.GroupPauses(ctx, g.client.pool, g.target.GroupKey)
+	if err != nil {
+		return GroupProgress{}, databaseError("group progress", err)
+	}
+
+	if warning := group.PauseWarning(pauses); warning != "" {
+		progress.Warning = strings.TrimSpace(progress.Warning + " " + warning)
+		return progress, nil
+	}
+
+	progress.EstimatedEnd = estimateEnd(&row)
 	return progress, nil
 }
 

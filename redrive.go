@@ -25,6 +25,10 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 		op:    op,
 		owner: c.tenantName(),
 		run: func(q store.Querier) (Job, error) {
+			if err := c.store.LockFinishedJob(ctx, q, id, c.tenant, c.options.AsOf); err != nil {
+				return Job{}, err
+			}
+
 			done, err := c.store.Redrive(ctx, q, id, c.tenant, c.refusedForms(), store.By(op))
 			if err != nil {
 				return Job{}, err
@@ -381,6 +385,10 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 		name: "start a redrive",
 		op:   p.Operation,
 		run: func(q store.Querier) (Redrive, error) {
+			if err := c.store.LockRedriveStart(ctx, q, &row, c.options.AsOf); err != nil {
+				return Redrive{}, err
+			}
+
 			var started store.Redrive
 			err := c.store.WithinCap(ctx, q, store.CapRedrives, []string{c.tenantName()}, func() (err error) {
 				started, err = c.store.StartRedrive(ctx, q, &row)
@@ -429,6 +437,10 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.R
 	}
 	if !p.Until.IsZero() && !p.Until.After(p.Since) {
 		return row, invalid("Until", "must be after Since")
+	}
+
+	if asOf := c.options.AsOf; !asOf.IsZero() && (row.Before.IsZero() || asOf.Before(row.Before)) {
+		row.Before = asOf
 	}
 
 	row.Created, err = parsePeriod("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
@@ -532,6 +544,12 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 		op:    op,
 		owner: c.tenantName(),
 		run: func(q store.Querier) (Redrive, error) {
+			if to != RedriveCancelled { // a cancellation is right after any other change
+				if err := c.store.LockRedrive(ctx, q, id, c.tenant, c.options.AsOf); err != nil {
+					return Redrive{}, err
+				}
+			}
+
 			var err error
 			changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op))
 			if err != nil {
@@ -544,6 +562,9 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 			}
 			if r.State != to && !r.EndedAt.IsZero() {
 				return r, ErrRedriveOver
+			}
+			if !changed && !c.options.AsOf.IsZero() {
+				return Redrive{}, store.ErrNoEffect
 			}
 			return r, nil
 		},

@@ -277,6 +277,10 @@ type FailureKind struct {
 	Count    int
 	LatestAt time.Time
 	JobID    uuid.UUID // the most recent failure
+
+	// Redrivable counts the jobs that a redrive by Error would requeue. It excludes those that have expired, for example, or whose
+	// group was cancelled.
+	Redrivable int
 }
 
 const (
@@ -339,6 +343,9 @@ func groupFailures(rows []store.FailureRow) Failures {
 
 		kind := &out.Kinds[index]
 		kind.Count++
+		if r.Redrivable {
+			kind.Redrivable++
+		}
 
 		if r.EndedAt.After(kind.LatestAt) || kind.Count == 1 {
 			kind.LatestAt = utc(r.EndedAt)

@@ -103,7 +103,7 @@ func TestListIsRedrivenWithItsFilter(t *testing.T) {
 	_, page := b.post("redrives/new", hiddenFields(b.get("activity?status=FAILED&tenant=acme&error=unknown&since=2020-01-01T00:00")))
 	require.Contains(t, page, "<button>Redrive 2 jobs</button>")
 	require.Empty(t, b.started())
-	b.post("redrives", hiddenFields(page))
+	b.formWith(page, "Redrive 2 jobs").submit()
 	started := b.started()[0]
 	require.Equal(t, "acme", started.Tenant)
 	require.Equal(t, "unknown", started.ErrorContains)
@@ -140,8 +140,8 @@ func TestScheduledJobIsSentNow(t *testing.T) {
 	_, page := b.post(at+"/send-now", nil)
 	require.Contains(t, page, "Rescheduled to send now</strong> by ann")
 	b.deliver(nil)
-	status, _ := b.post(at+"/send-now", nil)
-	require.Equal(t, http.StatusConflict, status)
+	_, page = b.post(at+"/send-now", nil)
+	require.Contains(t, page, "Nothing was changed")
 }
 
 func TestErasureIsCountedAndThenConfirmed(t *testing.T) {
@@ -158,7 +158,7 @@ func TestErasureIsCountedAndThenConfirmed(t *testing.T) {
 	require.Contains(t, page, "<dt>To erase</dt><dd>2 jobs")
 	require.NotContains(t, page, "billing")
 	_, page = b.post(at+"/erase", url.Values{"confirmed": {"yes"}})
-	require.Contains(t, page, "<dt>Erased</dt><dd>2 jobs")
+	require.Contains(t, page, "Recipient erased from 2 jobs")
 	require.NotContains(t, b.get(at), "billing")
 	var actor string
 	require.NoError(t, b.db.Pool.QueryRow(t.Context(), "select actor from "+b.db.Schema+".operations where what = 'erase'").Scan(&actor))
@@ -168,7 +168,7 @@ func TestErasureIsCountedAndThenConfirmed(t *testing.T) {
 	require.Equal(t, http.StatusBadRequest, status)
 	_, page = b.post("erase", url.Values{"Recipient": {"BILLING@example.com"}})
 	_, page = b.post("erase", hiddenFields(page, "confirmed", "yes"))
-	require.Contains(t, page, "<dt>Erased</dt><dd>1 job")
+	require.Contains(t, page, "Recipient erased from 1 job")
 }
 
 func TestActionsRespectPermissionsAndTenants(t *testing.T) {
@@ -177,7 +177,7 @@ func TestActionsRespectPermissionsAndTenants(t *testing.T) {
 	for _, viewer := range []func(*http.Request) (console.Viewer, error){readOnly, of("acme")} {
 		b := open(t, console.Options{Viewer: viewer})
 		job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "shop", Delay: time.Hour})
-		at, form := "jobs/"+job.ID.String(), url.Values{"confirmed": {"yes"}, "Recipient": {job.Recipient}, "counted": {"2100-01-01T00:00:00Z"}}
+		at, form := "jobs/"+job.ID.String(), url.Values{"confirmed": {"yes"}, "Recipient": {job.Recipient}, "asOf": {"2100-01-01T00:00:00Z"}}
 		for _, action := range []string{at + "/send-now", at + "/erase", "erase", "activity/cancel", "activity/cancel?tenant=shop"} {
 			b.post(action, form)
 			after, err := b.client.Get(t.Context(), job.ID)
@@ -192,10 +192,16 @@ func TestEraseButtonScrubsPauseReasonsWithoutTenants(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
 	job := b.scheduleEmail("k", "billing@example.com")
-	_, page := b.post("channels/EMAIL/pause", url.Values{"reason": {"billing@example.com complained"}})
-	require.Contains(t, page, "billing")
+	b.post("channels/EMAIL/pause", url.Values{"reason": {"billing@example.com complained"}})
+	storedReason := func() string {
+		entries, _, err := b.client.AuditLog(t.Context(), notifyq.AuditParams{Action: "pause"})
+		require.NoError(t, err)
+		return entries[0].Reason
+	}
+
+	require.Contains(t, storedReason(), "billing")
 	b.post("jobs/"+job.ID.String()+"/erase", url.Values{"confirmed": {"yes"}})
-	require.NotContains(t, b.get("channels"), "billing")
+	require.NotContains(t, storedReason(), "billing")
 }
 
 func TestActivityFoldsItsTimeFiltersUnlessOneIsSet(t *testing.T) {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"net/http"
-	"time"
 
 	"github.com/notifyq/notifyq"
 )
@@ -13,32 +12,30 @@ var errNotCounted = &pageError{
 	Do:     "Filter the activity list by Pending, then select “Cancel all”.",
 }
 
-// cancelPage asks for confirmation, or reports the result.
+// cancelPage asks for confirmation.
 type cancelPage struct {
 	*filter
-	Result notifyq.Cancelled
-	Done   bool
+	AsOf    stamp
+	Counted notifyq.Cancelled
 }
 
 // Matched formats the number of jobs that the dry run counted.
 func (p cancelPage) Matched() string {
-	if p.Result.Next != "" {
-		return "at least " + countNoun(p.Result.Count, "job")
+	if p.Counted.Next != "" {
+		return "at least " + countNoun(p.Counted.Count, "job")
 	}
-	return p.affected()
+	return countCancelled(p.Counted)
 }
 
-func (p cancelPage) affected() string {
-	if p.Result.InboxItems == 0 {
-		return countNoun(p.Result.Count, "job")
+func countCancelled(c notifyq.Cancelled) string {
+	if c.InboxItems == 0 {
+		return countNoun(c.Count, "job")
 	}
-	return countNoun(p.Result.Count, "job") + " and " + countNoun(p.Result.InboxItems, "scheduled inbox item")
+	return countNoun(c.Count, "job") + " and " + countNoun(c.InboxItems, "scheduled inbox item")
 }
 
-// Counted returns the time of the count. Jobs created after it are not cancelled.
-func (p cancelPage) Counted() string { return p.Result.Until.Format(time.RFC3339Nano) }
-
-// previewCancel serves the preview that precedes a bulk cancellation.
+// previewCancel serves the preview that precedes a bulk cancellation. It keeps the first count's time after an error, and
+// when a large cancellation continues.
 func (s *site) previewCancel(req *request) error {
 	jobFilter, err := req.readFilter()
 	if err != nil {
@@ -49,7 +46,17 @@ func (s *site) previewCancel(req *request) error {
 	}
 
 	page := cancelPage{filter: jobFilter}
-	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: jobFilter.Params, DryRun: true})
+	if earlier := req.r.FormValue(asOfField); earlier != "" {
+		jobFilter.Params.Cursor = req.r.FormValue("cursor")
+		page.AsOf, err = parseStamp(earlier)
+	} else {
+		page.AsOf, err = req.newStamp()
+	}
+	if err != nil {
+		return err
+	}
+
+	page.Counted, err = req.cancelAsOf(page.AsOf, notifyq.CancelParams{Filter: jobFilter.Params, DryRun: true})
 	if err != nil {
 		return err
 	}
@@ -58,10 +65,12 @@ func (s *site) previewCancel(req *request) error {
 	return nil
 }
 
-// cancelMany cancels the jobs that the preview counted. The form carries the failure group, because the error of the
+func (s *site) cancelMany(req *request) error { return withPage(s.previewCancel, confirmCancel)(req) }
+
+// confirmCancel cancels the jobs that the preview counted. The form carries the failure group, because the error of the
 // job that identified it may have changed.
-func (s *site) cancelMany(req *request) error {
-	op, err := req.operation()
+func confirmCancel(req *request) error {
+	op, asOf, err := req.confirmation()
 	if err != nil {
 		return err
 	}
@@ -71,23 +80,30 @@ func (s *site) cancelMany(req *request) error {
 	jobFilter.Params.Error = form.Get("group")
 	jobFilter.Params.Cursor = form.Get("cursor")
 
-	jobFilter.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
-	if err != nil {
-		return errNotCounted
-	}
-
 	lacksGroup := jobFilter.Has("like") && jobFilter.Params.Error == ""
-	if len(jobFilter.Errors) > 0 || lacksGroup {
+	if len(jobFilter.Errors) > 0 || lacksGroup || !form.Has(asOfField) {
 		return errNotCounted
 	}
 
-	page := cancelPage{filter: jobFilter, Done: true}
-	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: jobFilter.Params, Operation: op})
+	result, err := req.cancelAsOf(asOf, notifyq.CancelParams{Filter: jobFilter.Params, Operation: op})
 	if err != nil {
 		return err
 	}
 
-	s.shared.invalidate()
-	req.render(http.StatusOK, "cancel", page.affected()+" cancelled", page)
-	return nil
+	switch cancelled := countCancelled(result) + " cancelled."; {
+	case result.Next != "":
+		rest := jobFilter.URL("activity/cancel", asOfField, asOf.String(), "cursor", result.Next)
+		return req.done(rest, cancelled)
+	case result.Count+result.InboxItems == 0:
+		return req.unchanged(jobFilter.URL("activity"), "Nothing was cancelled, because none of the counted jobs is pending any more.")
+	default:
+		return req.done(jobFilter.URL("activity"), cancelled+" Jobs that were processing, or matched only after the count, were not cancelled.")
+	}
+}
+
+func (req *request) cancelAsOf(asOf stamp, params notifyq.CancelParams) (notifyq.Cancelled, error) {
+	if until := &params.Filter.Until; until.IsZero() || asOf.Before(*until) {
+		*until = asOf.Time
+	}
+	return req.clientAsOf(asOf).CancelMany(req.ctx(), params)
 }

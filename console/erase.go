@@ -4,48 +4,57 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
+	"strings"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/person"
 )
 
-var errErased = &pageError{
-	status: http.StatusConflict,
-	title:  "This job is already erased",
-	Do:     "To erase the recipient's other jobs, select “Erase a recipient” on the Activity page.",
-}
-
-// erasePage is the form, the preview or the result of an erasure.
+// erasePage is the form or the preview of an erasure.
 type erasePage struct {
 	formData
-	Who    string
-	Scope  string
-	Result *notifyq.Erased // nil until the recipient is known
-	Done   bool
-	Moved  bool // the tenant is in another database, but late reports may have left the address here
+	Who     string
+	Scope   string
+	Counted *notifyq.Erased // nil until the recipient is known
+	AsOf    stamp
+	Moved   bool // the tenant is in another database, but late reports may have left the address here
 
 	// Users are the users who have the address. The erasure does not delete them.
 	Users  []userRow
 	tenant *string
+
+	// FormerUsers are the references of those users after the erasure.
+	FormerUsers []uuid.UUID
 }
 
 func (s *site) eraseForm(req *request) error {
-	req.render(http.StatusOK, "erase", "Erase a recipient", erasePage{})
+	var page erasePage
+	for _, text := range req.r.URL.Query()["user"] {
+		if ref, err := uuid.Parse(text); err == nil {
+			page.FormerUsers = append(page.FormerUsers, ref)
+		}
+	}
+
+	req.render(http.StatusOK, "erase", "Erase a recipient", page)
 	return nil
 }
 
 // eraseRecipient erases the recipient that the user entered.
 func (s *site) eraseRecipient(req *request) error {
-	form, err := req.formData()
+	entries, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	params := notifyq.EraseParams{Recipient: form.text("Recipient"), Tenant: form.Get("Tenant")}
-	page := erasePage{formData: form, Who: params.Recipient, Scope: "all tenants", tenant: nilIfEmpty(params.Tenant)}
+	params := notifyq.EraseParams{Recipient: entries.text("Recipient"), Tenant: entries.Get("Tenant")}
+	page := erasePage{formData: entries, Who: params.Recipient, Scope: "all tenants", tenant: nilIfEmpty(params.Tenant)}
 	switch {
 	case req.viewer.Tenant != nil:
 		page.Scope = tenantScope(*req.viewer.Tenant)
@@ -58,7 +67,7 @@ func (s *site) eraseRecipient(req *request) error {
 
 // eraseJobRecipient erases a job's recipient within the job's tenant, without revealing the address.
 func (s *site) eraseJobRecipient(req *request) error {
-	form, err := req.formData()
+	entries, err := req.formData()
 	if err != nil {
 		return err
 	}
@@ -73,11 +82,12 @@ func (s *site) eraseJobRecipient(req *request) error {
 		return err
 	}
 	if !job.ErasedAt.IsZero() {
-		return errErased
+		return req.unchanged("jobs/"+id.String(), "Nothing was changed, because the job was already erased. "+
+			"To erase the recipient's other jobs, select “Erase a recipient” on the Activity page.")
 	}
 
 	page := erasePage{
-		formData: form,
+		formData: entries,
 		Who:      maskedRecipient(job.Recipient),
 		Scope:    tenantScope(job.Tenant),
 		tenant:   &job.Tenant,
@@ -129,40 +139,32 @@ func tenantScope(tenant string) string {
 }
 
 // erase shows a preview with the number of jobs, or erases them once the user has confirmed.
-func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, page erasePage) error {
-	title := "Erase this recipient?"
-	page.Done = page.Has("confirmed")
-	if page.Done {
-		op, err := req.operation()
-		if err != nil {
-			return err
-		}
-
-		params.Operation = op
-		title = "Recipient erased"
-		defer req.shared.invalidate()
-	}
-
-	users, _, err := req.findUsers(page.tenant, person.ListParams{Search: params.Recipient})
+func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, page erasePage) (err error) {
+	page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: params.Recipient})
 	if err != nil {
 		return err
 	}
-	page.Users = users
 
-	params.DryRun = !page.Done
+	preview := func(*request) error { return req.previewErasure(client, params, page) }
+	if !page.Has("confirmed") {
+		return preview(req)
+	}
+	return withPage(preview, func(*request) error { return req.confirmErasure(client, params, page) })(req)
+}
+
+func (req *request) previewErasure(client *notifyq.Client, params notifyq.EraseParams, page erasePage) (err error) {
+	page.AsOf, err = req.newStamp()
+	if err != nil {
+		return err
+	}
+
+	params.DryRun = true
 	maskUser := func(tenant, id string) string {
 		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
 	}
 
-	ctx := req.ctx()
-	if page.Done {
-		var cancel context.CancelFunc
-		ctx, cancel = req.erasureContext()
-		defer cancel()
-	}
-
 	options := core.Options{MaskUser: maskUser, AllTenants: req.viewer.Tenant == nil}
-	erased, err := core.With(client, options).Erase(ctx, params)
+	counted, err := core.With(client, options).Erase(req.ctx(), params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)
@@ -174,15 +176,70 @@ func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, pa
 		return err
 	}
 
-	status := http.StatusOK
-	if page.Done && page.Moved {
-		status = http.StatusConflict
-	}
-	if page.Done && (page.Moved || erased.InFlight > 0) {
-		title = "The erasure is incomplete"
+	page.Counted = &counted
+	req.render(http.StatusOK, "erase", "Erase this recipient?", page)
+	return nil
+}
+
+// confirmErasure erases the jobs that the preview counted.
+func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseParams, page erasePage) error {
+	op, asOf, err := req.confirmation()
+	if err != nil {
+		return err
 	}
 
-	page.Result = &erased
-	req.render(status, "erase", title, page)
+	ctx, cancel := req.erasureContext()
+	defer cancel()
+
+	// The library's warnings name users, so they must stay out of the result's cookie.
+	ctx, _ = req.client.WithWarnings(ctx)
+
+	params.Operation = op
+	erased, err := core.With(client, core.Options{AsOf: asOf.Time, AllTenants: req.viewer.Tenant == nil}).Erase(ctx, params)
+	moved := errors.Is(err, notifyq.ErrTenantMoved)
+	if err != nil && !moved {
+		return err
+	}
+
+	warnings := []string{erased.Warning}
+	if moved {
+		warnings = append(warnings, "The erasure is incomplete, because the tenant has moved. Repeat it in the console of the tenant's new database.")
+	} else {
+		warnings = append(warnings, remainingJobsWarning(ctx, client, params, erased))
+	}
+
+	users := url.Values{}
+	for i := range page.Users {
+		users.Add("user", person.Ref(&page.Users[i].UserSummary).String())
+	}
+
+	result := form.Result{
+		Text:    "Recipient erased from " + countNoun(erased.Erased, "job") + ", and " + countNoun(erased.Cancelled, "pending job") + " cancelled.",
+		Warning: strings.TrimSpace(strings.Join(warnings, " ")),
+	}
+	if erased.Erased == 0 {
+		result.Text = "No job was erased. The erasure still covered the address in other records, such as reports and users' contacts."
+		result.Unchanged = true
+	}
+
+	form.Redirect(req.w, req.r, req.root()+strings.TrimSuffix("erase?"+users.Encode(), "?"), result)
 	return nil
+}
+
+// remainingJobsWarning says which jobs still have the recipient after an erasure, or is empty.
+func remainingJobsWarning(ctx context.Context, client *notifyq.Client, params notifyq.EraseParams, erased notifyq.Erased) string {
+	if erased.InFlight > 0 {
+		return "The erasure is incomplete, because workers are processing " + countNoun(erased.InFlight, "job") +
+			". Erase the recipient again when they have finished."
+	}
+
+	params.DryRun = true
+	left, err := core.With(client, core.Options{SkipCopies: true}).Erase(ctx, params)
+	if err != nil {
+		return "The recipient may have got jobs after the preview. Preview the erasure again to find them."
+	}
+	if jobs := left.Erased + left.InFlight; jobs > 0 {
+		return "The recipient got " + countNoun(jobs, "job") + " after the preview. Erase the recipient again to include those."
+	}
+	return ""
 }

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // maxFailureKinds limits the page to the most frequent failure groups.
@@ -17,8 +17,37 @@ const maxFailureKinds = 100
 // failureKind is a group of failures with the same error.
 type failureKind struct {
 	notifyq.FailureKind
-	Cause      string // the masked error, or a description if there is none
-	Redrivable bool   // whether to offer a bulk redrive filtered by this error
+	Cause string // the masked error, or a description if there is none
+
+	Redrive *store.Redrive // an unfinished one that may have some of these jobs
+	Covered bool           // it has all of them
+}
+
+// Unselectable reports whether the group lacks an error that a redrive could filter by.
+func (k failureKind) Unselectable() bool { return reasonDescriptions[k.Error] != "" }
+
+// findRedrive notes the unfinished redrive that has the most of the group's jobs.
+func (k *failureKind) findRedrive(unfinished []store.Redrive, tenant *string) {
+	jobs := store.Choice{
+		Bulk:        store.Bulk{Status: failedStatusNumber(k.Status), Tenant: tenant},
+		Channel:     string(k.Channel),
+		Before:      k.LatestAt.Add(time.Microsecond),
+		ErrorFilter: store.ErrorFilter{Kind: k.Error},
+	}
+
+	for i := range unfinished {
+		both, ok := unfinished[i].Overlap(jobs)
+		if !ok || !strings.Contains(strings.ToLower(k.Error), strings.ToLower(both.Contains)) {
+			continue
+		}
+
+		k.Redrive = &unfinished[i]
+		narrower := both.Tenant != tenant || both.RecipientKeys != nil || both.Created != store.Period{} || !both.Since.IsZero()
+		if !narrower && both.Before.Equal(jobs.Before) {
+			k.Covered = true
+			return
+		}
+	}
 }
 
 // Token identifies the group in URLs.
@@ -37,13 +66,12 @@ type failuresPage struct {
 func (s *site) serveFailures(req *request) error {
 	found := s.latestFailures(req)
 	shown, omitted := truncate(found.Value.Kinds, maxFailureKinds)
+	unfinished := loadOne(req.ctx(), req.parts, req.unfinishedRedrives)
+
 	kinds := make([]failureKind, len(shown))
 	for i, kind := range shown {
-		kinds[i] = failureKind{
-			FailureKind: kind,
-			Cause:       causeOf(kind.Error),
-			Redrivable:  req.viewer.MayOperate && kind.JobID != uuid.Nil && reasonDescriptions[kind.Error] == "",
-		}
+		kinds[i] = failureKind{FailureKind: kind, Cause: causeOf(kind.Error)}
+		kinds[i].findRedrive(unfinished.Value, req.core.Tenant())
 	}
 
 	page := failuresPage{

@@ -56,6 +56,8 @@ type reasonForm struct {
 	Button       string
 	Why          string
 	Irreversible bool // the form warns that the action cannot be undone
+
+	AsOf string // see asOfField
 }
 
 func newReasonForm(v view, action, button, why string) reasonForm {

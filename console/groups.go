@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -31,6 +32,9 @@ type groupPage struct {
 	AllTenants    bool
 	Unavailable   bool // the jobs could not be counted
 	Cancellations part[store.Cancellations]
+	Pauses        part[store.GroupPauses]
+	Redrivable    part[int] // failed and dead-lettered jobs, which a cancellation keeps from a redrive
+	AsOf          stamp
 
 	// Set only for the list.
 	Recent part[[]notifyq.Job] // the latest job of each recent group
@@ -83,6 +87,11 @@ func (s *site) serveGroup(req *request) error {
 		return err
 	}
 
+	page.AsOf, err = req.newStamp()
+	if err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(req.ctx(), progressTimeout)
 	defer cancel()
 
@@ -96,6 +105,16 @@ func (s *site) serveGroup(req *request) error {
 	logMissing(s.options.Logger, err)
 	page.Unavailable = err != nil
 	page.Cancellations = req.groupCancellations(page)
+	if page.Failed+page.DeadLettered > 0 {
+		page.Redrivable = req.groupRedrivable(page)
+	}
+	if page.Warning != "" && page.Pending > 0 { // the warning names the pauses, but the badge needs them too
+		page.Pauses = loadOne(req.ctx(), req.parts, func(ctx context.Context) (store.GroupPauses, error) {
+			pauses, err := req.core.Store().GroupPauses(ctx, req.core.Pool(), page.key())
+			return pauses, req.core.DatabaseError("group pauses", err)
+		})
+	}
+
 	req.render(http.StatusOK, "group", "Group "+page.Name, page)
 	return nil
 }
@@ -109,14 +128,16 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 		return part[store.Cancellations]{Unavailable: true}
 	}
 
-	key := store.GroupKey{Tenant: page.Tenant, Name: page.Name}
-	if page.AllTenants {
-		key.Tenant = store.AllTenants
-	}
-
 	return loadOne(req.ctx(), req.parts, func(ctx context.Context) (store.Cancellations, error) {
-		counts, err := req.core.Store().GroupCancellations(ctx, req.core.Pool(), key)
+		counts, err := req.core.Store().GroupCancellations(ctx, req.core.Pool(), page.key())
 		return counts, req.core.DatabaseError("group cancellations", err)
+	})
+}
+
+func (req *request) groupRedrivable(page *groupPage) part[int] {
+	return loadOne(req.ctx(), req.parts, func(ctx context.Context) (int, error) {
+		jobs, err := req.core.Store().GroupRedrivable(ctx, req.core.Pool(), page.key(), page.AsOf.Time)
+		return jobs, req.core.DatabaseError("group failures", err)
 	})
 }
 
@@ -177,60 +198,122 @@ func (req *request) recentGroups(ctx context.Context) ([]notifyq.Job, error) {
 	return latest, nil
 }
 
+const staleGroup = "Nothing was changed, because the group was paused or resumed after you loaded its page."
+
 func (s *site) pauseGroup(req *request) error {
-	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
-		if _, err := g.SetPaused(ctx, true, op); err != nil {
-			return "", err
-		}
-		return "Group paused. Attempts that have already started will finish.", nil
+	group, page, op, err := req.confirmedGroup()
+	if err != nil {
+		return err
+	}
+
+	return req.conclude("groups"+page.Query(), group.Pause(req.ctx(), op), messages{
+		done:     "Group paused. Attempts that have already started will finish.",
+		noEffect: "Nothing was changed, because the group was already paused.",
+		stale:    staleGroup,
 	})
 }
 
 func (s *site) resumeGroup(req *request) error {
-	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
-		done, err := g.SetPaused(ctx, false, op)
-		if err != nil {
-			return "", err
-		}
+	group, page, op, err := req.confirmedGroup()
+	if err != nil {
+		return err
+	}
 
-		if done.Paused {
-			return "The group stays paused, because an operator paused it in all tenants.", nil
-		}
-		return "Group resumed.", nil
-	})
+	results := messages{
+		done:     "Group resumed.",
+		noEffect: "Nothing was changed, because there was no such pause to end.",
+		stale:    staleGroup,
+	}
+
+	resumed, err := group.SetPaused(req.ctx(), false, op)
+	if resumed.Paused {
+		results.done = "The tenant's own pause has ended." // the warning names the other
+	}
+	return req.conclude("groups"+page.Query(), err, results)
 }
 
 func (s *site) cancelGroup(req *request) error {
-	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
-		done, err := g.Cancel(ctx, op)
-		if err != nil {
-			return "", err
-		}
+	group, page, op, err := req.confirmedGroup()
+	if err != nil {
+		return err
+	}
 
-		if done.Cancelled+done.InFlight+done.InboxItems == 0 && !done.More {
-			return "Nothing was cancelled, because the group has no unfinished jobs.", nil
-		}
-		return "Group cancelled. Attempts that have already started will finish, but will not be retried.", nil
-	})
+	failures := req.groupRedrivable(page)
+	done, err := group.Cancel(req.ctx(), op)
+	if errors.Is(err, store.ErrNoEffect) {
+		return req.unchanged("groups"+page.Query(), "Nothing was changed, because the group was cancelled after you loaded its page.")
+	}
+	if err != nil {
+		return err
+	}
+
+	stopped := stoppedByCancel(done, failures)
+	if len(stopped) == 0 && !done.More {
+		return req.unchanged("groups"+page.Query(), "Nothing was cancelled, because none of the counted jobs could still be sent.")
+	}
+
+	message := strings.TrimSuffix("Group cancelled: "+strings.Join(stopped, ", "), ": ") + "."
+	if done.More {
+		message += " Workers are cancelling the rest."
+	}
+	if req.isPausedAfterCancel(page) {
+		message += " The group stays paused."
+	}
+	return req.done("groups"+page.Query(), message)
 }
 
-func (req *request) changeGroup(change func(context.Context, notifyq.Group, notifyq.Operation) (notice string, err error)) error {
-	group, page, err := req.selectedGroup(core.Options{})
-	if err != nil {
-		return err
+// stoppedByCancel lists what the cancellation of a group has affected.
+func stoppedByCancel(done notifyq.GroupCancellation, failures part[int]) []string {
+	var stopped []string
+	add := func(n int, noun, note string) {
+		if n > 0 {
+			stopped = append(stopped, countNoun(n, noun)+note)
+		}
 	}
 
-	op, err := req.operation()
+	add(done.Cancelled, "pending job", "")
+	add(done.InFlight, "processing job", " (a started attempt will finish)")
+	add(done.InboxItems, "scheduled inbox item", "")
+	add(failures.Value, "failed or dead-lettered job", "")
+	if failures.Unavailable {
+		stopped = append(stopped, "any failed or dead-lettered jobs")
+	}
+	return stopped
+}
+
+// isPausedAfterCancel returns false after an error, because the cancellation has succeeded and its page shows the pause.
+func (req *request) isPausedAfterCancel(page *groupPage) bool {
+	state, err := req.core.Store().GroupState(req.ctx(), req.core.Pool(), page.key())
+	return err == nil && !state.PausedAt.IsZero()
+}
+
+// confirmedGroup returns the group that a form names, as its page showed it.
+func (req *request) confirmedGroup() (notifyq.Group, *groupPage, notifyq.Operation, error) {
+	op, asOf, err := req.confirmation()
 	if err != nil {
-		return err
+		return notifyq.Group{}, nil, op, err
 	}
 
-	notice, err := change(req.ctx(), group, op)
+	group, page, err := req.selectedGroup(core.Options{AsOf: asOf.Time, WithoutAdvice: true})
 	if err != nil {
-		return err
+		return group, nil, op, err
 	}
 
-	return req.done("groups"+page.Query(), notice)
+	page.AsOf = asOf
+	return group, page, op, nil
+}
+
+func (p *groupPage) key() store.GroupKey {
+	if p.AllTenants {
+		return store.GroupKey{Tenant: store.AllTenants, Name: p.Name}
+	}
+	return store.GroupKey{Tenant: p.Tenant, Name: p.Name}
+}
+
+// Cancellable reports whether any of the group's jobs or inbox items may still be sent.
+func (p *groupPage) Cancellable() bool {
+	failuresUnknown := p.Redrivable.Unavailable || (p.Failed+p.DeadLettered > 0 && p.Total > store.GroupSample)
+	return p.Unavailable || p.Finished() < p.Total || p.InboxItems > 0 || p.Redrivable.Value > 0 || failuresUnknown
 }
 
 // Query identifies the page's group.

@@ -60,7 +60,7 @@ func TestLeftoversOfAMovedTenantCanBeErased(t *testing.T) {
 	require.Contains(t, page, "The tenant has moved")
 
 	status, page = b.post("erase", hiddenFields(page, "confirmed", "yes"))
-	require.Equal(t, http.StatusConflict, status)
+	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, page, "The erasure is incomplete")
 
 	tables, err := b.db.TablesWith(t.Context(), late.Address)
@@ -136,7 +136,8 @@ func TestGroupPageReachesAllTenants(t *testing.T) {
 	require.Contains(t, b.follow(page, "2 tenants with jobs"), ">Paused</span>")
 	require.NotContains(t, b.get("groups?name=a%26b&tenant=acme"), "Resume group")
 	_, own := b.post("groups/resume?name=a%26b&tenant=acme", nil)
-	require.Contains(t, own, "The group stays paused")
+	require.Contains(t, own, "Nothing was changed")
+	require.Contains(t, own, "An operator paused this group in all tenants")
 	_, page = b.post(b.target(page, "groups/cancel"), nil)
 	require.Contains(t, page, "2 of 2 jobs finished")
 }

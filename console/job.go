@@ -28,6 +28,7 @@ type jobPage struct {
 	Timeline  part[[]timelineEntry]
 	Similar   string // the URL of the jobs with the same error
 	Revealed  bool
+	AsOf      stamp
 	CallerKey string // set if the job's own key was generated
 	shownMessage
 }
@@ -200,37 +201,39 @@ func (s *site) revealJob(req *request) error {
 	return req.showJob(&revealed)
 }
 
+const staleJob = "Nothing was changed, because the job has changed since you loaded its page."
+
 func (s *site) redriveJob(req *request) error {
-	return req.changeJob(req.client.Redrive, "Job redriven.")
+	return req.changeJob((*notifyq.Client).Redrive, messages{done: "Job redriven.", stale: staleJob})
 }
 
 func (s *site) cancelJob(req *request) error {
-	return req.changeJob(req.client.Cancel, "Job cancelled.")
+	return req.changeJob((*notifyq.Client).Cancel, messages{
+		done:     "Job cancelled.",
+		noEffect: "Nothing was changed, because the job was already cancelled.",
+	})
 }
 
 func (s *site) sendJobNow(req *request) error {
-	return req.changeJob(req.client.SendNow, "The job is now due.")
+	return req.changeJob((*notifyq.Client).SendNow, messages{done: "The job is now due.", stale: staleJob})
 }
 
 func (req *request) changeJob(
-	change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Job, error),
-	notice string,
+	change func(*notifyq.Client, context.Context, uuid.UUID, notifyq.Operation) (notifyq.Job, error),
+	results messages,
 ) error {
 	id, err := req.jobID()
 	if err != nil {
 		return err
 	}
 
-	op, err := req.operation()
+	op, asOf, err := req.confirmation()
 	if err != nil {
 		return err
 	}
 
-	if _, err := change(req.ctx(), id, op); err != nil {
-		return err
-	}
-
-	return req.done("jobs/"+id.String(), notice)
+	_, err = change(req.clientAsOf(asOf), req.ctx(), id, op)
+	return req.conclude("jobs/"+id.String(), err, results)
 }
 
 func (req *request) jobID() (uuid.UUID, error) {
@@ -248,6 +251,11 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		return err
 	}
 
+	asOf, err := req.newStamp()
+	if err != nil {
+		return err
+	}
+
 	explanation, err := req.client.Explain(req.ctx(), id)
 	if err != nil {
 		return err
@@ -261,6 +269,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		Unmasked: job.Recipient,
 		Similar:  failureGroupURL(job.Status, job.Channel, id, failureGroup(job)),
 		Revealed: revealed != nil,
+		AsOf:     asOf,
 	}
 	for i := range explanation.Causes {
 		page.addCause(req.withLink(&explanation.Causes[i], job))
@@ -377,7 +386,8 @@ func (m *shownMessage) addSource(label string, payload json.RawMessage) {
 // withLink adds the relevant link to a cause.
 func (req *request) withLink(cause *notifyq.Cause, job *notifyq.Job) shownCause {
 	shown := shownCause{Cause: *cause}
-	if cause.Code == notifyq.CauseCancelled && cause.By == "" && isUnneeded(job) { // the timeline has the reason in words
+	isCode := cause.Reason == job.Reason && !jobtext.IsFreeText(job.Reason)
+	if cause.Code == notifyq.CauseCancelled && cause.By == "" && isCode { // the timeline has the reason in words
 		shown.Reason = ""
 	}
 

@@ -81,8 +81,8 @@ func TestOnlyOperatorsRedriveAndCancel(t *testing.T) {
 	require.Contains(t, page, "Job redriven.")
 	require.Contains(t, page, "by ann: “the mailbox is back”")
 	status, page := b.post(at+"/redrive", nil)
-	require.Equal(t, http.StatusConflict, status)
-	require.Contains(t, page, "It may already have been redriven.")
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, page, "Nothing was changed")
 	_, page = b.post(at+"/cancel", nil)
 	require.Contains(t, page, "Job cancelled.")
 
@@ -191,8 +191,7 @@ func TestInvalidReasonStaysInForm(t *testing.T) {
 	long := strings.Repeat("長", 200) // within the field's length, but too many bytes
 	status, page := b.post(at+"/cancel", url.Values{"reason": {long}})
 	require.Equal(t, http.StatusBadRequest, status)
-	require.Contains(t, page, `<form class="card" method="post">`, "to the same address")
-	require.Contains(t, page, long)
+	require.Equal(t, long, b.formWith(page, "Cancel job").values.Get("reason"))
 }
 
 func TestActionURLRedirectsToItsPage(t *testing.T) {

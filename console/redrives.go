@@ -21,7 +21,10 @@ var errNoRedrive = &pageError{
 }
 
 // redrive adds template methods to a bulk redrive.
-type redrive struct{ notifyq.Redrive }
+type redrive struct {
+	notifyq.Redrive
+	AsOf stamp // set only on its own page
+}
 
 // serveRedrives serves the most recent bulk redrives.
 func (s *site) serveRedrives(req *request) error {
@@ -33,7 +36,7 @@ func (s *site) serveRedrives(req *request) error {
 	found = found[:min(len(found), maxRedrives)]
 	shown := make([]redrive, len(found))
 	for i := range found {
-		shown[i] = redrive{found[i]}
+		shown[i] = redrive{Redrive: found[i]}
 	}
 
 	req.render(http.StatusOK, "redrives", "Bulk redrives", shown)
@@ -47,33 +50,52 @@ func (s *site) serveRedrive(req *request) error {
 		return errNoRedrive
 	}
 
+	asOf, err := req.newStamp()
+	if err != nil {
+		return err
+	}
+
 	r, err := req.client.GetRedrive(req.ctx(), id)
 	if err != nil {
 		return replaceNotFound(err, errNoRedrive)
 	}
 
-	req.render(http.StatusOK, "redrive", "Redrive of "+redrive{r}.Chosen(), redrive{r})
+	page := redrive{Redrive: r, AsOf: asOf}
+	req.render(http.StatusOK, "redrive", "Redrive of "+page.Chosen(), page)
 	return nil
 }
 
+const staleRedrive = "Nothing was changed, because the redrive was paused, resumed or cancelled after you loaded its page."
+
 func (s *site) pauseRedrive(req *request) error {
-	return changeRedrive(req, req.client.PauseRedrive, "Redrive paused.")
+	return changeRedrive(req, (*notifyq.Client).PauseRedrive, messages{
+		done:     "Redrive paused.",
+		noEffect: "Nothing was changed, because the redrive had already stopped.",
+		stale:    staleRedrive,
+	})
 }
 
 func (s *site) resumeRedrive(req *request) error {
-	return changeRedrive(req, req.client.ResumeRedrive, "Redrive resumed.")
+	return changeRedrive(req, (*notifyq.Client).ResumeRedrive, messages{
+		done:     "Redrive resumed.",
+		noEffect: "Nothing was changed, because the redrive was already running.",
+		stale:    staleRedrive,
+	})
 }
 
 func (s *site) cancelRedrive(req *request) error {
-	return changeRedrive(req, req.client.CancelRedrive, "Redrive cancelled. Jobs that were already requeued stay in the queue.")
+	return changeRedrive(req, (*notifyq.Client).CancelRedrive, messages{
+		done:     "Redrive cancelled. Jobs that were already requeued stay in the queue.",
+		noEffect: "Nothing was changed, because the redrive was already cancelled.",
+	})
 }
 
 func changeRedrive(
 	req *request,
-	change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Redrive, error),
-	notice string,
+	change func(*notifyq.Client, context.Context, uuid.UUID, notifyq.Operation) (notifyq.Redrive, error),
+	results messages,
 ) error {
-	op, err := req.operation()
+	op, asOf, err := req.confirmation()
 	if err != nil {
 		return err
 	}
@@ -83,11 +105,8 @@ func changeRedrive(
 		return errNoRedrive
 	}
 
-	if _, err := change(req.ctx(), id, op); err != nil {
-		return replaceNotFound(err, errNoRedrive)
-	}
-
-	return req.done("redrives/"+id.String(), notice)
+	_, err = change(req.clientAsOf(asOf), req.ctx(), id, op)
+	return req.conclude("redrives/"+id.String(), replaceNotFound(err, errNoRedrive), results)
 }
 
 // Chosen formats the number of matching jobs.

@@ -47,13 +47,13 @@ func TestRedriveIsCountedBeforeItIsStarted(t *testing.T) {
 	require.Empty(t, b.started())
 	for _, none := range []url.Values{choice("Error", "another"), choice("Until", "2020-01-01T00:00"), choice("Channel", "SMS"), choice("Status", "DEAD_LETTERED")} {
 		_, body = b.post("redrives/new", none)
-		require.Contains(t, body, "No matching jobs")
+		require.Contains(t, body, "No jobs to redrive")
 		require.NotContains(t, body, "<button>Redrive ")
 	}
 
 	status, body = b.post("redrives", choice("Kind", kind, "Error", kind, "reason", "the <i>mailboxes</i> are back"))
 	require.Equal(t, http.StatusOK, status, "which is the page that it leads to")
-	require.Contains(t, body, "Redrive started.")
+	require.Contains(t, body, "Redrive of 3 jobs started.")
 	require.Contains(t, body, "by ann: “the &lt;i&gt;mailboxes&lt;/i&gt; are back”")
 	require.Contains(t, body, "0 of 3 jobs requeued.")
 	all := b.started()
@@ -136,5 +136,5 @@ func TestTenantRedrivesOnlyItsOwnJobs(t *testing.T) {
 	_, body := b.post("redrives/new", choice())
 	require.Contains(t, body, "<button>Redrive 1 job</button>")
 	_, body = b.post("redrives", choice())
-	require.Contains(t, body, "Redrive started.")
+	require.Contains(t, body, "Redrive of 1 job started.")
 }

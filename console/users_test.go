@@ -246,7 +246,7 @@ func TestAGroupWithOnlyInboxItemsIsCancelled(t *testing.T) {
 	page = b.get("groups?name=b")
 	require.Contains(t, page, "1 scheduled item")
 	_, page = b.post(b.target(page, "groups/cancel"), nil)
-	require.Contains(t, page, "Group cancelled.")
+	require.Contains(t, page, "Group cancelled: 1 scheduled inbox item.")
 }
 
 func TestOnlyAnOperatorsErasureHashesASuppressionForAllTenants(t *testing.T) {

@@ -42,6 +42,11 @@ type Options struct {
 	// SeenOptOut makes Resubscribe keep an opt-out that was made or repeated later.
 	SeenOptOut time.Time
 
+	// AsOf is the database's time when an operator saw what the call acts on. Redrives, cancellations, erasures, SendNow and
+	// the pauses of groups and redrives then leave whatever has changed since. A call that would repeat or undo a later change
+	// returns store.ErrNoEffect or store.ErrStale.
+	AsOf time.Time
+
 	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
 	WithoutSuppressionCap bool
 

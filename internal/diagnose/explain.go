@@ -24,6 +24,8 @@ type jobState struct {
 	related *store.Job
 	request store.Request
 
+	groupCancelledBy *store.By // set only if that cancellation ended or withdrew the job, and is known
+
 	// Set only for an unfinished job.
 	cancelRequested  bool
 	groupPausedAt    time.Time
@@ -68,8 +70,25 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 	if err := r.loadDelays(ctx, state); err != nil {
 		return nil, nil, err
 	}
+	if err := r.loadGroupCanceller(ctx, state); err != nil {
+		return nil, nil, err
+	}
 
 	return &state.Job, state.explain(), nil
+}
+
+func (r Reader) loadGroupCanceller(ctx context.Context, state *jobState) error {
+	job := &state.Job
+	byGroup := job.Withdrawn == reasonGroupCancelled || (job.Reason == reasonGroupCancelled && state.What != "cancel")
+	if !byGroup || job.FinishedAt.IsZero() || state.ForTenant {
+		return nil
+	}
+
+	by, ok, err := r.Store.GroupCanceller(ctx, r.Pool, job)
+	if ok {
+		state.groupCancelledBy = &by
+	}
+	return err
 }
 
 // loadDelays reads the group, waitlist, holds and tenant limits that can delay an unfinished job.
@@ -279,6 +298,10 @@ func (s *jobState) explain() []Cause {
 		causes = s.withGroup(causes)
 	default:
 		outcome := s.withRequest(s.cause(s.outcomeCode()))
+		if by := s.groupCancelledBy; by != nil {
+			outcome.By = by.Actor
+			outcome.Reason = by.Reason
+		}
 		causes = slices.Concat([]Cause{outcome}, s.deliveryCauses(), s.eventCauses())
 	}
 

@@ -15,8 +15,8 @@
 // The other files have one table or concept each:
 //
 //	Pre-send checks  rate_limits, categories, tenant_limits, tenant_admissions, budgets, suppressions, groups, digests, holds, channels, hooks
-//	Reads            jobs, list, recipients, diagnosis, stats, tenant_usage, workers
-//	Operators        operations, redrive, background_redrives, erase, erase_copies, auth, tenant_keys, tenant_senders
+//	Reads            jobs, list, recipients, diagnosis, group_causes, stats, tenant_usage, workers
+//	Operators        operations, confirmations, redrive, background_redrives, erase, erase_copies, auth, tenant_keys, tenant_senders
 //	Reports          reports, settle
 //	Events           events, parked_events, endpoints (the operator's); deliveries, tenant_endpoints (the tenants')
 //	Statements       store, columns, index_scan, citus
@@ -27,7 +27,7 @@
 //
 // All statements follow one lock order:
 //   - Advisory locks come first, in ascending order: the rate limit's (stripes, then recipients), those of tenants, or
-//     the claim locks of channels, but only one kind.
+//     the claim locks of channels, but only one kind. The lock for starting a redrive precedes them all.
 //   - Several rows of one table are locked with SKIP LOCKED or in id order.
 //   - A job's queue row comes before its outcome, notification, attempts, event and reservation.
 //   - An endpoint comes before its events, and a redrive before its jobs.

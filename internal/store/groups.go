@@ -74,20 +74,30 @@ func (s *Store) NoteCancellation(ctx context.Context, tx Querier, group GroupKey
 	return err
 }
 
-// endPauseSQL ends the pause of the group g, if it has one. Citus allows the function only in the FROM clause.
-const (
-	endPauseSQL = `paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
-       held_until = case when g.paused_at is null then g.held_until else t.now end`
-	fromNowSQL = ` from (select statement_timestamp() as now offset 0) t`
-)
+// cancelGroupTemplate cancels the jobs with IDs below $3, and ends the pause unless that began after $4. It never lowers the bound
+// of an unfinished sweep. Citus allows the function only in the FROM clause.
+const cancelGroupTemplate = `
+update @groups g
+   set paused_at = case when g.paused_at > $4::timestamptz then g.paused_at end,
+       held_from = case when {ends pause} then g.paused_at else g.held_from end,
+       held_until = case when {ends pause} then t.now else g.held_until end, sweep_after = '{start}',
+       cancel_through = greatest(g.cancel_through, (
+           select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = {tenant} and coalesce(n.id) < $3::uuid
+            order by n.group_name desc, n.id desc limit 1))
+  from (select statement_timestamp() as now offset 0) t
+ where {rows} and g.name = $2`
+
+func registerGroupCancellation(rows, tenant string) statement {
+	return register(cancelGroupTemplate,
+		"{rows}", rows,
+		"{tenant}", tenant,
+		"{ends pause}", `g.paused_at <= coalesce($4::timestamptz, g.paused_at)`,
+		"{start}", uuid.Nil.String(),
+	)
+}
 
 // Runs after noteCancellationSQL, so that it sees the job of a replacement or an arrival that it waited for.
-var cancelGroupSQL = register(`
-update @groups g
-   set `+endPauseSQL+`, sweep_after = '{start}',
-       cancel_through = (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
-                          order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
- where g.tenant = $1 and g.name = $2`, "{start}", uuid.Nil.String())
+var cancelGroupSQL = registerGroupCancellation(`g.tenant = $1`, `$1`)
 
 var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3::integer)`)
 
@@ -98,6 +108,8 @@ type Swept struct {
 	Resumed   int
 	More      bool
 	Items     int // inbox items that a cancellation removed
+
+	Grew bool // see GroupCutoff
 }
 
 func (w *Swept) scan(row pgx.Row) error {
@@ -105,15 +117,32 @@ func (w *Swept) scan(row pgx.Row) error {
 }
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
-func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by By) (Swept, error) {
+// Unless asOf is zero, a cancellation leaves what came later.
+func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, asOf time.Time, by By) (done Swept, err error) {
+	var cutoff GroupCutoff
 	if action == CancelGroup {
-		if err := s.NoteCancellation(ctx, q, group, time.Time{}); err != nil {
+		if err := s.NoteCancellation(ctx, q, group, asOf); err != nil {
+			return Swept{}, err
+		}
+
+		cutoff, err = s.groupCutoff(ctx, q, group, asOf)
+		if err != nil {
 			return Swept{}, err
 		}
 	}
+
 	if group.Tenant == AllTenants {
-		return s.changeInAllTenants(ctx, q, group.Name, action, by)
+		done, err = s.changeInAllTenants(ctx, q, group.Name, action, cutoff, by)
+	} else {
+		done, err = s.changeInTenant(ctx, q, group, action, cutoff, by)
 	}
+
+	done.Grew = cutoff.Grew
+	return done, err
+}
+
+func (s *Store) changeInTenant(ctx context.Context, q Querier, group GroupKey, action GroupAction, cutoff GroupCutoff, by By) (Swept, error) {
+	args := []any{group.Tenant, group.Name}
 
 	var change statement
 	switch action {
@@ -123,13 +152,14 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 		change = resumeGroupSQL
 	case CancelGroup:
 		change = cancelGroupSQL
+		args = append(args, cutoff.idBound(), cutoff.pauseBound())
 	}
-	tag, err := q.Exec(ctx, s.sql(change), group.Tenant, group.Name)
+	tag, err := q.Exec(ctx, s.sql(change), args...)
 	if err != nil {
 		return Swept{}, err
 	}
 
-	done, err := s.startSweep(ctx, q, group, action)
+	done, err := s.startSweep(ctx, q, group, action, cutoff)
 	if err != nil {
 		return done, err
 	}
@@ -139,7 +169,7 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 }
 
 // startSweep does the first part of what follows from a change of one tenant's group.
-func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, action GroupAction) (done Swept, err error) {
+func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, action GroupAction, cutoff GroupCutoff) (done Swept, err error) {
 	switch action {
 	case PauseGroup:
 		return done, nil
@@ -147,7 +177,7 @@ func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, actio
 		args := []any{[]string{group.Tenant}, group.Name}
 		_, err = collectWithForcedPlan(ctx, s, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string])
 	case CancelGroup:
-		done.Items, err = s.DropScheduledItems(ctx, q, ItemFilter{GroupKey: group}, "")
+		done.Items, err = s.DropScheduledItems(ctx, q, ItemFilter{GroupKey: group, StoredBefore: cutoff.Before}, "")
 	}
 	if err != nil {
 		return done, err

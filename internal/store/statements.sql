@@ -575,6 +575,17 @@ select o.* from (select n.id from "notifyq".notifications n where $3::text is no
  cross join lateral (
      select o.reason, o.private_reason from "notifyq".notification_outcomes o where o.id = n.id and o.status + 0 = 5 offset 0) o limit $2) o;
 
+-- name: store.allTenantsPausesSQL
+select bool_or(exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)) is true,
+       bool_or((select l.paused_at from "notifyq".tenant_limits l where l.tenant = q.tenant) is not null) is true
+  from (select n.id from "notifyq".notifications n
+         where n.group_name = any(array[$2::text]) and $1::text is not null order by n.group_name desc limit 100000) j
+ cross join lateral (select q.channel, q.tenant from "notifyq".notification_queue q
+                      where q.id = j.id and q.status + 0 = 0 and q.waits_for is distinct from 'fallback' offset 0) q
+ where (select true from "notifyq".channel_states c where c.paused_at is not null order by c.channel limit 1)
+    or (select l.paused_at from "notifyq".tenant_limits l where l.tenant = $1) is not null
+    or $1 = chr(10) and (select true from "notifyq".tenant_limits l where l.paused_at is not null order by l.tenant limit 1);
+
 -- name: store.allTenantsProgressSQL
 select count(*), count(*) filter (where j.status = 0), count(*) filter (where j.status = 1),
        count(*) filter (where j.status = 2), count(*) filter (where j.status = 3),
@@ -597,6 +608,20 @@ select j.* from (select n.id from "notifyq".notifications n where $1::text is no
       union all
       select o.status, o.finished_at, false, o.reason = 'digested' and o.private_reason is null from "notifyq".notification_outcomes o where o.id = n.id
       limit 1) j on true) j;
+
+-- name: store.allTenantsRedrivableSQL
+select count(*) from (select n.id from "notifyq".notifications n
+         where n.group_name = any(array[$2::text]) and $1::text is not null order by n.group_name desc limit 100000) j
+ cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
+                      where o.id = j.id and o.status + 0 in (3, 4) and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) o
+ where j.id < $3;
 
 -- name: store.anyKeySQL
 select exists(select from "notifyq".api_keys);
@@ -644,6 +669,14 @@ select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
 select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
+
+-- name: store.attemptedSinceSQL
+select j.id, later.started_at <= $2, coalesce(left(earlier.error, $3::integer), ''), coalesce(earlier.error_code, '')
+  from unnest($1::uuid[]) j(id)
+ cross join lateral (select a.started_at from "notifyq".notification_attempts a where a.id = j.id and a.ended_at > $2
+                      order by a.redrive_count, a.number limit 1) later
+  left join lateral (select a.error, a.error_code from "notifyq".notification_attempts a where a.id = j.id and a.ended_at <= $2
+                      order by a.redrive_count desc, a.number desc limit 1) earlier on true;
 
 -- name: store.attemptsSQL
 select a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker,
@@ -951,10 +984,13 @@ update "notifyq".redrives r
 
 -- name: store.cancelGroupSQL
 update "notifyq".groups g
-   set paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
-       held_until = case when g.paused_at is null then g.held_until else t.now end, sweep_after = '00000000-0000-0000-0000-000000000000',
-       cancel_through = (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
-                          order by n.group_name desc, n.id desc limit 1) from (select statement_timestamp() as now offset 0) t
+   set paused_at = case when g.paused_at > $4::timestamptz then g.paused_at end,
+       held_from = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then g.paused_at else g.held_from end,
+       held_until = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then t.now else g.held_until end, sweep_after = '00000000-0000-0000-0000-000000000000',
+       cancel_through = greatest(g.cancel_through, (
+           select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1 and coalesce(n.id) < $3::uuid
+            order by n.group_name desc, n.id desc limit 1))
+  from (select statement_timestamp() as now offset 0) t
  where g.tenant = $1 and g.name = $2;
 
 -- name: store.cancelJobsSQL
@@ -1071,10 +1107,13 @@ select count(*) from gone;
 
 -- name: store.cancelTenantsSQL
 update "notifyq".groups g
-   set paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
-       held_until = case when g.paused_at is null then g.held_until else t.now end, sweep_after = '00000000-0000-0000-0000-000000000000',
-       cancel_through = (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant
-                          order by n.group_name desc, n.id desc limit 1) from (select statement_timestamp() as now offset 0) t
+   set paused_at = case when g.paused_at > $4::timestamptz then g.paused_at end,
+       held_from = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then g.paused_at else g.held_from end,
+       held_until = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then t.now else g.held_until end, sweep_after = '00000000-0000-0000-0000-000000000000',
+       cancel_through = greatest(g.cancel_through, (
+           select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant and coalesce(n.id) < $3::uuid
+            order by n.group_name desc, n.id desc limit 1))
+  from (select statement_timestamp() as now offset 0) t
  where g.tenant = any($1::text[]) and g.name = $2;
 
 -- name: store.cancellationsSQL
@@ -3333,7 +3372,7 @@ select count(*), (select row_security_active('"notifyq".notifications') or row_s
 
 -- name: store.endPauseInAllTenantsSQL
 update "notifyq".groups set paused_at = null, changed_at = statement_timestamp(), held_from = paused_at, held_until = statement_timestamp()
- where tenant = chr(10) and name = $1 and paused_at is not null returning name;
+ where tenant = chr(10) and name = $1 and paused_at <= coalesce($2::timestamptz, paused_at) returning name;
 
 -- name: store.endPolicyWaitsSQL
 with mine as materialized (
@@ -4854,6 +4893,14 @@ select o.* from (select n.id from "notifyq".notifications n where n.tenant = $3 
  cross join lateral (
      select o.reason, o.private_reason from "notifyq".notification_outcomes o where o.id = n.id and o.status + 0 = 5 offset 0) o limit $2) o;
 
+-- name: store.groupCancellerSQL
+select o.actor, o.reason
+  from ((select * from "notifyq".operations o where o.id < $3::bigint order by o.id desc limit $4)
+        union all
+        (select * from "notifyq".operations o where o.id >= $3::bigint order by o.id limit $4)) o
+ where o.group_name = $2 and (o.what = 'cancel_group' and o.tenant = $1 or o.what = 'cancel_group_in_all_tenants')
+ order by $5::boolean and o.id < $3::bigint, abs(o.id - $3::bigint) limit 1;
+
 -- name: store.groupDeliveries.newer
 with page as materialized (
     select x.id, x.tenant, x.channel, coalesce(x.group_name, '') as group_name, coalesce(x.category, '') as category,
@@ -4929,9 +4976,26 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
   from (select coalesce((array_agg(p.tenant))[$2], $9::text), (array_agg(p.id))[$2] from page p) last
   left join counts on true;
 
+-- name: store.groupGrewSQL
+select true from unnest($1::text[]) t(tenant)
+ cross join lateral (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant and n.id >= $3
+                      order by n.group_name, n.id limit 1) n
+ limit 1;
+
 -- name: store.groupHasRequestsSQL
 select (select true from "notifyq".notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
          order by r.group_name, r.tenant, r.created_at limit 1) is not null;
+
+-- name: store.groupPausesSQL
+select bool_or(exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)) is true,
+       bool_or((select l.paused_at from "notifyq".tenant_limits l where l.tenant = q.tenant) is not null) is true
+  from (select n.id from "notifyq".notifications n
+         where n.group_name = any(array[$2::text]) and n.tenant = $1 order by n.group_name desc, n.id desc limit 100000) j
+ cross join lateral (select q.channel, q.tenant from "notifyq".notification_queue q
+                      where q.id = j.id and q.status + 0 = 0 and q.waits_for is distinct from 'fallback' offset 0) q
+ where (select true from "notifyq".channel_states c where c.paused_at is not null order by c.channel limit 1)
+    or (select l.paused_at from "notifyq".tenant_limits l where l.tenant = $1) is not null
+    or $1 = chr(10) and (select true from "notifyq".tenant_limits l where l.paused_at is not null order by l.tenant limit 1);
 
 -- name: store.groupProgressSQL
 select count(*), count(*) filter (where j.status = 0), count(*) filter (where j.status = 1),
@@ -4955,6 +5019,20 @@ select j.* from (select n.id from "notifyq".notifications n where n.tenant = $1 
       union all
       select o.status, o.finished_at, false, o.reason = 'digested' and o.private_reason is null from "notifyq".notification_outcomes o where o.id = n.id
       limit 1) j on true) j;
+
+-- name: store.groupRedrivableSQL
+select count(*) from (select n.id from "notifyq".notifications n
+         where n.group_name = any(array[$2::text]) and n.tenant = $1 order by n.group_name desc, n.id desc limit 100000) j
+ cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
+                      where o.id = j.id and o.status + 0 in (3, 4) and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) - coalesce(n.transit_us, 0) * interval '1 microsecond' + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) o
+ where j.id < $3;
 
 -- name: store.groupSpellingsSQL
 with recursive found (length, prefixes) as (
@@ -4997,6 +5075,9 @@ with recursive found (position, tenant, next) as (
      where f.position < $2::integer
 )
 select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.tenant and g.name = $1) is not null from found f where f.position > 0;
+
+-- name: store.groupTimesSQL
+select g.paused_at, g.held_until, g.cancelled_at from "notifyq".groups g where g.tenant = $1 and g.name = $2;
 
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
@@ -6395,6 +6476,9 @@ select n.recipient from "notifyq".notifications n where n.id = $1::uuid for key 
 -- name: store.lockRedriveRateSQL
 select pg_advisory_xact_lock(hashtextextended('"notifyq". pace ' || coalesce($1::text, '*'), 0));
 
+-- name: store.lockRedriveStartsSQL
+select pg_advisory_xact_lock(hashtextextended('"notifyq". start a redrive', 0));
+
 -- name: store.lockReplayedSQL
 select q.id from "notifyq".notification_queue q where q.id = any($1::uuid[]) order by q.id for update;
 
@@ -6436,6 +6520,18 @@ on conflict (tenant, name) do update set changed_at = excluded.changed_at;
 
 -- name: store.lockTimeoutSQL
 select set_config('lock_timeout', $1, true);
+
+-- name: store.lockUnchangedOutcomeSQL
+select true from "notifyq".notification_outcomes o
+ where o.id = $1 and ($2::text is null or o.tenant is not distinct from $2) and o.finished_at <= $3 for update;
+
+-- name: store.lockUnchangedQueueRowSQL
+select true from "notifyq".notification_queue q
+ where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) and q.updated_at <= $3 for update;
+
+-- name: store.lockUnchangedRedriveSQL
+select true from "notifyq".redrives r
+ where r.id = $1 and ($2::text is null or r.owner is not distinct from $2) and r.changed_at <= $3 for update;
 
 -- name: store.lockUnsettledSQL
 select x.id from unnest($1::uuid[], $2::uuid[], $3::text[]) x (id, token, provider_id)
@@ -8931,6 +9027,13 @@ select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_k
        r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) end,
        r.created_since, r.created_before, coalesce(r.error_contains, '')
   from "notifyq".redrives r where $1::text is null or r.owner = $1 order by r.id desc limit 1000;
+
+-- name: store.redrivesSinceSQL
+select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
+       coalesce(r.error, ''), r.per_second, r.state, coalesce(r.failure, ''), r.total, r.more, r.done, r.started_at, r.ended_at, r.actor, r.reason,
+       r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) end,
+       r.created_since, r.created_before, coalesce(r.error_contains, '') from "notifyq".redrives r
+ where r.id >= $2 and r.started_at >= $3 and ($1::text is null or r.owner is not distinct from $1) order by r.id;
 
 -- name: store.refillSQL
 with list as materialized (

@@ -95,7 +95,7 @@ func TestFilteredJobsAreCountedAndCancelled(t *testing.T) {
 		loads(chromedp.Click(`a[href^="activity/cancel?channel=LETTER"]`)), chromedp.WaitVisible(`button.danger`))
 	require.Equal(t, "Cancel 9 jobs?", got(t, tab, chromedp.Text(`h1`)))
 	do(t, tab, loads(chromedp.Click(`button.danger`)), chromedp.WaitVisible(`[role=status]`))
-	require.Equal(t, "9 jobs cancelled", got(t, tab, chromedp.Text(`h1`)))
+	require.Contains(t, got(t, tab, chromedp.Text(`[role=status]`)), "9 jobs cancelled.")
 }
 
 func TestFailedRefreshIsShownAndAgesAdvance(t *testing.T) {

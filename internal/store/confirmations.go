@@ -1,0 +1,274 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// An operator confirms an action on a page that shows the state as of some time. The functions here keep the action from
+// anything that has changed since. Each Lock function holds its lock until the transaction ends, so only one of two concurrent
+// confirmations passes.
+
+var (
+	// ErrStale means that the subject of an action has changed since it was shown.
+	ErrStale = errors.New("the state has changed since it was shown")
+	// ErrNoEffect means that a confirmed action has nothing left to do.
+	ErrNoEffect = errors.New("the action has no effect")
+)
+
+var (
+	lockUnchangedOutcomeSQL = register(`
+select true from @notification_outcomes o
+ where o.id = $1 and ($2::text is null or o.tenant is not distinct from $2) and o.finished_at <= $3 for update`)
+
+	lockUnchangedQueueRowSQL = register(`
+select true from @notification_queue q
+ where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) and q.updated_at <= $3 for update`)
+
+	lockUnchangedRedriveSQL = register(`
+select true from @redrives r
+ where r.id = $1 and ($2::text is null or r.owner is not distinct from $2) and r.changed_at <= $3 for update`)
+)
+
+// LockFinishedJob returns ErrStale unless the job had finished by asOf, and was not redriven since. A zero asOf skips the check.
+func (s *Store) LockFinishedJob(ctx context.Context, tx Querier, id uuid.UUID, tenant *string, asOf time.Time) error {
+	return s.lockUnchanged(ctx, tx, lockUnchangedOutcomeSQL, id, tenant, asOf)
+}
+
+// LockUnfinishedJob is like LockFinishedJob, for a job in the queue.
+func (s *Store) LockUnfinishedJob(ctx context.Context, tx Querier, id uuid.UUID, tenant *string, asOf time.Time) error {
+	return s.lockUnchanged(ctx, tx, lockUnchangedQueueRowSQL, id, tenant, asOf)
+}
+
+// LockRedrive is like LockFinishedJob, for a redrive that nobody has paused, resumed or cancelled since asOf.
+func (s *Store) LockRedrive(ctx context.Context, tx Querier, id uuid.UUID, owner *string, asOf time.Time) error {
+	return s.lockUnchanged(ctx, tx, lockUnchangedRedriveSQL, id, owner, asOf)
+}
+
+func (s *Store) lockUnchanged(ctx context.Context, tx Querier, st statement, id uuid.UUID, tenant *string, asOf time.Time) error {
+	if asOf.IsZero() {
+		return nil
+	}
+
+	found, err := collectWithForcedPlan(ctx, s, tx, s.sql(st), []any{pgUUID(id), tenant, asOf}, pgx.RowTo[bool])
+	if err != nil {
+		return err
+	}
+	if len(found) == 0 {
+		return ErrStale
+	}
+	return nil
+}
+
+var groupTimesSQL = register(`select g.paused_at, g.held_until, g.cancelled_at from @groups g where g.tenant = $1 and g.name = $2`)
+
+// LockGroupFor returns ErrNoEffect or ErrStale if the action would repeat or undo a change since asOf. A zero asOf skips the check.
+func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, action GroupAction, asOf time.Time) error {
+	if asOf.IsZero() {
+		return nil
+	}
+	if err := s.LockGroup(ctx, tx, group); err != nil {
+		return err
+	}
+
+	var pausedAt, pauseEndedAt, cancelledAt time.Time
+	row := tx.QueryRow(ctx, s.sql(groupTimesSQL), group.Tenant, group.Name)
+	if err := row.Scan(timeScanner{&pausedAt}, timeScanner{&pauseEndedAt}, timeScanner{&cancelledAt}); err != nil {
+		return err
+	}
+
+	switch {
+	case action == PauseGroup && !pausedAt.IsZero(), action == ResumeGroup && pausedAt.IsZero():
+		return ErrNoEffect
+	case action == PauseGroup && pauseEndedAt.After(asOf), action == ResumeGroup && pausedAt.After(asOf):
+		return ErrStale
+	case action == CancelGroup && !cancelledAt.Before(asOf): // a confirmed cancellation stores its asOf
+		return ErrNoEffect
+	}
+	return nil
+}
+
+var lockRedriveStartsSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ start a redrive', 0))`)
+
+// The ID bounds the scan. It has the start's time, rounded to a millisecond.
+var redrivesSinceSQL = register(`
+select ` + redriveColumns + ` from @redrives r
+ where r.id >= $2 and r.started_at >= $3 and ($1::text is null or r.owner is not distinct from $1) order by r.id`)
+
+// LockRedriveStart returns ErrStale if a redrive that may have the same jobs was started since asOf. It returns ErrNoEffect if no
+// job is left. A zero asOf skips the check.
+func (s *Store) LockRedriveStart(ctx context.Context, tx Querier, redrive *Redrive, asOf time.Time) error {
+	if asOf.IsZero() {
+		return nil
+	}
+	if _, err := tx.Exec(ctx, s.sql(lockRedriveStartsSQL)); err != nil {
+		return err
+	}
+
+	args := []any{redrive.Owner, pgUUID(FirstIDAt(asOf.Add(-time.Second))), asOf}
+	started, err := collectWithForcedPlan(ctx, s, tx, s.sql(redrivesSinceSQL), args, func(row pgx.CollectableRow) (Redrive, error) {
+		return readRedrive(row)
+	})
+	if err != nil {
+		return err
+	}
+
+	for i := range started {
+		if _, overlaps := started[i].Overlap(redrive.Choice); overlaps {
+			return ErrStale
+		}
+	}
+
+	if redrive.Total == 0 && !redrive.More {
+		return ErrNoEffect
+	}
+	return nil
+}
+
+// Overlap narrows c to the jobs that the redrive selects too. ok is false if the filters exclude each other. Of two different
+// recipients or parts of an error, only one remains.
+func (r *Redrive) Overlap(c Choice) (both Choice, ok bool) {
+	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+	otherTenant := r.Tenant != nil && c.Tenant != nil && *r.Tenant != *c.Tenant
+	if r.Status != c.Status || otherTenant || differ(r.Channel, c.Channel) || differ(r.Kind, c.Kind) {
+		return Choice{}, false
+	}
+
+	c.Tenant = cmp.Or(c.Tenant, r.Tenant)
+	c.Channel = cmp.Or(c.Channel, r.Channel)
+	c.Kind = cmp.Or(c.Kind, r.Kind)
+	c.Contains = cmp.Or(r.Contains, c.Contains)
+	if r.RecipientKeys != nil {
+		c.RecipientKeys = r.RecipientKeys
+	}
+
+	finished := Period{Since: c.Since, Until: c.Before}.within(Period{Since: r.Since, Until: r.Before}).within(Period{Until: r.StartedAt})
+	c.Since = finished.Since
+	c.Before = finished.Until
+	c.Created = c.Created.within(r.Created)
+	return c, !finished.isEmpty() && !c.Created.isEmpty()
+}
+
+// within returns the part of p that is in other.
+func (p Period) within(other Period) Period {
+	if other.Since.After(p.Since) {
+		p.Since = other.Since
+	}
+	if p.Until.IsZero() || (!other.Until.IsZero() && other.Until.Before(p.Until)) {
+		p.Until = other.Until
+	}
+	return p
+}
+
+func (p Period) isEmpty() bool { return !p.Until.IsZero() && !p.Until.After(p.Since) }
+
+// Returns the jobs that have an attempt that ended after $2: whether it ran at that time, and the error before it.
+var attemptedSinceSQL = register(`
+select j.id, later.started_at <= $2, coalesce(left(earlier.error, $3::integer), ''), coalesce(earlier.error_code, '')
+  from unnest($1::uuid[]) j(id)
+ cross join lateral (select a.started_at from @notification_attempts a where a.id = j.id and a.ended_at > $2
+                      order by a.redrive_count, a.number limit 1) later
+  left join lateral (select a.error, a.error_code from @notification_attempts a where a.id = j.id and a.ended_at <= $2
+                      order by a.redrive_count desc, a.number desc limit 1) earlier on true`)
+
+// PendingAsOf removes from pending jobs those that were not pending at asOf, or did not match the filter then.
+func (s *Store) PendingAsOf(ctx context.Context, pool *pgxpool.Pool, jobs []Job, filter ErrorFilter, asOf time.Time) ([]Job, error) {
+	if asOf.IsZero() || len(jobs) == 0 {
+		return jobs, nil
+	}
+
+	ids := make([]uuid.UUID, len(jobs))
+	for i := range jobs {
+		ids[i] = jobs[i].ID
+	}
+
+	later := map[uuid.UUID]bool{}
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		queueForEachRow(b, s.sql(attemptedSinceSQL), []any{uuids(ids), asOf, ErrorLength}, func(row pgx.CollectableRow) error {
+			var id uuid.UUID
+			var inFlight bool
+			var text, code string
+			if err := row.Scan((*[16]byte)(&id), &inFlight, &text, &code); err != nil {
+				return err
+			}
+
+			later[id] = inFlight || !filter.matches(text, code)
+			return nil
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(jobs, func(j Job) bool { return later[j.ID] || j.LastRedrivenAt.After(asOf) }), nil
+}
+
+// Every tenant's jobs are a range of the index, so this takes one lookup for each tenant.
+var groupGrewSQL = register(`
+select true from unnest($1::text[]) t(tenant)
+ cross join lateral (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant and n.id >= $3
+                      order by n.group_name, n.id limit 1) n
+ limit 1`)
+
+// GroupCutoff limits the cancellation of a group. The zero value sets no limit.
+type GroupCutoff struct {
+	Before time.Time // later jobs, inbox items and pauses remain
+	Grew   bool      // there are later jobs or items, so every pause remains, because its end would send them
+}
+
+// idBound returns the first ID of the jobs that remain.
+func (c GroupCutoff) idBound() pgtype.UUID { return pgUUID(Period{Until: c.Before}.end()) }
+
+// pauseBound returns the time after which a pause must have begun to remain, or NULL.
+func (c GroupCutoff) pauseBound() pgtype.Timestamptz {
+	if c.Grew {
+		return optionalTime(time.Unix(0, 0))
+	}
+	return optionalTime(c.Before)
+}
+
+// groupCutoff returns the cutoff for cancelling what a group held at asOf, which may be zero.
+func (s *Store) groupCutoff(ctx context.Context, q Querier, group GroupKey, asOf time.Time) (GroupCutoff, error) {
+	if asOf.IsZero() {
+		return GroupCutoff{}, nil
+	}
+
+	tenants := []string{group.Tenant}
+	if group.Tenant == AllTenants {
+		found, err := s.GroupTenants(ctx, q, group.Name, math.MaxInt32)
+		if err != nil {
+			return GroupCutoff{}, err
+		}
+
+		tenants = make([]string, len(found))
+		for i := range found {
+			tenants[i] = found[i].Name
+		}
+	}
+
+	args := []any{tenants, group.Name, pgUUID(FirstIDAt(asOf))}
+	laterJobs, err := collectWithForcedPlan(ctx, s, q, s.sql(groupGrewSQL), args, pgx.RowTo[bool])
+	if err != nil {
+		return GroupCutoff{}, err
+	}
+
+	items, err := s.CountWaitingItems(ctx, q, ItemFilter{GroupKey: group}, math.MaxInt32)
+	if err != nil {
+		return GroupCutoff{}, err
+	}
+	earlierItems, err := s.CountWaitingItems(ctx, q, ItemFilter{GroupKey: group, StoredBefore: asOf}, math.MaxInt32)
+	if err != nil {
+		return GroupCutoff{}, err
+	}
+
+	return GroupCutoff{Before: asOf, Grew: len(laterJobs) > 0 || items > earlierItems}, nil
+}
