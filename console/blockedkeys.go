@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/google/uuid"
@@ -46,7 +47,11 @@ func (s *site) redriveBlockingEvent(req *request) error {
 }
 
 func (s *site) discardBlockingEvent(req *request) error {
-	if err := req.changeEvent(req.client.DiscardEvent); err != nil {
+	err := req.changeEvent(req.client.DiscardEvent)
+	if errors.Is(err, errNoEvent) {
+		return req.unchanged(blockedKeysURL, "Nothing was discarded, because the event is already gone.")
+	}
+	if err != nil {
 		return err
 	}
 	return req.done(blockedKeysURL, "Event discarded.")

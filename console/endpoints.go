@@ -98,11 +98,42 @@ func (s *site) endpointFrom(req *request) (*endpoint, error) {
 		return nil, errDatabase
 	}
 
-	i := slices.IndexFunc(o.Endpoints.Value, func(r notifyq.EndpointStatus) bool { return r.Name == endpointName(req) })
-	if i < 0 {
-		return nil, nil //nolint:nilnil // the endpoint is optional
+	return findEndpoint(o.Endpoints.Value, endpointName(req)), nil
+}
+
+// currentEndpoint is like endpointFrom, but does not use the cache.
+func (req *request) currentEndpoint() (*endpoint, error) {
+	all, err := req.client.Endpoints(req.ctx())
+	if err != nil {
+		return nil, err
 	}
-	return &endpoint{o.Endpoints.Value[i]}, nil
+	return findEndpoint(all, endpointName(req)), nil
+}
+
+func findEndpoint(all []notifyq.EndpointStatus, name string) *endpoint {
+	i := slices.IndexFunc(all, func(r notifyq.EndpointStatus) bool { return r.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return &endpoint{all[i]}
+}
+
+// checkEnabled refuses a redrive for a disabled endpoint, whose events would be parked again.
+func (req *request) checkEnabled() error {
+	current, err := req.currentEndpoint()
+	if err != nil {
+		return err
+	}
+	if current != nil && current.Disabled() {
+		return errEndpointDisabled
+	}
+	return nil
+}
+
+var errEndpointDisabled = &pageError{
+	status: http.StatusConflict,
+	title:  "Nothing was redriven",
+	Do:     "The endpoint is disabled. Enable it to redrive its events.",
 }
 
 // endpointName reads the name from the query, because names may contain characters that are unsafe in a path.
@@ -138,6 +169,14 @@ func (s *site) enableEndpoint(req *request) error {
 		return s.showParkedEvents(req, form)
 	}
 
+	current, err := req.currentEndpoint()
+	if err != nil {
+		return err
+	}
+	if current != nil && !current.Disabled() {
+		return req.unchanged(parkedEventsURL(params.Name), "The endpoint was already enabled. Nothing was redriven.")
+	}
+
 	redriven, err := req.client.EnableEndpoint(req.ctx(), params)
 	if err != nil {
 		if err := form.recordInvalid(err); err != nil {
@@ -146,8 +185,9 @@ func (s *site) enableEndpoint(req *request) error {
 		return s.showParkedEvents(req, form)
 	}
 
+	message := "Endpoint enabled. " + countNoun(redriven, "event") + " redriven."
 	if redriven == maxRedrivenOnEnable {
-		return req.done(parkedEventsURL(params.Name), "Endpoint enabled. 10,000 parked events were redriven; any others are listed below.")
+		message += " Any others are listed below."
 	}
-	return req.done(parkedEventsURL(params.Name), "Endpoint enabled. Its parked events were redriven.")
+	return req.done(parkedEventsURL(params.Name), message)
 }

@@ -87,7 +87,7 @@ func TestEndpointIsEnabledWithReasonAndRate(t *testing.T) {
 	require.Equal(t, 2, b.parked(odd))
 	status, body = b.post(address, url.Values{"reason": {"it is back"}, "PerSecond": {"5"}})
 	require.Equal(t, http.StatusOK, status)
-	require.Contains(t, body, "Endpoint enabled. Its parked events were redriven.")
+	require.Contains(t, body, "Endpoint enabled. 2 events redriven.")
 	require.Zero(t, b.parked(odd))
 	status, body = b.post("receivers/enable?of=nobody", url.Values{"reason": {"why"}, "PerSecond": {"5"}})
 	require.Equal(t, http.StatusNotFound, status)
@@ -187,8 +187,8 @@ func TestFailingTopicIsShownRedrivenAndDiscarded(t *testing.T) {
 	b.exec(`update @outbox_events set claim_token = null, locked_by = null`)
 	_, body = b.post("receivers/topic/discard"+query, form)
 	require.Contains(t, body, "No events of this topic are failing")
-	status, _ = b.post("receivers/topic/discard"+query, form)
-	require.Equal(t, http.StatusConflict, status)
+	_, body = b.post("receivers/topic/discard"+query, form)
+	requireNoSuccess(t, body, "Nothing was discarded")
 }
 
 func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
@@ -214,8 +214,8 @@ func TestParkedRequestsAreNamedAndDiscardedAlone(t *testing.T) {
 
 	_, body = b.post("receivers/topic/discard"+query, form)
 	require.Regexp(t, `(?s)Discarded 1 of 1.*Kept: 3 requests`, body)
-	status, _ := b.post("receivers/topic/discard"+query, form)
-	require.Equal(t, http.StatusConflict, status)
+	_, body = b.post("receivers/topic/discard"+query, form)
+	requireNoSuccess(t, body, "Nothing was discarded")
 
 	_, body = b.post("receivers/topic/count"+query, nil)
 	require.Regexp(t, `(?s)Discard 3 events.*may be valid`, body)

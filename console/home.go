@@ -15,6 +15,9 @@ import (
 // maxChannels keeps the overview small, because it refreshes every ten seconds.
 const maxChannels = 12
 
+// webhooksShown limits the tenants' failing endpoints on the overview.
+const webhooksShown = 5
+
 var errRange = &pageError{
 	status: http.StatusBadRequest,
 	title:  "Invalid time range",
@@ -27,6 +30,7 @@ type homePage struct {
 	Outcomes      part[[]notifyq.Outcomes]
 	Reports       part[store.RecentReports]
 	Cancellations part[store.Cancellations]
+	Webhooks      part[[]webhook] // tenants' failing endpoints, which the operator's health report omits
 	Ranges        []timeRange
 	Range         timeRange
 	Charted       notifyq.Channel // empty means all channels
@@ -79,6 +83,7 @@ func (s *site) serveHome(req *request) error {
 // addShared adds the data of all tenants.
 func (p *homePage) addShared(ctx context.Context, cache *sharedCache) {
 	p.Stats = cache.counts.latest(ctx)
+	p.Webhooks = cache.webhooks.latest(ctx)
 	p.Outcomes = cache.outcomes[p.Range].latest(ctx)
 	if p.Stats.Value.Jobs[notifyq.StatusCancelled] > 0 {
 		p.Cancellations = cache.cancellations.latest(ctx)

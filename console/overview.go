@@ -77,6 +77,7 @@ type sharedCache struct {
 	counts        *countsCache
 	reports       *cached[part[store.RecentReports]]
 	cancellations *cached[part[store.Cancellations]]
+	webhooks      *cached[part[[]webhook]]
 }
 
 func newSharedCache(b backend) *sharedCache {
@@ -88,6 +89,9 @@ func newSharedCache(b backend) *sharedCache {
 		counts:        newCountsCache(b.client.Stats, b.parts),
 		reports:       newCachedPart(maxAge, b.parts, b.recentReports),
 		cancellations: newCachedPart(maxAge, b.parts, b.cancellations),
+		webhooks: newCachedPart(maxAge, b.parts, func(ctx context.Context) ([]webhook, error) {
+			return b.failingWebhooks(ctx, webhooksShown)
+		}),
 	}
 
 	for _, period := range timeRanges {
@@ -106,6 +110,7 @@ func (s *sharedCache) invalidate() {
 	s.counts.invalidate()
 	s.reports.invalidate()
 	s.cancellations.invalidate()
+	s.webhooks.invalidate()
 }
 
 // cached holds a value for maxAge. Concurrent callers share one load.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strconv"
 
 	"github.com/google/uuid"
 
@@ -36,7 +35,11 @@ func (req *request) listParked(ctx context.Context, params notifyq.ParkedParams)
 
 // serveParkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.
 func (s *site) serveParkedEvents(req *request) error {
-	return s.showParkedEvents(req, formData{Values: url.Values{"PerSecond": {defaultRate}}})
+	fields := newFormData(req.entries())
+	if !fields.Has("PerSecond") {
+		fields.Set("PerSecond", defaultRate)
+	}
+	return s.showParkedEvents(req, fields)
 }
 
 // parkedEventsPage is the template data for the list of parked events.
@@ -49,7 +52,6 @@ type parkedEventsPage struct {
 	Of      *endpoint
 	Events  []parkedEvent
 	Parked  int
-	Left    int
 	More    bool // Parked is a lower bound
 }
 
@@ -71,7 +73,7 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 	if page.Next != "" {
 		more, err := req.client.ListParked(req.ctx(), notifyq.ParkedParams{
 			Endpoint: params.Endpoint,
-			Limit:    parkedCounted,
+			Limit:    parkedCounted + 1,
 			Cursor:   page.Next,
 		})
 		if err != nil {
@@ -85,7 +87,6 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 		events[i] = parkedEvent{page.Events[i]}
 	}
 
-	left, _ := strconv.ParseUint(query.Get("left"), 10, 31) // untrusted, but only displayed as a number
 	title := "Parked events"
 	if params.Endpoint != "" {
 		title = "Parked events for " + params.Endpoint
@@ -99,9 +100,8 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 		Address:  url.Values{"of": {params.Endpoint}},
 		Of:       selected,
 		Events:   events,
-		Parked:   parked,
-		Left:     int(left),
-		More:     parked == parkedPerPage+parkedCounted,
+		Parked:   min(parked, parkedPerPage+parkedCounted),
+		More:     parked > parkedPerPage+parkedCounted,
 	}
 	req.render(form.status(), "heldevents", title, pageData)
 
@@ -109,7 +109,14 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 }
 
 func (s *site) redriveEvent(req *request) error {
-	if err := req.changeEvent(req.client.RedriveEvent); err != nil {
+	redrive := func(ctx context.Context, id uuid.UUID, op notifyq.Operation) error {
+		if err := req.checkEnabled(); err != nil {
+			return err
+		}
+		return req.client.RedriveEvent(ctx, id, op)
+	}
+
+	if err := req.changeEvent(redrive); err != nil {
 		return err
 	}
 	return req.done(parkedEventsURL(endpointName(req)), "Event redriven.")
@@ -139,6 +146,10 @@ func (s *site) redriveEvents(req *request) error {
 		return s.showParkedEvents(req, form)
 	}
 
+	if err := req.checkEnabled(); err != nil {
+		return err
+	}
+
 	result, err := req.client.RedriveEvents(req.ctx(), params)
 	if err != nil {
 		if err := form.recordInvalid(err); err != nil {
@@ -147,7 +158,15 @@ func (s *site) redriveEvents(req *request) error {
 		return s.showParkedEvents(req, form)
 	}
 
-	return req.done(parkedEventsURL(params.Endpoint)+"&left="+strconv.Itoa(result.Remaining), "Events redriven (up to 1,000 at a time).")
+	if result.Retried == 0 {
+		return req.unchanged(parkedEventsURL(params.Endpoint), "Nothing was redriven, because no such event is parked.")
+	}
+
+	message := countNoun(result.Retried, "event") + " redriven."
+	if result.Remaining > 0 {
+		message += " Still parked: " + countNoun(result.Remaining, "event") + ". Redrive again to continue."
+	}
+	return req.done(parkedEventsURL(params.Endpoint), message)
 }
 
 // Job returns the ID of the event's job, or "" if it has none.

@@ -89,7 +89,7 @@ func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 }
 
 func problemLink(p *notifyq.Problem, viewer Viewer) string {
-	if viewer.Tenant != nil && p.Endpoint != "" {
+	if p.Code == notifyq.ProblemSecretUnreadable || viewer.Tenant != nil && p.Endpoint != "" {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
 	if p.Topic != "" {

@@ -1,29 +1,32 @@
 package console
 
 import (
-	"errors"
+	"context"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/form"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
-var (
-	errNoWebhook = &pageError{
-		status: http.StatusNotFound,
-		title:  "Not found",
-		Do:     "The webhook endpoint or event does not exist.",
-	}
-	errNoWebhookSetup = &pageError{
-		status: http.StatusConflict,
-		title:  "Tenant webhooks are not configured",
-		Do:     "An operator must set the encryption keys first.",
-	}
+const (
+	// failuresInARow is when an endpoint counts as failing, as in a tenant's health report.
+	failuresInARow = 3
+	// maxFailingListed limits the list of failing endpoints.
+	maxFailingListed = 1000
 )
+
+var errNoWebhook = &pageError{
+	status: http.StatusNotFound,
+	title:  "Not found",
+	Do:     "The webhook endpoint or event does not exist.",
+}
 
 // webhook adds template methods to a tenant's endpoint.
 type webhook struct{ notifyq.WebhookEndpoint }
@@ -52,267 +55,188 @@ func redirectToWebhook(req *request) error {
 	return req.redirect(webhookPath(req.r.URL.Query().Get("tenant"), req.r.PathValue("name"), ""))
 }
 
-// webhooksOf returns the endpoints of a tenant or, if it is empty, of the viewer.
-func (req *request) webhooksOf(tenant string) notifyq.WebhookEndpoints {
+// clientOf returns the client of a tenant or, if it is empty, of the viewer.
+func (req *request) clientOf(tenant string) *notifyq.Client {
 	if tenant == "" {
-		return req.client.WebhookEndpoints()
+		return req.client
 	}
-	return req.client.ForTenant(tenant).WebhookEndpoints()
+	return req.client.ForTenant(tenant)
 }
 
-func (s *site) serveWebhooks(req *request) error { return req.showWebhooks(formData{}) }
+// failingWebhooks returns endpoints of all tenants that keep failing, or that a relay has disabled.
+func (b backend) failingWebhooks(ctx context.Context, limit int) ([]webhook, error) {
+	var rows []store.TenantEndpoint
+	err := b.core.ReadStats(ctx, "failing endpoints", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
+		rows, err = b.core.Store().FailingTenantEndpoints(ctx, pool, failuresInARow, limit)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	list := make([]webhook, len(rows))
+	for i := range rows {
+		row := &rows[i]
+		list[i].Tenant = row.Tenant
+		list[i].WebhookSettings = notifyq.WebhookSettings{URL: row.URL, Events: row.Topics}
+		list[i].EndpointStatus = notifyq.EndpointStatus{
+			Name:         row.Name,
+			Failures:     row.Failures,
+			FailingSince: row.FailingSince,
+			DisabledAt:   row.DisabledAt,
+			Reason:       row.Reason,
+		}
+	}
+	return list, nil
+}
+
+func (s *site) serveWebhooks(req *request) error {
+	return req.showWebhooks(newFormData(req.entries()))
+}
+
+// entries returns the posted values, which are empty for a GET.
+func (req *request) entries() url.Values {
+	if req.r.PostForm == nil {
+		return url.Values{}
+	}
+	return req.r.PostForm
+}
 
 // webhooksPage is the template data for the list of tenants' endpoints.
 type webhooksPage struct {
 	formData
+	Position  string
 	Endpoints []webhook
 	Tenant    string
 	Next      string
+	Failing   bool // only failing endpoints are listed
+	Capped    bool // more are failing
 }
 
-func (req *request) showWebhooks(form formData) error {
+func (req *request) showWebhooks(fields formData) error {
+	position, err := req.auditPosition()
+	if err != nil {
+		return err
+	}
+
 	query := req.r.URL.Query()
-	found, next, err := req.webhooksOf(query.Get("tenant")).List(req.ctx(), query.Get("cursor"))
+	page := webhooksPage{formData: fields, Position: position, Tenant: query.Get("tenant")}
+	if query.Has("failing") && req.viewer.Tenant == nil {
+		page.Failing = true
+		page.Endpoints, err = req.failingWebhooks(req.ctx(), maxFailingListed)
+		page.Capped = len(page.Endpoints) == maxFailingListed
+	} else {
+		err = page.list(req, query.Get("cursor"))
+	}
 	if err != nil {
 		return err
 	}
 
-	list := make([]webhook, len(found))
+	if !fields.Has("Tenant") {
+		fields.Set("Tenant", page.Tenant)
+	}
+
+	req.render(fields.status(), "webhooks", "Tenant webhook endpoints", page)
+	return nil
+}
+
+// list ignores spaces around the tenant, unless a tenant with exactly that name has endpoints.
+func (p *webhooksPage) list(req *request, cursor string) error {
+	found, next, err := req.clientOf(p.Tenant).WebhookEndpoints().List(req.ctx(), cursor)
+	if trimmed := strings.TrimSpace(p.Tenant); len(found) == 0 && trimmed != p.Tenant {
+		p.Tenant = trimmed
+		return p.list(req, cursor)
+	}
+	if err != nil {
+		return err
+	}
+
+	p.Next = next
 	for i := range found {
-		list[i] = webhook{found[i]}
+		p.Endpoints = append(p.Endpoints, webhook{found[i]})
 	}
-
-	page := webhooksPage{
-		formData:  form,
-		Endpoints: list,
-		Tenant:    query.Get("tenant"),
-		Next:      next,
-	}
-	req.render(form.status(), "webhooks", "Tenant webhook endpoints", page)
 	return nil
 }
 
-func (s *site) createWebhook(req *request) error {
-	op, err := req.operation()
+// webhook returns the endpoint that the URL names.
+func (req *request) webhook() (webhook, error) {
+	endpoints := req.clientOf(req.r.URL.Query().Get("tenant")).WebhookEndpoints()
+	found, err := endpoints.Get(req.ctx(), req.r.PathValue("name"))
 	if err != nil {
-		return err
+		return webhook{}, replaceNotFound(err, errNoWebhook)
 	}
-
-	form := newFormData(req.r.PostForm)
-	e, secret, err := req.webhooksOf(form.text("Tenant")).Create(req.ctx(), form.text("Name"), form.webhookSettings(), op)
-	if err != nil {
-		if err := form.recordWebhookError(err); err != nil {
-			return err
-		}
-		return req.showWebhooks(form)
-	}
-
-	return req.showSecret(webhook{e}, secret)
-}
-
-// showSecret responds to the POST directly, so that the secret is never stored or put into a URL.
-func (req *request) showSecret(w webhook, secret string) error {
-	page := struct{ Secret, Path string }{Secret: secret, Path: w.Path("")}
-	req.render(http.StatusOK, "webhooksecret", "Signing secret for "+w.Name, page)
-	return nil
-}
-
-func (f formData) webhookSettings() notifyq.WebhookSettings {
-	topics := strings.Fields(strings.ReplaceAll(f.Get("Events"), ",", " "))
-	return notifyq.WebhookSettings{URL: f.text("URL"), Events: append([]string{}, topics...)}
-}
-
-// recordWebhookError attaches a validation error to its field, and returns any other error.
-func (f formData) recordWebhookError(err error) error {
-	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
-	switch {
-	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
-		return errNoWebhookSetup
-	case errors.Is(err, notifyq.ErrEndpointExists):
-		f.Errors["Name"] = "is already in use."
-	case ok && invalid.Field != "Reason":
-		field, _, _ := strings.Cut(invalid.Field, "[")
-		f.Errors[field] = invalid.Rule + "."
-	default:
-		return replaceNotFound(err, errNoWebhook)
-	}
-
-	return nil
-}
-
-// webhookRequest is a request about the endpoint that its URL names.
-type webhookRequest struct {
-	*request
-	endpoints notifyq.WebhookEndpoints
-	hook      webhook
-
-	// op is set only for a POST.
-	op     notifyq.Operation
-	fields formData
-}
-
-// onWebhook loads the endpoint and calls serve. If a form field is invalid, it shows the endpoint's page again.
-func onWebhook(serve func(*webhookRequest) error) func(*request) error {
-	return func(req *request) error {
-		endpoints := req.webhooksOf(req.r.URL.Query().Get("tenant"))
-		endpoint, err := endpoints.Get(req.ctx(), req.r.PathValue("name"))
-		if err != nil {
-			return replaceNotFound(err, errNoWebhook)
-		}
-
-		hookReq := &webhookRequest{
-			request:   req,
-			endpoints: endpoints,
-			hook:      webhook{endpoint},
-			fields:    newFormData(url.Values{}),
-		}
-		if req.r.Method != http.MethodPost {
-			return serve(hookReq)
-		}
-
-		hookReq.op, err = req.operation()
-		if err != nil {
-			return err
-		}
-
-		hookReq.fields.Values = req.r.PostForm
-		if err := serve(hookReq); err != nil {
-			if err := hookReq.fields.recordWebhookError(err); err != nil {
-				return err
-			}
-		}
-		if len(hookReq.fields.Errors) == 0 {
-			return nil
-		}
-
-		return showWebhook(hookReq)
-	}
-}
-
-// finish returns to the endpoint's page, which shows the notice.
-func (w *webhookRequest) finish(notice string) error {
-	return w.done(w.hook.Path(""), notice)
+	return webhook{found}, nil
 }
 
 // webhookPage is the template data for a tenant's endpoint.
 type webhookPage struct {
 	formData
-	Endpoint   webhook
-	Deliveries []notifyq.WebhookDelivery
-	State      string
-	Next       string
-	NoJob      uuid.UUID
+	Position      string
+	Endpoint      webhook
+	PreviousUntil time.Time // zero unless the previous secret still signs
+	Deliveries    []notifyq.WebhookDelivery
+	State         string
+	Next          string
+	NoJob         uuid.UUID
 }
 
-func showWebhook(hookReq *webhookRequest) error {
-	query := hookReq.r.URL.Query()
+func serveWebhook(req *request) error { return req.showWebhook(newFormData(req.entries())) }
+
+func (req *request) showWebhook(fields formData) error {
+	position, err := req.auditPosition()
+	if err != nil {
+		return err
+	}
+
+	hook, err := req.webhook()
+	if err != nil {
+		return err
+	}
+
+	query := req.r.URL.Query()
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookState(query.Get("state")), Cursor: query.Get("cursor")}
-	deliveries, next, err := hookReq.endpoints.Deliveries(hookReq.ctx(), hookReq.hook.ID, filter)
+	deliveries, next, err := req.clientOf(hook.Tenant).WebhookEndpoints().Deliveries(req.ctx(), hook.ID, filter)
 	if err != nil {
 		return replaceNotFound(err, errNoWebhook)
 	}
 
-	if !hookReq.fields.Has("URL") {
-		hookReq.fields.Set("URL", hookReq.hook.URL)
-		hookReq.fields.Set("Events", strings.Join(hookReq.hook.Events, ", "))
+	previousUntil, err := req.previousSecretUntil(hook)
+	if err != nil {
+		return err
 	}
 
+	fields.showUnlessChanged("URL", hook.URL)
+	fields.showUnlessChanged("Events", strings.Join(hook.Events, ", "))
+
 	page := webhookPage{
-		formData:   hookReq.fields,
-		Endpoint:   hookReq.hook,
-		Deliveries: deliveries,
-		State:      query.Get("state"),
-		Next:       next,
-		NoJob:      uuid.Nil,
+		formData:      fields,
+		Position:      position,
+		Endpoint:      hook,
+		PreviousUntil: previousUntil,
+		Deliveries:    deliveries,
+		State:         query.Get("state"),
+		Next:          next,
 	}
-	hookReq.render(hookReq.fields.status(), "webhook", "Webhook endpoint "+hookReq.hook.Name, page)
+	req.render(fields.status(), "webhook", "Webhook endpoint "+hook.Name, page)
 	return nil
 }
 
-func updateWebhook(hookReq *webhookRequest) error {
-	settings := hookReq.fields.webhookSettings()
-	if settings.URL == "" {
-		return &notifyq.InvalidError{Field: "URL", Rule: "is required"}
+// showUnlessChanged puts the stored value into a field that the person has not edited.
+func (f formData) showUnlessChanged(field, stored string) {
+	if !form.Changed(f.Values, field) {
+		f.Set(field, stored)
+		f.Set(form.Was(field), stored)
 	}
-
-	if _, err := hookReq.endpoints.Update(hookReq.ctx(), hookReq.hook.ID, settings, hookReq.op); err != nil {
-		return err
-	}
-	return hookReq.finish("Endpoint updated.")
 }
 
-func enableWebhook(hookReq *webhookRequest) error {
-	_, more, err := hookReq.endpoints.Enable(hookReq.ctx(), hookReq.hook.ID, hookReq.op)
+// previousSecretUntil returns when the endpoint's previous secret stops signing, or zero if it has stopped.
+func (req *request) previousSecretUntil(hook webhook) (time.Time, error) {
+	stored, err := req.core.Store().TenantEndpoint(req.ctx(), req.core.Pool(), hook.Tenant, hook.ID, false)
 	if err != nil {
-		return err
+		return time.Time{}, req.core.DatabaseError("get webhook endpoint", err)
 	}
-
-	if more {
-		return hookReq.finish("Endpoint enabled. 10,000 parked events were redriven; any others are listed below.")
+	if stored == nil || !stored.PreviousUntil.After(stored.ReadAt) {
+		return time.Time{}, nil
 	}
-	return hookReq.finish("Endpoint enabled. Its parked events were redriven.")
-}
-
-func disableWebhook(hookReq *webhookRequest) error {
-	if _, err := hookReq.endpoints.Disable(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
-		return err
-	}
-	return hookReq.finish("Endpoint disabled.")
-}
-
-func testWebhook(hookReq *webhookRequest) error {
-	if _, err := hookReq.endpoints.SendTest(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
-		return err
-	}
-	return hookReq.finish("Test event queued.")
-}
-
-func rotateWebhookSecret(hookReq *webhookRequest) error {
-	overlap := 24 * time.Hour
-	if hookReq.r.URL.Query().Has("revoke") {
-		overlap = 0
-	}
-
-	secret, err := hookReq.endpoints.RotateSecret(hookReq.ctx(), hookReq.hook.ID, overlap, hookReq.op)
-	if err != nil {
-		return err
-	}
-
-	return hookReq.showSecret(hookReq.hook, secret)
-}
-
-// replayWebhook resends the event that the URL names, or else the parked deliveries.
-func replayWebhook(hookReq *webhookRequest) error {
-	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookParked}
-	if query := hookReq.r.URL.Query(); query.Has("event") {
-		id, err := uuid.Parse(query.Get("event"))
-		if err != nil {
-			return errNoWebhook
-		}
-		if id == uuid.Nil { // it would select every event
-			return errNoWebhook
-		}
-		filter = notifyq.WebhookDeliveryFilter{EventID: id}
-	}
-
-	replayed, next, err := hookReq.endpoints.Replay(hookReq.ctx(), hookReq.hook.ID, filter, hookReq.op)
-	if err != nil {
-		return err
-	}
-
-	switch {
-	case next != "":
-		return hookReq.finish("1,000 deliveries will be resent. More are still parked.")
-	case replayed == 0:
-		return hookReq.finish("Nothing was resent, because no delivery is parked or the selected one is being sent.")
-	default:
-		return hookReq.finish("The deliveries will be resent.")
-	}
-}
-
-func deleteWebhook(hookReq *webhookRequest) error {
-	if err := hookReq.endpoints.Delete(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
-		return err
-	}
-	return hookReq.done("webhooks", "Endpoint deleted.")
+	return stored.PreviousUntil, nil
 }

@@ -2,8 +2,8 @@ package console_test
 
 import (
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,9 +20,9 @@ func TestTenantManagesItsWebhookEndpoint(t *testing.T) {
 	for _, step := range [][2]string{
 		{"", "whsec_"},
 		{"", "is already in use"},
-		{"/crm", "Endpoint updated"},
-		{"/crm/test", "webhook.test"},
+		{"/crm", "Nothing was saved"},
 		{"/crm/replay", "Nothing was resent"},
+		{"/crm/test", "webhook.test"},
 		{"/crm/rotate", "whsec_"},
 		{"/crm/disable", "disabled manually"},
 		{"/crm/enable", "Endpoint enabled"},
@@ -105,11 +105,11 @@ func TestEndpointCanBeEditedAfterItsFilterIsNoLongerOffered(t *testing.T) {
 	b := open(t, acmeViewer(true), "invoice.paid")
 	b.post("webhooks", url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}, "Events": {"invoice.*"}})
 
-	for _, filter := range []string{"", "notification.*"} {
+	for i, filter := range []string{"", "notification.*"} {
 		_, err := b.db.Pool.Exec(t.Context(), "update "+b.db.Schema+".tenant_endpoints set topics = $1", "{"+filter+"}")
 		require.NoError(t, err)
 
-		_, page := b.post("webhooks/crm", url.Values{"URL": {"https://example.test/b"}, "Events": {filter}})
+		_, page := b.post("webhooks/crm", url.Values{"URL": {"https://example.test/" + strconv.Itoa(i)}, "Events": {filter}})
 		require.Contains(t, page, "Endpoint updated", filter)
 	}
 }
@@ -119,12 +119,8 @@ func TestFormWarnsThatAnEmptyFilterOmitsTheApplicationsEvents(t *testing.T) {
 	t.Parallel()
 	b := open(t, acmeViewer(true), "invoice.paid", "@notifyq")
 
-	jar, err := cookiejar.New(nil) // a cookie carries the warning past the redirect
-	require.NoError(t, err)
-	b.server.Client().Jar = jar
-
-	for _, path := range []string{"webhooks", "webhooks/crm"} {
-		_, page := b.post(path, url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}})
-		require.Contains(t, page, "will not receive topics such as invoice.paid", path)
-	}
+	const warning = "will not receive topics such as invoice.paid"
+	_, page := b.post("webhooks", url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}})
+	require.Contains(t, page, warning)
+	require.Contains(t, b.formWithButton(b.get("webhooks/crm"), "Save").submit("Events", "*"), warning)
 }

@@ -1,8 +1,10 @@
 package core
 
 import (
+	"context"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
@@ -34,6 +36,10 @@ type Options struct {
 
 	// MaskKeys makes ListParked mask the recipient in a request's idempotency key. Its callers never get the recipient.
 	MaskKeys bool
+
+	// PrepareEndpoint runs before a tenant's webhook endpoint is created or changed, under the lock that orders those changes.
+	// The change applies to the endpoint as this function leaves it. An error prevents the change.
+	PrepareEndpoint func(ctx context.Context, tx store.Querier, endpoint *store.TenantEndpoint) error
 
 	// ReplayedAt is the time of the event that the calls repeat after a restore. Erase then keeps newer data, and no call
 	// writes a restore event.

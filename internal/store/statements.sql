@@ -3579,6 +3579,10 @@ select id from gone;
 select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact_status(x::text::xid8) status
  where status is distinct from 'in progress';
 
+-- name: store.endpointOperationsSQL
+select distinct o.what, o.actor from "notifyq".operations o
+ where o.tenant = $1 and isfinite(o.at) and o.id > $3 and o.tenant_endpoint = $2;
+
 -- name: store.endpointsOfTenantSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
@@ -4179,6 +4183,13 @@ select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, coalesce(e.parked_r
        e.failure_count, e.created_at, e.parked_at
   from page p cross join lateral (select * from "notifyq".outbox_events e where e.id = p.id offset 0) e
  order by p.id;
+
+-- name: store.failingTenantEndpointsSQL
+select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+  from "notifyq".tenant_endpoints w
+ where case when w.disabled_at is null then w.failures >= $1 else w.reason <> 'manual' end
+ order by w.disabled_at desc nulls first, w.failing_since desc, w.id limit $2;
 
 -- name: store.fallbacksOfSQL
 select unnest(coalesce(n.shared_fallbacks, array[n.fallback_id])) from "notifyq".notifications n

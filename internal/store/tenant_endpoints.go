@@ -110,6 +110,17 @@ func (s *Store) AllTenantEndpoints(ctx context.Context, q Querier, tenant, name 
 	return collect(ctx, q, s.sql(allTenantEndpointsSQL), []any{tenant, name, limit}, scanTenantEndpoint)
 }
 
+// An index on failures would make every report of a relay write index entries, so this reads the table once.
+var failingTenantEndpointsSQL = register(selectTenantEndpointsSQL + `
+ where case when w.disabled_at is null then w.failures >= $1 else w.reason <> 'manual' end
+ order by w.disabled_at desc nulls first, w.failing_since desc, w.id limit $2`)
+
+// FailingTenantEndpoints returns up to limit endpoints of all tenants. First come the enabled ones with at least the given
+// number of failures in a row, and then those that a relay has disabled. The latest of each are first.
+func (s *Store) FailingTenantEndpoints(ctx context.Context, q Querier, failures, limit int) ([]TenantEndpoint, error) {
+	return collect(ctx, q, s.sql(failingTenantEndpointsSQL), []any{failures, limit}, scanTenantEndpoint)
+}
+
 var lockEndpointCreationSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ endpoints ' || $1::text, 0))`)
 
 // LockEndpointCreation serializes the transactions that create a tenant's endpoints.
@@ -202,6 +213,32 @@ values ({operation_id}, $1, $2, $3, $4, $5)`)
 func (s *Store) AuditTenantEndpoint(ctx context.Context, q Querier, what string, endpoint *TenantEndpoint, by By) error {
 	_, err := q.Exec(ctx, s.sql(auditTenantEndpointSQL), what, endpoint.Tenant, endpoint.Name, by.Actor, by.Reason)
 	return err
+}
+
+// AuditPosition returns a number that is less than the IDs of all later audit entries, by the database's clock.
+func (s *Store) AuditPosition(ctx context.Context, q Querier) (int64, error) {
+	var now time.Time
+	if err := q.QueryRow(ctx, s.sql(eventTimeSQL)).Scan(&now); err != nil {
+		return 0, err
+	}
+	return now.UnixMicro() << operationTimeShift, nil
+}
+
+// EndpointOperation says that an actor has performed an operation on a tenant's endpoint.
+type EndpointOperation struct {
+	What  string
+	Actor string
+}
+
+// The condition isfinite selects operations_tenant.
+var endpointOperationsSQL = register(`
+select distinct o.what, o.actor from @operations o
+ where o.tenant = $1 and isfinite(o.at) and o.id > $3 and o.tenant_endpoint = $2`)
+
+// EndpointOperations returns what was done after an AuditPosition to any endpoint with this one's tenant and name.
+func (s *Store) EndpointOperations(ctx context.Context, q Querier, endpoint *TenantEndpoint, after int64) ([]EndpointOperation, error) {
+	args := []any{endpoint.Tenant, endpoint.Name, after}
+	return collect(ctx, q, s.sql(endpointOperationsSQL), args, pgx.RowToStructByPos[EndpointOperation])
 }
 
 var webhooksInUseSQL = register(`select exists (select from @tenant_endpoints) or exists (select from @webhook_deliveries)`)

@@ -35,7 +35,7 @@ func webhooksCommand() command {
 			flags.StringVar(&c.topics, "events", "", "create, update: comma-separated `topics` to send, such as invoice.*")
 			flags.DurationVar(&c.overlap, "overlap", 24*time.Hour, "rotate: how long the replaced secret also signs")
 			flags.StringVar(&c.event, "event", "", "deliveries, replay: only the event with this `ID`")
-			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published or parked")
+			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published, parked or unpublished (pending and parked)")
 			bindTime(flags, &c.since, "since", "deliveries, replay: only events since this `time`, such as 2h")
 			bindTime(flags, &c.until, "until", "deliveries, replay: only events before this `time`")
 			flags.IntVar(&c.limit, "limit", 50, "deliveries: maximum `number` to list, up to 1,000")

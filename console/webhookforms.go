@@ -1,0 +1,439 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/server/form"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// This file has the forms of tenants' endpoints.
+//
+// Each form carries the position of the audit log at which it was shown. Its action locks the endpoint, and then reads what was done
+// since. A repeated form finds its own entry there, even if the endpoint was deleted meanwhile.
+
+// positionField holds that position.
+const positionField = "was.audit"
+
+// secretOverlap is how long a replaced secret also signs.
+const secretOverlap = 24 * time.Hour
+
+// noChange ends an action that has nothing to do. Its text is the result.
+type noChange string
+
+func (n noChange) Error() string { return string(n) }
+
+var (
+	errAlreadyShown = errors.New("console: the secret was already shown")
+
+	errWebhookReplaced = &pageError{
+		status: http.StatusConflict,
+		title:  "Nothing was changed",
+		Do:     "The endpoint was deleted, and this is another endpoint with this name.",
+	}
+	errWebhookEdited = &pageError{
+		status: http.StatusConflict,
+		title:  "Nothing was saved",
+		Do:     "Somebody else has changed the same field. Save again to replace their value with yours.",
+	}
+	errWhichSecret = &pageError{
+		status: http.StatusConflict,
+		title:  "The secret was not rotated",
+		Do:     "Two secrets are signing, and only one can stay. Select the one that your receiver uses.",
+	}
+)
+
+// history is what was done to an endpoint since a form was shown.
+type history []store.EndpointOperation
+
+func (h history) has(what string) bool {
+	return slices.ContainsFunc(h, func(op store.EndpointOperation) bool { return op.What == what })
+}
+
+func (h history) hasBy(what, actor string) bool {
+	return slices.Contains(h, store.EndpointOperation{What: what, Actor: actor})
+}
+
+// endpointCheck decides whether a form still applies to an endpoint, which is locked.
+type endpointCheck func(e *store.TenantEndpoint, since history) error
+
+// checkedWebhooks returns a tenant's endpoints, whose changes must pass check.
+func (req *request) checkedWebhooks(tenant string, check endpointCheck) notifyq.WebhookEndpoints {
+	prepare := func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
+		if !req.r.PostForm.Has(positionField) {
+			return check(e, nil)
+		}
+
+		position, err := strconv.ParseInt(req.r.PostForm.Get(positionField), 10, 64)
+		if err != nil {
+			return &notifyq.InvalidError{Field: positionField, Rule: "must be a whole number"}
+		}
+
+		since, err := req.core.Store().EndpointOperations(ctx, tx, e, position)
+		if err != nil {
+			return err
+		}
+		return check(e, since)
+	}
+
+	return core.With(req.clientOf(tenant), core.Options{PrepareEndpoint: prepare}).WebhookEndpoints()
+}
+
+// auditPosition returns the value of positionField. Call it before reading what the page shows.
+func (req *request) auditPosition() (string, error) {
+	position, err := req.core.Store().AuditPosition(req.ctx(), req.core.Pool())
+	if err != nil {
+		return "", req.core.DatabaseError("read the clock", err)
+	}
+	return strconv.FormatInt(position, 10), nil
+}
+
+func (s *site) createWebhook(req *request) error {
+	op, err := req.operation()
+	if err != nil {
+		return err
+	}
+
+	fields := newFormData(req.r.PostForm)
+	tenant := fields.text("Tenant")
+	name := fields.text("Name")
+	endpoints := req.checkedWebhooks(tenant, func(_ *store.TenantEndpoint, since history) error {
+		if since.hasBy("create_webhook", op.Actor) {
+			return errAlreadyShown
+		}
+		return nil
+	})
+
+	settings := notifyq.WebhookSettings{URL: fields.text("URL"), Events: splitTopics(fields.Get("Events"))}
+	_, secret, err := endpoints.Create(req.ctx(), name, settings, op)
+	if err != nil && !errors.Is(err, errAlreadyShown) {
+		if err := fields.recordWebhookError(err); err != nil {
+			return err
+		}
+		return req.showWebhooks(fields)
+	}
+
+	return req.showSecret(secretPage{Name: name, Secret: secret, Path: webhookPath(tenant, name, ""), Created: true})
+}
+
+// secretPage is the template data for a new signing secret.
+type secretPage struct {
+	Name    string
+	Secret  string // empty if the form was repeated
+	Path    string
+	Created bool
+}
+
+// showSecret responds to the POST directly, so that the secret is never stored or put into a URL.
+func (req *request) showSecret(page secretPage) error {
+	if page.Secret == "" {
+		req.render(http.StatusConflict, "webhooksecret", "Already shown", page)
+		return nil
+	}
+
+	req.render(http.StatusOK, "webhooksecret", "Signing secret for "+page.Name, page)
+	return nil
+}
+
+// splitTopics never returns nil, which would leave a filter unchanged.
+func splitTopics(text string) []string {
+	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
+}
+
+// recordWebhookError attaches a validation error to its field, and returns any other error.
+func (f formData) recordWebhookError(err error) error {
+	if errors.Is(err, notifyq.ErrEndpointExists) {
+		f.Errors["Name"] = "is already in use."
+		return nil
+	}
+
+	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok {
+		return err
+	}
+
+	field, _, _ := strings.Cut(invalid.Field, "[")
+	if !slices.Contains([]string{"Tenant", "Name", "URL", "Events"}, field) {
+		return err
+	}
+
+	f.Errors[field] = invalid.Rule + "."
+	return nil
+}
+
+// webhookRequest is a submitted form of the endpoint that its URL names.
+type webhookRequest struct {
+	*request
+	hook webhook
+	op   notifyq.Operation
+}
+
+// onWebhook loads the endpoint and calls act.
+func onWebhook(act func(*webhookRequest) error) func(*request) error {
+	return func(req *request) error {
+		op, err := req.operation()
+		if err != nil {
+			return err
+		}
+
+		hook, err := req.webhook()
+		if err != nil {
+			return err
+		}
+
+		err = act(&webhookRequest{request: req, hook: hook, op: op})
+		if result, ok := errors.AsType[noChange](err); ok {
+			return req.unchanged(hook.Path(""), string(result))
+		}
+		return replaceNotFound(err, errNoWebhook)
+	}
+}
+
+// checked is like checkedWebhooks. It also refuses a form that showed an earlier endpoint of the same name.
+func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
+	return w.checkedWebhooks(w.hook.Tenant, func(e *store.TenantEndpoint, since history) error {
+		if since.has("create_webhook") {
+			return errWebhookReplaced
+		}
+		return check(e, since)
+	})
+}
+
+// finish returns to the endpoint's page, which shows the message.
+func (w *webhookRequest) finish(message string) error { return w.done(w.hook.Path(""), message) }
+
+func updateWebhook(w *webhookRequest) error {
+	fields := newFormData(w.r.PostForm)
+
+	var settings notifyq.WebhookSettings
+	if form.Changed(fields.Values, "Events") {
+		settings.Events = splitTopics(fields.Get("Events"))
+	}
+	if form.Changed(fields.Values, "URL") {
+		settings.URL = fields.text("URL")
+		if settings.URL == "" {
+			fields.Errors["URL"] = "is required."
+			return w.showWebhook(fields)
+		}
+	}
+
+	endpoints := w.checked(func(e *store.TenantEndpoint, _ history) error { return fields.checkEdit(settings, e) })
+	_, err := endpoints.Update(w.ctx(), w.hook.ID, settings, w.op)
+	if err == nil {
+		return w.finish("Endpoint updated.")
+	}
+
+	if errors.Is(err, errWebhookEdited) {
+		w.failure = errWebhookEdited
+	} else if err := fields.recordWebhookError(err); err != nil {
+		return err
+	}
+	return w.showWebhook(fields)
+}
+
+// checkEdit compares the changed settings with the stored ones.
+func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndpoint) error {
+	newURL := changed.URL != "" && changed.URL != e.URL
+	newEvents := changed.Events != nil && !slices.Equal(changed.Events, e.Topics)
+	if !newURL && !newEvents {
+		return noChange("Nothing was saved, because the form changes no setting.")
+	}
+
+	if newURL {
+		f.recordOtherEdit("URL", e.URL)
+	}
+	if newEvents {
+		f.recordOtherEdit("Events", strings.Join(e.Topics, ", "))
+	}
+
+	if len(f.Errors) > 0 {
+		return errWebhookEdited
+	}
+	return nil
+}
+
+// recordOtherEdit marks a field if its stored value is not the one that the form showed. The form then shows the stored one.
+func (f formData) recordOtherEdit(field, stored string) {
+	was := form.Was(field)
+	if !f.Has(was) || f.Get(was) == stored {
+		return
+	}
+
+	f.Set(was, stored)
+	if stored == "" {
+		f.Errors[field] = "was emptied meanwhile."
+		return
+	}
+	f.Errors[field] = "was changed to " + stored + " meanwhile."
+}
+
+func enableWebhook(w *webhookRequest) error {
+	endpoints := w.checked(func(e *store.TenantEndpoint, since history) error {
+		switch {
+		case e.DisabledAt.IsZero():
+			return noChange("The endpoint was already enabled.")
+		case since.has("disable_webhook"):
+			return noChange("Nothing was changed, because somebody disabled the endpoint after this page was loaded.")
+		}
+		return nil
+	})
+
+	resent, more, err := endpoints.Enable(w.ctx(), w.hook.ID, w.op)
+	switch {
+	case err != nil:
+		return err
+	case resent == 0:
+		return w.finish("Endpoint enabled. No delivery was parked.")
+	}
+
+	message := "Endpoint enabled. " + countDeliveries(resent, "parked ") + " will be resent."
+	if more {
+		message += " More are still parked."
+	}
+	return w.finish(message)
+}
+
+func countDeliveries(n int, adjective string) string {
+	if n == 1 {
+		return "1 " + adjective + "delivery"
+	}
+	return formatNumber(n) + " " + adjective + "deliveries"
+}
+
+func disableWebhook(w *webhookRequest) error {
+	endpoints := w.checked(func(e *store.TenantEndpoint, since history) error {
+		switch {
+		case !e.DisabledAt.IsZero():
+			return noChange("The endpoint was already disabled.")
+		case since.has("enable_webhook"):
+			return noChange("Nothing was changed, because somebody enabled the endpoint after this page was loaded.")
+		}
+		return nil
+	})
+
+	if _, err := endpoints.Disable(w.ctx(), w.hook.ID, w.op); err != nil {
+		return err
+	}
+	return w.finish("Endpoint disabled.")
+}
+
+// sendingOnce returns the endpoints for an action that sends something, unless the viewer has done that since the form was shown.
+func (w *webhookRequest) sendingOnce(what string, repeated noChange) notifyq.WebhookEndpoints {
+	return w.checked(func(e *store.TenantEndpoint, since history) error {
+		switch {
+		case !e.DisabledAt.IsZero():
+			return noChange("Nothing was sent, because the endpoint is disabled.")
+		case since.hasBy(what, w.op.Actor):
+			return repeated
+		}
+		return nil
+	})
+}
+
+func testWebhook(w *webhookRequest) error {
+	endpoints := w.sendingOnce("test_webhook", "Your test event was already queued. No second one was added.")
+	if _, err := endpoints.SendTest(w.ctx(), w.hook.ID, w.op); err != nil {
+		return err
+	}
+	return w.finish("Test event queued.")
+}
+
+func rotateWebhookSecret(w *webhookRequest) error {
+	overlap := secretOverlap
+	if w.r.URL.Query().Has("revoke") {
+		overlap = 0
+	}
+
+	endpoints := w.checked(func(e *store.TenantEndpoint, since history) error {
+		if since.has("rotate_webhook_secret") {
+			return errAlreadyShown
+		}
+		if overlap == 0 {
+			return nil
+		}
+		return keepSecret(e, w.r.PostForm.Get("Keep"))
+	})
+
+	secret, err := endpoints.RotateSecret(w.ctx(), w.hook.ID, overlap, w.op)
+	if err != nil && !errors.Is(err, errAlreadyShown) {
+		return err
+	}
+	return w.showSecret(secretPage{Name: w.hook.Name, Secret: secret, Path: w.hook.Path("")})
+}
+
+// keepSecret selects the secret that signs beside the new one. If the response to a rotation was lost, the receiver still uses the
+// previous secret.
+func keepSecret(e *store.TenantEndpoint, choice string) error {
+	switch {
+	case choice == "previous" && e.PreviousSecret != nil:
+		e.Secret = e.PreviousSecret
+	case choice != "newest" && e.PreviousUntil.After(e.ReadAt):
+		return errWhichSecret
+	}
+	return nil
+}
+
+// replayWebhook resends the event that the URL names, or else all pending and parked deliveries.
+func replayWebhook(w *webhookRequest) error {
+	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookUnpublished}
+	none := noChange("Nothing was resent, because no delivery is parked or waiting.")
+	if query := w.r.URL.Query(); query.Has("event") {
+		id, err := uuid.Parse(query.Get("event"))
+		if err != nil {
+			return errNoWebhook
+		}
+		if id == uuid.Nil { // it would select every event
+			return errNoWebhook
+		}
+
+		filter = notifyq.WebhookDeliveryFilter{EventID: id}
+		none = "Nothing was resent, because the delivery is being sent."
+	}
+
+	ctx, cancel := w.longContext()
+	defer cancel()
+
+	endpoints := w.sendingOnce("replay_webhook", "Nothing more was resent, because you have already resent after loading that page.")
+	total, next, err := endpoints.Replay(ctx, w.hook.ID, filter, w.op)
+	for err == nil && next != "" {
+		var resent int
+		filter.Cursor = next
+		resent, next, err = w.clientOf(w.hook.Tenant).WebhookEndpoints().Replay(ctx, w.hook.ID, filter, w.op)
+		total += resent
+	}
+
+	switch {
+	case err != nil && total > 0:
+		return w.explainPartial(err, countDeliveries(total, "")+" will be resent, but not the others.")
+	case err != nil:
+		return err
+	case total == 0:
+		return none
+	}
+	return w.finish(countDeliveries(total, "") + " will be resent.")
+}
+
+func deleteWebhook(req *request) error {
+	err := onWebhook(func(w *webhookRequest) error {
+		endpoints := w.checked(func(*store.TenantEndpoint, history) error { return nil })
+		return endpoints.Delete(w.ctx(), w.hook.ID, w.op)
+	})(req)
+
+	switch {
+	case errors.Is(err, errNoWebhook):
+		return req.unchanged("webhooks", "The endpoint was already deleted.")
+	case err != nil:
+		return err
+	}
+	return req.done("webhooks", "Endpoint deleted.")
+}
