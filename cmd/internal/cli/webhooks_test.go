@@ -25,6 +25,7 @@ func TestWebhooksManagesATenantsEndpoint(t *testing.T) {
 		{"test crm", "queued"},
 		{"deliveries crm -state pending", "webhook.test"},
 		{"replay crm -state pending", "1 event queued"},
+		{"replay crm -state unpublished", "1 event queued"},
 	} {
 		require.Contains(t, l.ok(t, args(step[0])...), step[1])
 	}
