@@ -417,3 +417,23 @@ func TestErasureSparesJobsThatCameAfterItsPreview(t *testing.T) {
 	require.Contains(t, erase.submit(), "No job was erased")
 	b.requireStatus(notifyq.StatusPending, later.ID)
 }
+
+// A period's results count attempts, so they include jobs that were redriven since.
+func TestOverviewLinksOnlyFiguresThatMatchTheirLists(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.deadLetters("", "k", 3)
+	b.worker("mail-1", "0")
+	_, err := b.client.RedriveMany(t.Context(), notifyq.RedriveParams{Limit: 2})
+	require.NoError(t, err)
+
+	page := b.get("")
+	require.Contains(t, page, `data-label="Dead-lettered">`)
+
+	links := regexp.MustCompile(`href="\./(activity\?[^"]*)">(?:<div.*\s*<strong>)?(\d+)<`).FindAllStringSubmatch(page, -1)
+	require.NotEmpty(t, links)
+	for _, link := range links {
+		require.Equal(t, link[2], fmt.Sprint(listed(b.get(html.UnescapeString(link[1])))), link[1])
+	}
+}
