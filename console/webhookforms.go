@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,11 +18,8 @@ import (
 
 // This file has the forms of tenants' endpoints.
 //
-// Each form carries the position of the audit log at which it was shown. Its action locks the endpoint, and then reads what was done
-// since. A repeated form finds its own entry there, even if the endpoint was deleted meanwhile.
-
-// positionField holds that position.
-const positionField = "was.audit"
+// An action locks the endpoint, and then reads in the audit log what was done since its form's stamp. A repeated form finds its own
+// entry there, even if the endpoint was deleted meanwhile.
 
 // secretOverlap is how long a replaced secret also signs.
 const secretOverlap = 24 * time.Hour
@@ -70,16 +66,16 @@ type endpointCheck func(e *store.TenantEndpoint, since history) error
 // checkedWebhooks returns a tenant's endpoints, whose changes must pass check.
 func (req *request) checkedWebhooks(tenant string, check endpointCheck) notifyq.WebhookEndpoints {
 	prepare := func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
-		if !req.r.PostForm.Has(positionField) {
+		if !req.r.PostForm.Has(asOfField) {
 			return check(e, nil)
 		}
 
-		position, err := strconv.ParseInt(req.r.PostForm.Get(positionField), 10, 64)
+		asOf, err := parseStamp(req.r.PostForm.Get(asOfField))
 		if err != nil {
-			return &notifyq.InvalidError{Field: positionField, Rule: "must be a whole number"}
+			return err
 		}
 
-		since, err := req.core.Store().EndpointOperations(ctx, tx, e, position)
+		since, err := req.core.Store().EndpointOperations(ctx, tx, e, asOf.Time)
 		if err != nil {
 			return err
 		}
@@ -87,15 +83,6 @@ func (req *request) checkedWebhooks(tenant string, check endpointCheck) notifyq.
 	}
 
 	return core.With(req.clientOf(tenant), core.Options{PrepareEndpoint: prepare}).WebhookEndpoints()
-}
-
-// auditPosition returns the value of positionField. Call it before reading what the page shows.
-func (req *request) auditPosition() (string, error) {
-	position, err := req.core.Store().AuditPosition(req.ctx(), req.core.Pool())
-	if err != nil {
-		return "", req.core.DatabaseError("read the clock", err)
-	}
-	return strconv.FormatInt(position, 10), nil
 }
 
 func (s *site) createWebhook(req *request) error {

@@ -105,7 +105,7 @@ func (req *request) entries() url.Values {
 // webhooksPage is the template data for the list of tenants' endpoints.
 type webhooksPage struct {
 	formData
-	Position  string
+	AsOf      stamp
 	Endpoints []webhook
 	Tenant    string
 	Next      string
@@ -114,13 +114,13 @@ type webhooksPage struct {
 }
 
 func (req *request) showWebhooks(fields formData) error {
-	position, err := req.auditPosition()
+	asOf, err := req.newStamp()
 	if err != nil {
 		return err
 	}
 
 	query := req.r.URL.Query()
-	page := webhooksPage{formData: fields, Position: position, Tenant: query.Get("tenant")}
+	page := webhooksPage{formData: fields, AsOf: asOf, Tenant: query.Get("tenant")}
 	if query.Has("failing") && req.viewer.Tenant == nil {
 		page.Failing = true
 		page.Endpoints, err = req.failingWebhooks(req.ctx(), maxFailingListed)
@@ -171,7 +171,7 @@ func (req *request) webhook() (webhook, error) {
 // webhookPage is the template data for a tenant's endpoint.
 type webhookPage struct {
 	formData
-	Position      string
+	AsOf          stamp
 	Endpoint      webhook
 	PreviousUntil time.Time // zero unless the previous secret still signs
 	Deliveries    []notifyq.WebhookDelivery
@@ -183,7 +183,7 @@ type webhookPage struct {
 func serveWebhook(req *request) error { return req.showWebhook(newFormData(req.entries())) }
 
 func (req *request) showWebhook(fields formData) error {
-	position, err := req.auditPosition()
+	asOf, err := req.newStamp()
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (req *request) showWebhook(fields formData) error {
 
 	page := webhookPage{
 		formData:      fields,
-		Position:      position,
+		AsOf:          asOf,
 		Endpoint:      hook,
 		PreviousUntil: previousUntil,
 		Deliveries:    deliveries,

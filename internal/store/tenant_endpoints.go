@@ -215,15 +215,6 @@ func (s *Store) AuditTenantEndpoint(ctx context.Context, q Querier, what string,
 	return err
 }
 
-// AuditPosition returns a number that is less than the IDs of all later audit entries, by the database's clock.
-func (s *Store) AuditPosition(ctx context.Context, q Querier) (int64, error) {
-	var now time.Time
-	if err := q.QueryRow(ctx, s.sql(eventTimeSQL)).Scan(&now); err != nil {
-		return 0, err
-	}
-	return now.UnixMicro() << operationTimeShift, nil
-}
-
 // EndpointOperation says that an actor has performed an operation on a tenant's endpoint.
 type EndpointOperation struct {
 	What  string
@@ -235,9 +226,9 @@ var endpointOperationsSQL = register(`
 select distinct o.what, o.actor from @operations o
  where o.tenant = $1 and isfinite(o.at) and o.id > $3 and o.tenant_endpoint = $2`)
 
-// EndpointOperations returns what was done after an AuditPosition to any endpoint with this one's tenant and name.
-func (s *Store) EndpointOperations(ctx context.Context, q Querier, endpoint *TenantEndpoint, after int64) ([]EndpointOperation, error) {
-	args := []any{endpoint.Tenant, endpoint.Name, after}
+// EndpointOperations returns what was done after the given time to any endpoint with this one's tenant and name.
+func (s *Store) EndpointOperations(ctx context.Context, q Querier, endpoint *TenantEndpoint, after time.Time) ([]EndpointOperation, error) {
+	args := []any{endpoint.Tenant, endpoint.Name, after.UnixMicro() << operationTimeShift}
 	return collect(ctx, q, s.sql(endpointOperationsSQL), args, pgx.RowToStructByPos[EndpointOperation])
 }
 
