@@ -194,12 +194,16 @@ func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) erro
 
 	if stored {
 		const text = "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "
-		core.Warn(ctx, c.log, "erase", text+howToEraseUsers)
+		core.Warn(ctx, c.log, "erase", text+howToEraseUsers(ctx))
 	}
 	return nil
 }
 
-const howToEraseUsers = "Erase them with notifyq users erase, on their page in the console, with POST /users/{user}/erase, or with Erase in package users."
+func howToEraseUsers(ctx context.Context) string {
+	return core.Advice(ctx,
+		"Erase them with notifyq users erase, on their page in the console, with POST /users/{user}/erase, or with Erase in package users.",
+		"Press “Erase user” on each user's page.")
+}
 
 // warnOfUsers names the stored users of a recipient. It must precede the erasure, after which the address no longer finds them.
 func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *string) error {
@@ -245,7 +249,7 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		text += ": " + strings.Join(names, ", ")
 	}
 
-	core.Warn(ctx, c.log, "erase", text+"."+hidden+" "+howToEraseUsers)
+	core.Warn(ctx, c.log, "erase", text+"."+hidden+" "+howToEraseUsers(ctx))
 	return nil
 }
 

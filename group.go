@@ -170,7 +170,7 @@ func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
 		g.target.SeesAll = false
 	}
 
-	g.target.WithoutAdvice = g.client.options.WithoutAdvice
+	g.target.Advice = core.Advice(ctx, group.SelectTenants, group.SelectTenantsInConsole)
 	return group.Find(ctx, g.client.store, q, g.target)
 }
 

@@ -82,7 +82,7 @@ func (req *request) selectedGroup(options core.Options) (notifyq.Group, *groupPa
 
 // serveGroup serves a group's progress. Without the name of an existing group, it lists the groups that start with the name.
 func (s *site) serveGroup(req *request) error {
-	group, page, err := req.selectedGroup(core.Options{WithoutAdvice: true})
+	group, page, err := req.selectedGroup(core.Options{})
 	if err != nil {
 		return err
 	}

@@ -56,9 +56,6 @@ type Options struct {
 	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
 	WithoutSuppressionCap bool
 
-	// WithoutAdvice keeps a group's warning from saying how to select tenants. The console has links instead.
-	WithoutAdvice bool
-
 	// WithoutCaveat makes Explain omit diagnose.Unconfirmed. A page that lists many jobs says it once.
 	WithoutCaveat bool
 }

@@ -18,8 +18,11 @@ import (
 // namesShown is the number of tenants or groups that a warning names.
 const namesShown = 3
 
-// selectTenants is the advice that follows a list of other tenants.
-const selectTenants = "Select a tenant or all tenants (Go: InTenant or InAllTenants; HTTP: tenant or allTenants=true; CLI: -tenant or -all-tenants)."
+// The advice that follows a list of other tenants.
+const (
+	SelectTenants          = "Select a tenant or all tenants (Go: InTenant or InAllTenants; HTTP: tenant or allTenants=true; CLI: -tenant or -all-tenants)."
+	SelectTenantsInConsole = "Enter a tenant on the Groups page, or tick “All tenants” there."
+)
 
 // Target is the group that a caller addressed.
 type Target struct {
@@ -31,8 +34,8 @@ type Target struct {
 	// Defaulted means that such a caller chose no tenant, and so got the default tenant.
 	Defaulted bool
 
-	// WithoutAdvice keeps a warning from saying how to select tenants.
-	WithoutAdvice bool
+	// Advice tells the caller how to select tenants.
+	Advice string
 }
 
 // Match describes what a target selects.
@@ -207,9 +210,7 @@ func (m *Match) Warning(action store.GroupAction) string {
 			add("This covers only the default tenant's jobs.")
 		}
 		add("Other tenants have this group: " + formatNames(m.otherTenants) + ".")
-		if !m.target.WithoutAdvice {
-			add(selectTenants)
-		}
+		add(m.target.Advice)
 	}
 
 	if len(m.spellings) > 0 {

@@ -1,0 +1,42 @@
+package console_test
+
+import (
+	"net/url"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+func TestWarningsNameTheConsolesOwnControls(t *testing.T) {
+	t.Parallel()
+	b, _, _ := openWithUsers(t)
+	check := func(page, want string) {
+		t.Helper()
+		warning := regexp.MustCompile(`<strong>Warning:</strong> .*`).FindString(page)
+		assert.Contains(t, warning, want)
+		assert.NotRegexp(t, `\b(Go|HTTP|CLI|POST|notifyq|package|ScheduledUntil)\b`, warning)
+	}
+
+	job := b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k", Group: "sale", Category: "ads", SendAt: time.Now().Add(48 * time.Hour)})
+	_, page := b.post("groups/pause?name=sale", nil)
+	check(page, "on the Groups page")
+
+	_, page = b.post("erase", url.Values{"Recipient": {"wlee@example.com"}})
+	check(page, "“Erase user”")
+
+	b.exec(`with moved as (update @notification_queue set id = $2 where id = $1) update @notifications set id = $2 where id = $1`,
+		job.ID, store.FirstIDAt(time.Now().Add(-2*time.Hour))) // an ID holds the creation time
+	until := time.Now().UTC().Add(-time.Hour).Format("2006-01-02T15:04")
+	check(b.get("activity/cancel?status=PENDING&until="+until), "“Scheduled before”")
+
+	quiet := notifyq.Policy{TimeZone: "UTC", QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "08:00"}}}
+	require.NoError(t, b.client.Policies().Set(t.Context(), "ads", quiet, notifyq.Operation{}))
+	_, page = b.post("tenants/limits?name=acme", hiddenFields(b.get("tenants?name=acme"), "Backlog", "100"))
+	check(page, "“Backlog reserve”")
+}
