@@ -58,11 +58,11 @@ func explainHTML(allDefs trees, err error, build func(trees) error) *mistake {
 		return r.firstFailingText(escapeErr.ErrorCode, build).mistake(rule)
 	}
 
-	// The node belongs to a copy of its definition.
+	// The node belongs to a copy of its definition. Only that is sure to have the node's source: a derived text has its own.
 	at := location(nil, escapeErr.Node)
 	for _, tree := range allDefs {
-		if p := placeOf(tree, escapeErr.Node); strings.HasPrefix(at, tree.ParseName+":") {
-			return p.mistake(rule)
+		if strings.HasPrefix(at, tree.ParseName+":") {
+			return &mistake{file: tree.ParseName, text: at + ": " + rule}
 		}
 	}
 	return startOf(allDefs["html"]).mistake(rule)
@@ -161,8 +161,12 @@ func (r *htmlReader) readBranches(tree *parse.Tree, keyword string, branch parse
 // rawElements are those whose content html/template does not read as HTML.
 var rawElements = []string{"script", "style", "textarea", "title"}
 
-// nestedComment allows <!--[if !mso]><!-->, which shows the HTML after it.
-var nestedComment = lazyregexp.New(`(?s)^<!--.*<!--.*[^\s!<>-].*-->$`)
+// A nested comment or style must start its line, because valid ones may mention such markup. Outlook's conditional comments are
+// exempt, because they often contain <!--, as in <!--[if mso]><table><!--<![endif]-->.
+var (
+	nestedComment = lazyregexp.New(`(?s)^<!--(?:[^\[].*)?\n\s*<!--`)
+	nestedStyle   = lazyregexp.New(`\n\s*<style[\s>]`)
+)
 
 // findOverruns returns the mistakes of a part "html" with which it still loads.
 func findOverruns(page *parse.Tree, allDefs trees) []*mistake {
@@ -196,7 +200,7 @@ func (r *htmlReader) readText(open unclosed, text string, start place) unclosed 
 		switch kind {
 		case html.DoctypeToken:
 		case html.TextToken:
-			if strings.HasPrefix(element.text, "<style") && strings.Contains(raw, "<style") {
+			if strings.HasPrefix(element.text, "<style") && nestedStyle().MatchString(raw) {
 				r.overruns = append(r.overruns, element.at.mistake(element.rule+" before the next <style>"))
 			}
 		case html.CommentToken:

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/starter"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
@@ -226,5 +227,54 @@ func TestABrokenFileFailsOnlyItsOwnJobs(t *testing.T) {
 			_, err = templates.New(cfg)
 			assert.ErrorContains(t, err, c.file)
 		})
+	}
+}
+
+func TestAnItemIsAcceptedWhileOnlyItsDigestIsBroken(t *testing.T) {
+	t.Parallel()
+	for _, broken := range []string{"digest/email.tmpl", "layout.tmpl"} {
+		cfg := templates.Config{
+			FS:     files("t/email.tmpl", "«subject:s»«html:Hi»", "t/layout.tmpl", `«html:{{template "content" .}}»`, broken, "{{"),
+			Logger: slog.New(slog.DiscardHandler),
+		}
+		core.Of(&cfg).AcceptsBroken = true
+		set, err := templates.New(cfg)
+		require.NoError(t, err)
+
+		item := payload("t", "", "{}")
+		_, err = set.Render(notifyq.Notification{Channel: "EMAIL", Payload: item, Digest: &notifyq.Digest{}})
+		assert.NoError(t, err)
+
+		// Otherwise, a user who has chosen a digest would get the item at once.
+		_, err = core.InterfaceOf(set).RenderItem(&core.TemplateItem{Channel: "EMAIL", Payload: item, InDigest: true, Chosen: true})
+		assert.NoError(t, err)
+
+		assert.ErrorIs(t, set.Prepare(t.Context(), digest("EMAIL", item, item)), content.ErrUnrendered)
+	}
+}
+
+func TestAMistakeHasItsLineBesideADerivedText(t *testing.T) {
+	t.Parallel()
+	const page = "<p>Hi</p>\n{{.Data.a | html | print}}"
+	for _, source := range []string{"«subject:s»«html:" + page + "»", "«subject:s»" + page} {
+		fsys := files("layout.tmpl", "«autotext:on»", "t/email.tmpl", source, "t/sample.json", `{"a": 1}`)
+		for range 30 { // the definitions are in a map
+			require.Contains(t, firstMistake(fsys), "t/email.tmpl:2:2: html and urlquery are not needed")
+		}
+	}
+}
+
+func TestValidCommentsAndStylesHaveNoWarning(t *testing.T) {
+	t.Parallel()
+	for _, page := range []string{
+		"<!--[if mso]>\n<table><tr><td>\n<!--<![endif]-->",
+		"<!--[if mso]>\n<style>\n<!-- p {} --></style><![endif]-->",
+		"<!--[if !mso]><!-- not Outlook --><p>a</p><!--<![endif]-->",
+		"<!--[if !mso]><!--//--><p>a</p><!--<![endif]-->",
+		"<!--\nOnly Outlook reads <!--[if mso]>.\n-->",
+		"<style>\n/* Gmail drops a long <style>. */\n</style>",
+		`<style>p { background: url("data:image/svg+xml,<svg><style/></svg>") }</style>`,
+	} {
+		assert.Empty(t, firstMistake(files("t/email.tmpl", "«subject:s»«html:<p>Hi</p>"+page+"»")), page)
 	}
 }

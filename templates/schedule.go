@@ -130,7 +130,7 @@ func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem,
 		j.probing = true
 		digest, err = j.renderDigest("", items)
 		j.probing = false
-		if err != nil {
+		if err != nil && !isMistake(err) { // the digest will wait for its own file's repair
 			return nil, nil, err
 		}
 	}
