@@ -140,6 +140,12 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		return total, err
 	}
 
+	if c.options.AuditID == uuid.Nil {
+		options := c.options
+		options.AuditID = uuid.Must(uuid.NewV7())
+		c = c.with(options)
+	}
+
 	var progress erasureProgress
 	addresses := []string{p.Recipient}
 	if p.User != "" {
@@ -419,7 +425,7 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 	}
 
 	spellings := append([]string{p.User}, writtenForms(erasures[0].Recipients())...)
-	if err := c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased); err != nil {
+	if err := c.store.RecordErasure(ctx, q, spellings, tenant, c.erasureAction(p.Operation), total.Erased); err != nil {
 		return err
 	}
 	return c.recordSharedErasure(ctx, q, shared, p.Operation)
@@ -446,6 +452,10 @@ func (c *Client) hashSharedSuppressions(ctx context.Context, q store.Querier, re
 	return suppressed, nil
 }
 
+func (c *Client) erasureAction(op Operation) store.BulkAction {
+	return store.BulkAction{By: store.By(op), ID: c.options.AuditID}
+}
+
 // recordSharedErasure audits hashSharedSuppressions. The entries were added by actions on all tenants, whose reasons the tenant's
 // record does not scrub.
 func (c *Client) recordSharedErasure(ctx context.Context, q store.Querier, recipients []string, op Operation) error {
@@ -454,7 +464,7 @@ func (c *Client) recordSharedErasure(ctx context.Context, q store.Querier, recip
 	}
 
 	op.Reason = "suppression of an erased address" // the caller's reason may name the user
-	return c.store.RecordErasure(ctx, q, writtenForms(recipients), nil, store.By(op), 0)
+	return c.store.RecordErasure(ctx, q, writtenForms(recipients), nil, c.erasureAction(op), 0)
 }
 
 func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings, progress *erasureProgress) error {
@@ -521,7 +531,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		if err := c.store.RecordErasure(ctx, q, writtenForms(recipients), tenant, store.By(p.Operation), total.Erased); err != nil {
+		if err := c.store.RecordErasure(ctx, q, writtenForms(recipients), tenant, c.erasureAction(p.Operation), total.Erased); err != nil {
 			return err
 		}
 		return c.recordSharedErasure(ctx, q, shared, p.Operation)

@@ -122,10 +122,12 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 		return Redriven{}, err
 	}
 
+	audit := store.NewBulkAction(store.By(p.Operation), bulk.Details().WithRate(p.PerSecond))
+
 	var total store.RedriveCount
 	var after uuid.UUID
 	for total.Jobs < p.Limit {
-		retried, last, err := c.redriveSome(ctx, &bulk, after, p.Limit-total.Jobs, p.Operation)
+		retried, last, err := c.redriveSome(ctx, &bulk, after, p.Limit-total.Jobs, audit)
 		if err != nil {
 			if total.Jobs > 0 {
 				break // return the partial result
@@ -167,7 +169,7 @@ func duplicateWarning(n store.RedriveCount) string {
 // redriveSome redrives up to limit jobs with IDs above after. It returns the count and the last ID tried, or uuid.Nil
 // if no jobs remain.
 func (c *Client) redriveSome(
-	ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, op Operation,
+	ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, audit store.BulkAction,
 ) (retried store.RedriveCount, last uuid.UUID, err error) {
 	found, err := c.store.Redrivable(ctx, c.pool, bulk, after, limit)
 	if err != nil {
@@ -177,7 +179,7 @@ func (c *Client) redriveSome(
 	// Run an empty redrive, so that a read-only database is reported even if nothing matches.
 	if len(found) == 0 && after == uuid.Nil {
 		err = c.inTx(ctx, func(q store.Querier) error {
-			_, err := c.store.RedriveMany(ctx, q, bulk, nil, nil, store.By{})
+			_, err := c.store.RedriveMany(ctx, q, bulk, nil, nil, audit)
 			return err
 		})
 		return retried, uuid.Nil, err
@@ -188,7 +190,7 @@ func (c *Client) redriveSome(
 
 	err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 		last = found[limit-1]
-		retried, err = c.store.RedriveMany(ctx, q, bulk, found[:limit], c.refusedForms(), store.By(op))
+		retried, err = c.store.RedriveMany(ctx, q, bulk, found[:limit], c.refusedForms(), audit)
 		return err
 	})
 	return retried, last, err

@@ -32,6 +32,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -111,6 +112,7 @@ type Client struct {
 	setupErr error         // from ForTenant, In or InSQL; returned by every call
 
 	replayedAt time.Time // from forReplay
+	auditID    uuid.UUID // of a running Erase
 }
 
 type callerAccess = core.Hidden[core.Access]
@@ -188,6 +190,7 @@ func newClient(pool *pgxpool.Pool, queue *notifyq.Client) *Client {
 // queueWith returns the tenant's queue with options. It adds the time of a replay and the caller's access.
 func (c *Client) queueWith(options core.Options) *notifyq.Client {
 	options.ReplayedAt = c.replayedAt
+	options.AuditID = c.auditID
 	options.AllTenants = !c.scoped || core.Of(c).AllTenants
 	return core.With(c.queue, options)
 }

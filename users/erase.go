@@ -65,7 +65,7 @@ const (
 
 // Erase removes a user with their contacts, preferences, timing and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
-// another user has that address or a job to it. That also removes the address from the cc and bcc of unsent mail. Each of these steps
+// another user has that address or a job to it. That also removes the address from the cc and bcc of unsent mail. The erasure
 // is recorded in the audit log. Erased.Warning names other people's jobs that still have an address, and a waiting notice from SQL
 // that has it for a new user.
 //
@@ -115,6 +115,11 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	if err != nil {
 		return total, err
 	}
+
+	// The remaining steps are one entry of the audit log. It shows the reason of the first, which is the caller's.
+	erasing := *c
+	erasing.auditID = uuid.Must(uuid.NewV7())
+	c = &erasing
 
 	queue := c.queueWith(core.Options{SkipCopies: ref != ""}) // eraseAddresses warns once, for all addresses
 	erased, err := queue.Erase(ctx, notifyq.EraseParams{User: id, Operation: op})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -27,6 +29,9 @@ type Options struct {
 
 	// AllTenants means that the caller of Erase may access all tenants, although the client is scoped to one.
 	AllTenants bool
+
+	// AuditID makes the calls of Erase that share it one entry of the audit log.
+	AuditID uuid.UUID
 
 	// SkipRequests keeps Erase from removing an address from the new users of notice requests.
 	SkipRequests bool

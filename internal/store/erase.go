@@ -399,6 +399,8 @@ func (s *Store) unsharedKeys(ctx context.Context, q Querier, erasure *Erasure) (
 // Any number of reasons can name a recipient, and changing them cannot be split to fit the role's statement_timeout.
 var beforeScrubSQL = register(`select {no_timeout}`, "{no_timeout}", noTimeoutSQL)
 
+var setBulkIDSQL = register(`select set_config('notifyq.bulk_id', $1::text, true)`)
+
 var recordErasureSQL = register(`select @record_erasure($1::text[], $2::text, $3::text, $4::text, $5::integer)`)
 
 // RecordErasure writes the audit record of an erasure, and removes the spellings from all reasons of one tenant or all.
@@ -406,7 +408,7 @@ var recordErasureSQL = register(`select @record_erasure($1::text[], $2::text, $3
 //
 // q must be a transaction from InTx. On Citus it commits first, because record_erasure runs as its owner, and two roles
 // cannot write to a node in one transaction.
-func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string, tenant *string, by By, erased int) error {
+func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string, tenant *string, action BulkAction, erased int) error {
 	if s.onCitus() {
 		if _, err := q.Exec(ctx, commitAndChainSQL); err != nil {
 			return err
@@ -417,11 +419,15 @@ func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string
 		return err
 	}
 
+	if _, err := q.Exec(ctx, s.sql(setBulkIDSQL), action.ID.String()); err != nil {
+		return err
+	}
+
 	// The function reads only the first 100. Each further call also scrubs the reason of the first.
 	const maxSpellings = 100
 	for {
 		n := min(len(spellings), maxSpellings)
-		if _, err := q.Exec(ctx, s.sql(recordErasureSQL), spellings[:n], tenant, by.Actor, by.Reason, erased); err != nil {
+		if _, err := q.Exec(ctx, s.sql(recordErasureSQL), spellings[:n], tenant, action.Actor, action.Reason, erased); err != nil {
 			return err
 		}
 
@@ -430,7 +436,7 @@ func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string
 			return nil
 		}
 
-		by.Reason = "further addresses of the previous erasure"
+		action.Reason = "further addresses of the previous erasure"
 		erased = 0
 	}
 }

@@ -54,7 +54,7 @@ func TestSystemErasureReadsOnlyTheReasonsThatNameTheRecipient(t *testing.T) {
 		for _, spelling := range []string{"user7@example.test", "01711055433", "id_17"} {
 			for _, tenant := range []*string{nil, new("a")} {
 				read := p.rowsRead(t, tables, func(q Querier) error {
-					return p.store.RecordErasure(t.Context(), q, []string{spelling}, tenant, By{}, 0)
+					return p.store.RecordErasure(t.Context(), q, []string{spelling}, tenant, NewBulkAction(By{}, ""), 0)
 				})
 				require.Equal(t, len(tables), read, "%s, %s", stage, spelling)
 			}

@@ -147,12 +147,10 @@ func (s *Store) dropItems(
 	return total, nil
 }
 
-var auditItemsSQL = register(`
-insert into @operations (id, what, tenant, group_name, affected, actor, reason) overriding system value
-values ({operation_id}, 'cancel_items', $1, $2, $3::integer, $4, $5)`)
-
 // CancelItems removes up to limit waiting items of one tenant's group that were stored before a time, and audits that.
-func (s *Store) CancelItems(ctx context.Context, tx Querier, group GroupKey, before time.Time, limit int, by By) (int, error) {
+func (s *Store) CancelItems(
+	ctx context.Context, tx Querier, group GroupKey, before time.Time, limit int, action BulkAction,
+) (int, error) {
 	n, err := s.dropItems(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: group, StoredBefore: before}, "", limit)
 	if err != nil {
 		return 0, err
@@ -161,8 +159,15 @@ func (s *Store) CancelItems(ctx context.Context, tx Querier, group GroupKey, bef
 		return 0, nil
 	}
 
-	_, err = tx.Exec(ctx, s.sql(auditItemsSQL), group.Tenant, group.Name, n, by.Actor, by.Reason)
-	return n, err
+	return n, s.Audit(ctx, tx, AuditRecord{
+		What:     "cancel_items",
+		By:       action.By,
+		Tenant:   &group.Tenant,
+		Group:    group.Name,
+		Affected: n,
+		Details:  action.Details,
+		BulkID:   action.ID,
+	})
 }
 
 var isNoticeSQL = register(`

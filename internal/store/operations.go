@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -53,17 +54,18 @@ var cancelManySQL = register(`
 with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.status + 0 in ({cancellable}) order by q.id for update
 ), {end}, operation as (
-    insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
-    select {operation_id}, 'cancel_many', $2::text, $3, $4, count(*) from gone having count(*) > 0
+    insert into @operations (id, what, tenant, actor, reason, bulk_id, details, affected) overriding system value
+    select {operation_id}, 'cancel_many', $2::text, $3, $4, $5::uuid, $6::text, count(*) from gone having count(*) > 0
 )
-select count(*) from gone`, "{end}", cancelEnding(`using mine where q.id = any(array[mine.id])`, `$5::boolean`).ctes())
+select count(*) from gone`, "{end}", cancelEnding(`using mine where q.id = any(array[mine.id])`, `$7::boolean`).ctes())
 
 // CancelMany cancels the given jobs that are still pending and returns their number. tenant is only for the audit log.
 // private hides the reason from tenants.
 func (s *Store) CancelMany(
-	ctx context.Context, q Querier, jobs []uuid.UUID, tenant *string, by By, private bool,
+	ctx context.Context, q Querier, jobs []uuid.UUID, tenant *string, action BulkAction, private bool,
 ) (n int, err error) {
-	err = q.QueryRow(ctx, s.sql(cancelManySQL), uuids(jobs), tenant, by.Actor, by.Reason, private).Scan(&n)
+	args := slices.Concat([]any{uuids(jobs), tenant}, action.args(), []any{private})
+	err = q.QueryRow(ctx, s.sql(cancelManySQL), args...).Scan(&n)
 	if err != nil {
 		return 0, err
 	}

@@ -26,7 +26,7 @@ func (p *planTables) operatorPlans() map[string]planned {
 	all := map[string]planned{
 		"cancel":      {sql: p.store.sql(cancelSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, slotByID, optionsByName}},
 		"redrive":     {sql: p.store.sql(redriveSQL), args: append([]any{id, none}, by...), reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "notification_attempts_pkey"}},
-		"cancel many": {sql: p.store.sql(cancelManySQL), args: []any{uuids(p.ids()), none, "actor", "reason", true}, reads: []string{queueByID, slotByID, optionsByName}},
+		"cancel many": {sql: p.store.sql(cancelManySQL), args: []any{uuids(p.ids()), none, "actor", "reason", nil, nil, true}, reads: []string{queueByID, slotByID, optionsByName}},
 		"send now":    {sql: p.store.sql(sendNowSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, jobByID, policyByKey, policyExpiry}},
 		"named forms": {sql: p.store.sql(namedFormsSQL), args: []any{"ann@example.com", none}, reads: []string{"notifications_named_recipient"}},
 		"copies":      {sql: p.store.sql(findCopiesOfAll), args: []any{id, none, planBatch, "ann", ""}, reads: []string{jobByID}},
@@ -107,7 +107,7 @@ func (p *planTables) tenantPlans(tenant *string) map[string]planned {
 	channels, channelArgs := p.store.channelsQuery(tenant)
 	plans := map[string]planned{
 		"redrive many": {
-			sql: p.store.sql(redriveManySQL), args: append(bulk.filterArgs(), uuids(p.ids()), micros(time.Second), "actor", "reason"),
+			sql: p.store.sql(redriveManySQL), args: append(bulk.filterArgs(), uuids(p.ids()), micros(time.Second), "actor", "reason", nil, nil),
 			reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "operations_paced", "notification_attempts_pkey"},
 		},
 		"find redrivable":       {sql: found, args: foundArgs, sorts: 1, reads: []string{policyByKey, policyExpiry, ended, outcomeByID, jobByID}},

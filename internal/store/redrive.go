@@ -144,8 +144,9 @@ with chosen as materialized (` + selectFinishedSQL + `
     select c.*, pace.start + (row_number() over (order by c.id) - 1) * $7::bigint * interval '1 microsecond' as due, null::uuid as paced_by
       from chosen c cross join pace
 ), ` + requeueSQL + `, operation as (
-    insert into @operations (id, what, tenant, actor, reason, affected, paced_until) overriding system value
-    select {operation_id}, 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+    insert into @operations (id, what, tenant, actor, reason, bulk_id, details, affected, paced_until) overriding system value
+    select {operation_id}, 'redrive_many', $2, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
 select array_agg(o.id), count(*) filter (where ` + mayBeDeliveredSQL + `) from gone o`)
@@ -155,7 +156,7 @@ var lockRedriveRateSQL = register(`select pg_advisory_xact_lock(hashtextextended
 
 // RedriveMany requeues the given jobs that are still redrivable and returns their number.
 func (s *Store) RedriveMany(
-	ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, addressesOf AddressesOf, by By,
+	ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, addressesOf AddressesOf, action BulkAction,
 ) (retried RedriveCount, err error) {
 	if bulk.Every > 0 {
 		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), bulk.Tenant); err != nil {
@@ -163,14 +164,15 @@ func (s *Store) RedriveMany(
 		}
 	}
 
-	args := append(bulk.filterArgs(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
+	args := append(bulk.filterArgs(), uuids(jobs), micros(bulk.Every))
+	args = append(args, action.args()...)
 	var requeued []uuid.UUID
 	if err := q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&requeued, &retried.MayBeDelivered); err != nil {
 		return RedriveCount{}, err
 	}
 
 	retried.Jobs = len(requeued)
-	return retried, s.removeRefusals(ctx, q, requeued, addressesOf, by)
+	return retried, s.removeRefusals(ctx, q, requeued, addressesOf, action.By)
 }
 
 func (b *Bulk) filterArgs() []any {

@@ -687,10 +687,6 @@ select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', '', ''
   from "notifyq".notification_outcomes o where o.id = $1 and o.status = 2 and o.reason is distinct from 'reported'
  order by 1, 2;
 
--- name: store.auditItemsSQL
-insert into "notifyq".operations (id, what, tenant, group_name, affected, actor, reason) overriding system value
-values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'cancel_items', $1, $2, $3::integer, $4, $5);
-
 -- name: store.auditKeySQL
 insert into "notifyq".operations (id, what, tenant, key_name, actor, reason, details) overriding system value
 values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5, $6);
@@ -747,10 +743,6 @@ overriding system value values (((extract(epoch from statement_timestamp()) * 10
 -- name: store.auditSuppressionsSQL
 insert into "notifyq".operations (id, what, tenant, actor, reason, affected) overriding system value
 values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1::text, $2::text, $3::text, $4::text, $5::integer);
-
--- name: store.auditTenantEndpointSQL
-insert into "notifyq".operations (id, what, tenant, tenant_endpoint, actor, reason) overriding system value
-values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), $1, $2, $3, $4, $5);
 
 -- name: store.auditUserRetractionSQL
 insert into "notifyq".operations (id, what, tenant, group_name, user_ref, affected, actor, reason) overriding system value
@@ -1005,7 +997,7 @@ with mine as materialized (
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
-    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $5::boolean, last_error, error_code, provider
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $7::boolean, last_error, error_code, provider
       from gone
 ), finished as (
     insert into "notifyq".finished_jobs (job_id, finished_at)
@@ -1014,8 +1006,8 @@ with mine as materialized (
 ), slot as (
     delete from "notifyq".rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
 ), operation as (
-    insert into "notifyq".operations (id, what, tenant, actor, reason, affected) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'cancel_many', $2::text, $3, $4, count(*) from gone having count(*) > 0
+    insert into "notifyq".operations (id, what, tenant, actor, reason, bulk_id, details, affected) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'cancel_many', $2::text, $3, $4, $5::uuid, $6::text, count(*) from gone having count(*) > 0
 )
 select count(*) from gone;
 
@@ -1027,7 +1019,7 @@ with shared_clock as materialized (select statement_timestamp() as now), mine as
      using mine where q.id = any(array[mine.id])
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider) as materialized (
-    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $5::boolean, last_error, error_code, provider
+    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $7::boolean, last_error, error_code, provider
       from gone
 ) r (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
 ), outcome as (
@@ -1042,11 +1034,11 @@ with shared_clock as materialized (select statement_timestamp() as now), mine as
     on conflict do nothing
 ), slot as (
     delete from "notifyq".rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
-), operation_rows (id, what, tenant, actor, reason, affected, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'cancel_many', $2::text, $3, $4, count(*) from gone having count(*) > 0
-) r (id, what, tenant, actor, reason, affected)
+), operation_rows (id, what, tenant, actor, reason, bulk_id, details, affected, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'cancel_many', $2::text, $3, $4, $5::uuid, $6::text, count(*) from gone having count(*) > 0
+) r (id, what, tenant, actor, reason, bulk_id, details, affected)
 ), operation as (
-    insert into "notifyq".operations (id, what, tenant, actor, reason, affected, at) overriding system value
+    insert into "notifyq".operations (id, what, tenant, actor, reason, bulk_id, details, affected, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*) from gone;
@@ -8785,8 +8777,9 @@ with chosen as materialized (
       from paced p
       join gone on gone.id = p.id
 ), operation as (
-    insert into "notifyq".operations (id, what, tenant, actor, reason, affected, paced_until) overriding system value
-    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+    insert into "notifyq".operations (id, what, tenant, actor, reason, bulk_id, details, affected, paced_until) overriding system value
+    select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
 select array_agg(o.id), count(*) filter (where (o.reason is not distinct from 'ambiguous'
@@ -8835,12 +8828,13 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
 ), back as (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at, paced_by)
     select * from back_rows where not exists (select from "notifyq".schema_version limit 0)
-    ), operation_rows (id, what, tenant, actor, reason, affected, paced_until, at) as materialized (
-    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
+    ), operation_rows (id, what, tenant, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
+    select *, (select now from shared_clock) from (select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'redrive_many', $2, $8, $9, $10::uuid, $11::text, count(*),
+           case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
-) r (id, what, tenant, actor, reason, affected, paced_until)
+) r (id, what, tenant, actor, reason, bulk_id, details, affected, paced_until)
 ), operation as (
-    insert into "notifyq".operations (id, what, tenant, actor, reason, affected, paced_until, at) overriding system value
+    insert into "notifyq".operations (id, what, tenant, actor, reason, bulk_id, details, affected, paced_until, at) overriding system value
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select array_agg(o.id), count(*) filter (where (o.reason is not distinct from 'ambiguous'
@@ -10543,6 +10537,9 @@ select current_setting('server_encoding'), current_setting('client_encoding'),
 
 -- name: store.setBudgetsSQL
 update "notifyq".tenant_limits l set budgets = $1::text::jsonb, updated_at = statement_timestamp() where l.tenant = chr(10);
+
+-- name: store.setBulkIDSQL
+select set_config('notifyq.bulk_id', $1::text, true);
 
 -- name: store.setDeliveryStatesSQL
 update "notifyq".notifications n set delivery_state = x.state, delivery_state_at = x.state_at

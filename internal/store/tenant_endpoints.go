@@ -205,16 +205,6 @@ func (s *Store) DeleteTenantEndpoint(ctx context.Context, tx Querier, id string)
 	return true, nil
 }
 
-var auditTenantEndpointSQL = register(`
-insert into @operations (id, what, tenant, tenant_endpoint, actor, reason) overriding system value
-values ({operation_id}, $1, $2, $3, $4, $5)`)
-
-// AuditTenantEndpoint writes an audit entry for an operation on an endpoint.
-func (s *Store) AuditTenantEndpoint(ctx context.Context, q Querier, what string, endpoint *TenantEndpoint, by By) error {
-	_, err := q.Exec(ctx, s.sql(auditTenantEndpointSQL), what, endpoint.Tenant, endpoint.Name, by.Actor, by.Reason)
-	return err
-}
-
 // EndpointOperation says that an actor has performed an operation on a tenant's endpoint.
 type EndpointOperation struct {
 	What  string

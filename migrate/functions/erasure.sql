@@ -29,6 +29,7 @@ declare
     phone constant text := '^[+]?[0-9]{7,18}$';
     pattern text;
     terms tsquery;
+    bulk constant uuid := nullif(current_setting('notifyq.bulk_id', true), ''); -- another argument would need new grants
 begin
     spellings := array(select s from unnest(spellings[1:100]) s where length(s) between 5 and 255 and s ~ '[0-9@#:_]' and s !~ '\s');
 
@@ -70,8 +71,8 @@ begin
            and (of_tenant is null or o.tenant is not distinct from of_tenant) and o.reason ~* pattern;
     end if;
 
-    insert into {{.Schema}}.operations (id, what, tenant, actor, reason, affected) overriding system value
+    insert into {{.Schema}}.operations (id, what, tenant, actor, reason, affected, bulk_id) overriding system value
     values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047),
-            'erase', of_tenant, by_actor, coalesce(regexp_replace(for_reason, pattern, '[erased]', 'gi'), for_reason), jobs);
+            'erase', of_tenant, by_actor, coalesce(regexp_replace(for_reason, pattern, '[erased]', 'gi'), for_reason), jobs, bulk);
     return null;
 end $$;

@@ -154,8 +154,10 @@ func TestFallbackIsCancelledWithItsPrimary(t *testing.T) {
 	op := notifyq.Operation{}
 	ok := func(_ any, err error) { require.NoError(t, err) }
 	for name, cancel := range map[string]func(j notifyq.Job){
-		"id":    func(j notifyq.Job) { ok(b.client.Cancel(ctx, j.ID, op)) },
-		"bulk":  func(j notifyq.Job) { ok(b.store.CancelMany(ctx, b.Pool, []uuid.UUID{j.ID}, nil, store.By{}, false)) },
+		"id": func(j notifyq.Job) { ok(b.client.Cancel(ctx, j.ID, op)) },
+		"bulk": func(j notifyq.Job) {
+			ok(b.store.CancelMany(ctx, b.Pool, []uuid.UUID{j.ID}, nil, store.BulkAction{}, false))
+		},
 		"group": func(j notifyq.Job) { ok(b.client.Group(j.Group).Cancel(ctx, op)) },
 		"erase": func(j notifyq.Job) { ok(b.client.EraseRecipient(ctx, j.Recipient)) },
 		"in flight": func(j notifyq.Job) {

@@ -64,7 +64,7 @@ func TestSensitivePayloadIsErasedWithoutAWorker(t *testing.T) {
 			ok(b.client.Cancel(ctx, ids[0], op))
 			ok(b.client.CancelByKey(ctx, "cancel-large", op))
 		},
-		"bulk":  func(ids []uuid.UUID) { ok(b.store.CancelMany(ctx, b.Pool, ids, nil, store.By{}, false)) },
+		"bulk":  func(ids []uuid.UUID) { ok(b.store.CancelMany(ctx, b.Pool, ids, nil, store.BulkAction{}, false)) },
 		"group": func([]uuid.UUID) { ok(b.client.Group("group").Cancel(ctx, op)) },
 		"erase": func([]uuid.UUID) { ok(b.client.EraseRecipient(ctx, "erase@example.test")) },
 		"replace": func([]uuid.UUID) {
