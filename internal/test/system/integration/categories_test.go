@@ -230,7 +230,7 @@ func TestCategoryChangeReachesWaitingJobs(t *testing.T) {
 	require.NoError(t, b.client.Policies().DeleteSQLTx(t.Context(), tx, "news", operator))
 	require.NoError(t, tx.Commit())
 	b.awaitCount(notifyq.StatusSent, len(ids))
-	require.Equal(t, 3, b.count(`@operations where category = 'news' and actor = $1`, operator.Actor))
+	require.Equal(t, 2, b.count(`@operations where category = 'news' and actor = $1`, operator.Actor), "the unchanged policy has no entry")
 
 	// A slow worker records its verdict after the change.
 	late := b.schedule(asNews, func(n *notifyq.Notification) { n.Delay = time.Hour })
