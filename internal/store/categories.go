@@ -37,7 +37,8 @@ values ($1, $2, $3, $4::text::jsonb - 'expireAfterSeconds', ($4::text::jsonb ->>
 on conflict (override, tenant, category) do update
    set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at`)
 
-var deletePolicySQL = register(`delete from @category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3`)
+var deletePolicySQL = register(`
+delete from @category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3 returning p.category`)
 
 // SetPolicy creates or replaces a policy.
 func (s *Store) SetPolicy(ctx context.Context, q Querier, key PolicyKey, rules string) error {
@@ -47,11 +48,11 @@ func (s *Store) SetPolicy(ctx context.Context, q Querier, key PolicyKey, rules s
 
 // DeletePolicy deletes a policy, audits that, and reports whether it existed.
 func (s *Store) DeletePolicy(ctx context.Context, tx Querier, key PolicyKey, by By) (bool, error) {
-	tag, err := tx.Exec(ctx, s.sql(deletePolicySQL), key.Override, key.Tenant, key.Category)
+	deleted, err := collect(ctx, tx, s.sql(deletePolicySQL), []any{key.Override, key.Tenant, key.Category}, pgx.RowTo[string])
 	if err != nil {
 		return false, err
 	}
-	if tag.RowsAffected() == 0 {
+	if len(deleted) == 0 {
 		return false, nil
 	}
 	return true, s.AuditPolicy(ctx, tx, "delete_policy", key, "", by)

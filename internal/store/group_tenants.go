@@ -263,8 +263,8 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 // setPauseInAllTenants starts or ends a group's pause, and reports whether that was a change.
 func (s *Store) setPauseInAllTenants(ctx context.Context, tx Querier, name string, paused bool, cutoff GroupCutoff) (bool, error) {
 	if paused {
-		tag, err := tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
-		return tag.RowsAffected() > 0, err
+		started, err := collect(ctx, tx, s.sql(pauseGroupSQL), []any{AllTenants, name}, pgx.RowTo[string])
+		return len(started) > 0, err
 	}
 
 	ended, err := collectWithForcedPlan(ctx, s, tx, s.sql(endPauseInAllTenantsSQL), []any{name, cutoff.pauseBound()}, pgx.RowTo[string])

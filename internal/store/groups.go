@@ -52,12 +52,13 @@ const groupSubqueuesSQL = `(
 
 var pauseGroupSQL = register(`
 insert into @groups as g (tenant, name, paused_at) values ($1, $2, statement_timestamp())
-on conflict (tenant, name) do update set paused_at = excluded.paused_at where g.paused_at is null`)
+on conflict (tenant, name) do update set paused_at = excluded.paused_at where g.paused_at is null
+returning name`)
 
 var resumeGroupSQL = register(`
 update @groups
    set paused_at = null, resumed_at = statement_timestamp(), sweep_after = '{start}', held_from = paused_at, held_until = statement_timestamp()
- where tenant = $1 and name = $2 and paused_at is not null`,
+ where tenant = $1 and name = $2 and paused_at is not null returning name`,
 	"{start}", uuid.Nil.String())
 
 var lockGroupSQL = register(`
@@ -154,7 +155,9 @@ func (s *Store) changeInTenant(ctx context.Context, q Querier, group GroupKey, a
 		change = cancelGroupSQL
 		args = append(args, cutoff.idBound(), cutoff.pauseBound())
 	}
-	tag, err := q.Exec(ctx, s.sql(change), args...)
+
+	// A database/sql transaction reports no row count.
+	changed, err := collect(ctx, q, s.sql(change), args, pgx.RowTo[string])
 	if err != nil {
 		return Swept{}, err
 	}
@@ -165,7 +168,7 @@ func (s *Store) changeInTenant(ctx context.Context, q Querier, group GroupKey, a
 	}
 
 	record := AuditRecord{What: string(action), By: by, Tenant: &group.Tenant, Group: group.Name, Affected: 1}
-	return done, s.auditGroup(ctx, q, record, tag.RowsAffected() > 0, done)
+	return done, s.auditGroup(ctx, q, record, len(changed) > 0 || action == CancelGroup, done)
 }
 
 // startSweep does the first part of what follows from a change of one tenant's group.

@@ -2708,7 +2708,7 @@ with mine as materialized (
 delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[mine.id]) returning e.id;
 
 -- name: store.deletePolicySQL
-delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3;
+delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3 returning p.category;
 
 -- name: store.deletePreferenceSQL
 delete from "notifyq".user_preferences p
@@ -7270,7 +7270,8 @@ select k.canonical from unnest($2::text[]::uuid[]) u (ref)
 
 -- name: store.pauseGroupSQL
 insert into "notifyq".groups as g (tenant, name, paused_at) values ($1, $2, statement_timestamp())
-on conflict (tenant, name) do update set paused_at = excluded.paused_at where g.paused_at is null;
+on conflict (tenant, name) do update set paused_at = excluded.paused_at where g.paused_at is null
+returning name;
 
 -- name: store.pauseSQL
 insert into "notifyq".channel_states as c (channel, paused_at) values ($1, statement_timestamp())
@@ -9990,7 +9991,7 @@ update "notifyq".webhook_deliveries e set deferred_for = null, next_attempt_at =
 -- name: store.resumeGroupSQL
 update "notifyq".groups
    set paused_at = null, resumed_at = statement_timestamp(), sweep_after = '00000000-0000-0000-0000-000000000000', held_from = paused_at, held_until = statement_timestamp()
- where tenant = $1 and name = $2 and paused_at is not null;
+ where tenant = $1 and name = $2 and paused_at is not null returning name;
 
 -- name: store.resumeJobsSQL
 with waiting as materialized (

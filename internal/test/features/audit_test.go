@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -67,4 +68,25 @@ func TestAuditLogHasOnlyChanges(t *testing.T) {
 		"set_policy 1 expireAfter: 1h0m0s to 1m0s",
 	}, auditLines(t, f.client))
 	require.Empty(t, auditLines(t, f.client.ForTenant("bolt")))
+}
+
+func TestGroupActionsInASQLTxAreAudited(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	db := stdlib.OpenDBFromPool(f.pool)
+	defer db.Close()
+
+	tx, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	defer tx.Rollback()
+
+	group := f.client.ForTenant("acme").Group("spring")
+	require.NoError(t, group.PauseSQLTx(t.Context(), tx, byOperator))
+	require.NoError(t, group.PauseSQLTx(t.Context(), tx, byOperator))
+	require.NoError(t, group.ResumeSQLTx(t.Context(), tx, byOperator))
+	_, err = group.CancelSQLTx(t.Context(), tx, byOperator)
+	require.NoError(t, err)
+	require.NoError(t, tx.Commit())
+
+	require.Equal(t, []string{"pause_group 1 ", "resume_group 1 ", "cancel_group 1 "}, auditLines(t, f.client))
 }
