@@ -85,7 +85,7 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 		}
 		if job.OverCap {
 			if capErrors[job.Tenant] == nil {
-				capErrors[job.Tenant] = b.producer.cfg.Store.CapReached(ctx, tx, store.CapContentBytes, job.Tenant)
+				capErrors[job.Tenant] = b.producer.cfg.Store.CapReached(ctx, b.querier(tx), store.CapContentBytes, job.Tenant)
 			}
 			result.Err = capErrors[job.Tenant]
 			continue
