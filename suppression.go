@@ -804,7 +804,7 @@ func (ss Suppressions) link(ctx context.Context, token string) (core.Link, error
 		return core.Link{}, err
 	}
 
-	title, err := c.store.CategoryTitle(ctx, c.pool, entry.Category)
+	declared, err := c.store.ReadLinkCategory(ctx, c.pool, entry.Category)
 	if err != nil {
 		return core.Link{}, databaseError("read subscription", err)
 	}
@@ -819,7 +819,13 @@ func (ss Suppressions) link(ctx context.Context, token string) (core.Link, error
 	job.Channel = entry.Channel
 	job.Category = entry.Category
 
-	link := core.Link{Tenant: entry.Tenant, Channel: entry.Channel, Category: entry.Category, Title: title}
+	link := core.Link{
+		Tenant:    entry.Tenant,
+		Channel:   entry.Channel,
+		Category:  entry.Category,
+		Title:     declared.Title,
+		Essential: declared.Essential,
+	}
 	for _, s := range stored {
 		if !suppression.Blocks(&s, &job, false) {
 			continue

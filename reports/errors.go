@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
@@ -42,7 +43,7 @@ var (
 	}
 	errMoved = &statusError{
 		status: http.StatusGone,
-		code:   "tenant_moved",
+		code:   errormap.CodeTenantMoved,
 		text:   "some reports concern a tenant that has moved to another database",
 	}
 
@@ -99,15 +100,16 @@ func problemOf(err error) httpserver.Problem {
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		return httpserver.Problem{
 			Status: http.StatusBadRequest,
-			Code:   "invalid_request",
+			Code:   errormap.CodeInvalidRequest,
 			Detail: "The request is invalid.",
 			Errors: []httpserver.FieldError{{Field: e.Field, Rule: e.Rule}},
 		}
 	}
 
+	m := errormap.ForRetry(err)
 	return httpserver.Problem{
-		Status: http.StatusServiceUnavailable,
-		Code:   "database_unavailable",
+		Status: m.Status,
+		Code:   m.Code,
 		Detail: "The reports could not be stored. Retry the request.",
 	}
 }

@@ -101,12 +101,21 @@ func TestFailedWriteIsNotAcknowledgedAndCanBeRetried(t *testing.T) {
 	cancel()
 	for provider, event := range samples {
 		f := newFixture(testSecret)
-		f.storeErr = errors.New("connection refused")
+		f.storeErr = context.DeadlineExceeded
 		f.expect(t, http.StatusServiceUnavailable, signed(provider, event))
 		f.storeErr = nil
 		f.expect(t, http.StatusOK, signed(provider, event))
 		f.expect(t, http.StatusOK, signed(provider, event).WithContext(gone))
 		require.Equal(t, f.stored[0], f.stored[1], "a repeated request must produce an exact duplicate")
+	}
+}
+
+func TestEveryFailedWriteIsRetriedButNotAnOutage(t *testing.T) {
+	t.Parallel()
+	for _, err := range []error{errors.New("unknown"), notifyq.ErrTenantPurging, notifyq.ErrNotFound} {
+		f := newFixture(testSecret)
+		f.storeErr = err
+		f.expect(t, http.StatusInternalServerError, signed("generic", samples["generic"]))
 	}
 }
 

@@ -65,6 +65,10 @@ func keptPage(link core.Link) page {
 	return page{status: http.StatusOK, link: link, Title: "page.unsubscribed.title", Text: "page.kept.text"}
 }
 
+func requiredPage(link core.Link) page {
+	return page{status: http.StatusOK, link: link, Title: "page.required.title", Text: "page.required.text"}
+}
+
 func blockedPage(link core.Link) page {
 	return page{status: http.StatusOK, link: link, Title: "page.blocked.title", Text: "page.blocked.text"}
 }
@@ -73,7 +77,7 @@ func errorPage(status int) page {
 	switch status {
 	case http.StatusNotFound, http.StatusGone:
 		return page{status: status, Title: "error.link.title", Text: "error.link.text"}
-	case http.StatusServiceUnavailable:
+	case http.StatusInternalServerError, http.StatusServiceUnavailable:
 		return page{status: status, Title: "error.server.title", Text: "error.server.text"}
 	}
 	return page{status: status, Title: "error.request.title", Text: "error.request.text"}

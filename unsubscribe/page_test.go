@@ -98,3 +98,48 @@ func TestFailedFormIsShownAgain(t *testing.T) {
 		require.Len(t, s.entries(), 1-i)
 	}
 }
+
+func TestLinkOfAnEssentialCategoryPromisesNothing(t *testing.T) {
+	s := open(t)
+	link := s.send(mail{})[0].UnsubscribeURL
+	confirm := formtest.Open(t, s.handler, link)
+	undo := confirm.Press("Unsubscribe")
+	require.NoError(t, s.client.Policies().Set(t.Context(), "news", notifyq.Policy{Essential: true}, notifyq.Operation{}))
+
+	bodies := []string{confirm.Press("Unsubscribe").Body, undo.Press("Undo").Body, undo.Reload().Body, s.request("POST", link, oneClick, 200)}
+	for _, body := range bodies {
+		require.Contains(t, body, "These notifications are required")
+		require.NotContains(t, body, "<button")
+	}
+	require.Len(t, s.send(mail{}), 1)
+
+	require.NoError(t, s.client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{}))
+	require.Empty(t, s.send(mail{}), "the opt-out was kept")
+}
+
+func TestUnknownErrorIsNoOutage(t *testing.T) {
+	s := open(t)
+	link := s.send(mail{})[0].UnsubscribeURL
+	s.handler = unsubscribe.Handler(s.client, unsubscribe.Options{Logger: silent})
+	_, err := s.db.Pool.Exec(t.Context(), "alter table "+s.db.Schema+".suppressions add check (false)")
+	require.NoError(t, err)
+
+	s.request("POST", link, oneClick, 500)
+	page := formtest.Open(t, s.handler, link).Press("Unsubscribe")
+	require.Contains(t, page.Body, "We could not complete your request")
+	require.Contains(t, page.Body, "<button")
+}
+
+func TestLinkWorksWithPunctuationAndAQuery(t *testing.T) {
+	s := open(t)
+	link := s.send(mail{})[0].UnsubscribeURL + ").?done=x"
+	page := formtest.Open(t, s.handler, link)
+	for _, body := range []string{oneClick, ""} {
+		s.request("POST", link, body, 200)
+		require.Len(t, s.entries(), 1)
+
+		page = page.Reload().Press("Undo").Press("Unsubscribe").Press("Undo")
+		require.Contains(t, page.Body, "You are subscribed again")
+		require.Empty(t, s.entries())
+	}
+}

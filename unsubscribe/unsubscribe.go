@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
@@ -102,6 +103,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	if p.link.Essential {
+		p = requiredPage(p.link)
+	}
 	h.write(w, r, submitted, p)
 }
 
@@ -218,11 +222,17 @@ func (h *handler) failurePage(ctx context.Context, submitted linkpage.Form, err 
 		return errorPage(http.StatusNotFound)
 	case errors.Is(err, notifyq.ErrTenantMoved):
 		return errorPage(http.StatusGone)
-	case ctx.Err() == nil && !errors.Is(err, errBusy):
-		h.options.Logger.ErrorContext(ctx, "unsubscribe.failed", "error", err)
 	}
 
-	p := errorPage(http.StatusServiceUnavailable)
+	status := http.StatusServiceUnavailable
+	if !errors.Is(err, errBusy) {
+		status = errormap.ForRetry(err).Status
+		if ctx.Err() == nil {
+			h.options.Logger.ErrorContext(ctx, "unsubscribe.failed", "error", err)
+		}
+	}
+
+	p := errorPage(status)
 	if submitted.IsOwn() {
 		return p.withRetry(submitted)
 	}

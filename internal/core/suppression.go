@@ -9,6 +9,8 @@ type Link struct {
 	Category string
 	Title    string // of the category, if it is declared with one
 
+	Essential bool // the category has become essential, so no opt-out stops it
+
 	Unsubscribed bool      // as in notifyq.Subscription
 	Blocked      string    // the reason of another suppression that stops the category
 	OptedOutAt   time.Time // the latest of all those entries, except dead addresses

@@ -25,12 +25,21 @@ func (s *Store) SuppressionsOfHash(ctx context.Context, q Querier, hash int64) (
 	return collect(ctx, q, s.sql(suppressionsOfSQL), []any{[]int64{hash}}, scanSuppression)
 }
 
-var categoryTitleSQL = register(`
-select coalesce(c.definition ->> 'Title', '') from @user_categories c where lower(c.name collate "C") = lower($1::text collate "C")`)
+var linkCategorySQL = register(`
+select coalesce((select c.definition ->> 'Title' from @user_categories c where c.name = $1), ''),
+       (select p.rules ->> 'essential' = 'true' from @category_policies p where p.category = $1 and not p.override and p.tenant = '') is true`)
 
-// CategoryTitle returns the title of a category of package users, in any case, or else "".
-func (s *Store) CategoryTitle(ctx context.Context, q Querier, name string) (string, error) {
-	var title string
-	err := s.Query(ctx, q, s.sql(categoryTitleSQL), []any{name}, func(rows pgx.Rows) error { return scanOptional(rows, &title) })
-	return title, err
+// LinkCategory is what a link's page says about its category.
+type LinkCategory struct {
+	Title     string // empty unless package users has declared one
+	Essential bool
+}
+
+// ReadLinkCategory returns the zero value for an unknown category.
+func (s *Store) ReadLinkCategory(ctx context.Context, q Querier, name string) (LinkCategory, error) {
+	var c LinkCategory
+	err := s.Query(ctx, q, s.sql(linkCategorySQL), []any{name}, func(rows pgx.Rows) error {
+		return scanOptional(rows, &c.Title, &c.Essential)
+	})
+	return c, err
 }

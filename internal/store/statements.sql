@@ -1155,9 +1155,6 @@ select job.id, r.catch_up_until - job.from_end / r.per_second * interval '1 seco
 -- name: store.categoryOffSQL
 select max(p.category_off_at) from (select * from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p;
 
--- name: store.categoryTitleSQL
-select coalesce(c.definition ->> 'Title', '') from "notifyq".user_categories c where lower(c.name collate "C") = lower($1::text collate "C");
-
 -- name: store.changeOutcomesSQL
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
@@ -6278,6 +6275,10 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
  where ($5::timestamptz is null or o.finished_at > $5 or (select true from "notifyq".notifications k where k.idempotency_key >= 'fallback:' and k.idempotency_key < 'fallback;'
          order by k.idempotency_key limit 1))
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
+
+-- name: store.linkCategorySQL
+select coalesce((select c.definition ->> 'Title' from "notifyq".user_categories c where c.name = $1), ''),
+       (select p.rules ->> 'essential' = 'true' from "notifyq".category_policies p where p.category = $1 and not p.override and p.tenant = '') is true;
 
 -- name: store.listEndpointsSQL
 select distinct on (w.name) w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason
@@ -12188,7 +12189,7 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 
 -- name: users.lockBoxesSQL
 select from "notifyq".user_preferences p
- where p.tenant = $1 and p.ref = $2::uuid and p.category || ' ' || p.channel = any($3::text[])
+ where p.tenant = $1 and p.ref = $2::uuid and (p.category, p.channel) in (select * from unnest($3::text[], $4::text[]))
  order by p.category collate "C", p.channel collate "C" for update;
 
 -- name: users.lockForErasureSQL
@@ -12310,6 +12311,14 @@ select j.id, j.fallback_for is not null
 
 -- name: users.oneUserSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id = $2;
+
+-- name: users.probeBoxesSQL
+insert into "notifyq".user_preferences (tenant, ref, category, channel, enabled, changed_at)
+select $1::text, $2::uuid, x.category, x.channel, false, statement_timestamp()
+  from unnest($3::text[], $4::text[]) x (category, channel)
+ order by x.category collate "C", x.channel collate "C"
+on conflict do nothing
+returning 1;
 
 -- name: users.probeSavepointSQL
 savepoint notifyq_marks;

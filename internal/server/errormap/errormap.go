@@ -60,6 +60,14 @@ func Of(err error) Message {
 	return m
 }
 
+// ForRetry is like [Of], but always has a 5xx status. Vendors and mailbox providers drop a report or an opt-out after a 4xx.
+func ForRetry(err error) Message {
+	if m := Of(err); m.IsServerFault() {
+		return m
+	}
+	return internalError
+}
+
 func lookUp(err error) Message {
 	for _, entry := range sentinels {
 		if errors.Is(err, entry.err) {
@@ -78,12 +86,14 @@ func lookUp(err error) Message {
 		return unavailable("The database is unavailable", "The database is unavailable. Try again.")
 	}
 
-	return Message{
-		Status: http.StatusInternalServerError,
-		Code:   httpserver.CodeInternal,
-		Title:  "Internal error",
-		Detail: "An internal error occurred.",
-	}
+	return internalError
+}
+
+var internalError = Message{
+	Status: http.StatusInternalServerError,
+	Code:   httpserver.CodeInternal,
+	Title:  "Internal error",
+	Detail: "An internal error occurred.",
 }
 
 // sentinels is searched in order.
