@@ -124,20 +124,47 @@ func (req *pageRequest) save(ctx context.Context, saved *outcome) error {
 	return nil
 }
 
-// lockBoxesSQL waits for an open opt-out of the application, which an opt-in would otherwise overwrite without having seen it.
-// It locks in the order of checkChanges.
-const lockBoxesSQL = `
-select from @user_preferences p
- where p.tenant = $1 and p.ref = $2::uuid and p.category || ' ' || p.channel = any($3::text[])
- order by p.category collate "C", p.channel collate "C" for update`
+// Both statements lock in the order of checkChanges.
+const (
+	// Only an insert waits for a row that another transaction has just inserted.
+	probeBoxesSQL = `
+insert into @user_preferences (tenant, ref, category, channel, enabled, changed_at)
+select $1::text, $2::uuid, x.category, x.channel, false, statement_timestamp()
+  from unnest($3::text[], $4::text[]) x (category, channel)
+ order by x.category collate "C", x.channel collate "C"
+on conflict do nothing
+returning 1`
 
+	lockBoxesSQL = `
+select from @user_preferences p
+ where p.tenant = $1 and p.ref = $2::uuid and (p.category, p.channel) in (select * from unnest($3::text[], $4::text[]))
+ order by p.category collate "C", p.channel collate "C" for update`
+)
+
+// lockBoxes waits for the application's open opt-outs of the boxes and of their whole channels. An opt-in would otherwise
+// overrule them without having seen them.
 func (c *Client) lockBoxes(ctx context.Context, q store.Querier, ref uuid.UUID, changes []Preference) error {
-	var rows []string
+	var rows columns
 	for _, change := range changes {
-		category := strings.ToLower(strings.TrimPrefix(change.Category, AllCategories))
-		rows = append(rows, category+" "+string(change.Channel))
+		channel := string(change.Channel)
+		rows.add(strings.ToLower(strings.TrimPrefix(change.Category, AllCategories)), channel)
+		if !change.Enabled {
+			continue
+		}
+
+		rows.add("", channel)
+		for i, char := range channel {
+			if char == '.' {
+				rows.add("", channel[:i]) // a parent channel
+			}
+		}
 	}
-	return c.exec(ctx, q, lockBoxesSQL, c.tenant, ref, rows)
+
+	args := rows.args(c.tenant, ref)
+	if err := c.probe(ctx, q, probeBoxesSQL, args...).Scan(nil); err != nil {
+		return err
+	}
+	return c.exec(ctx, q, lockBoxesSQL, args...)
 }
 
 func (c *Client) saveBoxes(ctx context.Context, id, source string, linked subject, entries boxEntries) (saved outcome, err error) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -195,22 +196,84 @@ func TestAStaleOptInKeepsALaterOptOut(t *testing.T) {
 	require.True(t, s.preference(email).ChannelOff)
 }
 
-func TestAStaleOptInWaitsForAnOpenOptOut(t *testing.T) {
+func TestAnOptInKeepsAnOpenOptOut(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	s := newBusySite(t)
-	s.choose(email, false)
-	page := s.openPage()
+	type optOut func(s *site)
+	set := func(category string, channel notifyq.Channel) optOut {
+		return func(s *site) {
+			require.NoError(s.t, errorOf(s.SetPreferences(s.ctx, "ann", Preference{Category: category, Channel: channel})))
+		}
+	}
+	topic, channel, category := set("news", email), set(AllCategories, email), set("news", AllChannels)
+	entry := notifyq.Suppression{Channel: email, Address: annsEmail, Category: "news", Reason: notifyq.SuppressionUnsubscribe}
+	address := func(s *site) { s.suppress(entry) }
 
-	open := s.caller(0)
-	open.choose(email, false)
-	done, _ := open.blocks(func() error {
-		page.Press("Subscribe")
-		return nil
+	s := newBusySite(t)
+	check := func(name string, shown optOut, later func(open *caller)) {
+		_, err := s.db.Pool.Exec(s.ctx, s.qualify(`delete from @user_preferences`))
+		require.NoError(t, err)
+		shown(s)
+		page := s.openPage()
+
+		open := s.caller(0)
+		later(open)
+		done, _ := open.blocks(func() error {
+			page.Press("Subscribe")
+			return nil
+		})
+		require.NoError(t, open.tx.Commit(s.ctx))
+		require.NoError(t, <-done)
+		assert.False(t, s.preference(email).Enabled, name)
+	}
+
+	check("the same topic", topic, func(open *caller) { topic(open.site) })
+	check("the whole channel", topic, func(open *caller) { channel(open.site) })
+	check("the whole channel again", channel, func(open *caller) { channel(open.site) })
+	check("a topic without a row", channel, func(open *caller) { topic(open.site) })
+	check("a category without a row", channel, func(open *caller) { category(open.site) })
+	check("the address again", address, func(open *caller) {
+		require.NoError(t, errorOf(open.queue.Suppressions().AddTx(s.ctx, open.tx, entry, byTest)))
 	})
-	require.NoError(t, open.tx.Commit(s.ctx))
-	require.NoError(t, <-done)
-	require.False(t, s.preference(email).Enabled)
+}
+
+func TestChangingOnesMindIsNoConflict(t *testing.T) {
+	level.Slow(t)
+	s := newPageSite(t)
+	s.suppress(notifyq.Suppression{Category: "news", Reason: notifyq.SuppressionUnsubscribe})
+	pressTwice := func(page *formtest.Page, button string) *formtest.Page {
+		t.Helper()
+		require.True(t, page.Press(button).Redirected, button)
+		next := page.Press(button)
+		require.True(t, next.Redirected, "the second click on %s", button)
+		return next
+	}
+
+	page := formtest.Open(t, s.handler, s.link()+").?done=x")
+	for _, button := range []string{"Subscribe", "Unsubscribe", "Subscribe"} {
+		page = pressTwice(page, button)
+	}
+
+	boxes := []string{"news EMAIL", "news SMS", "* EMAIL", "* SMS"}
+	for _, first := range boxes {
+		for _, second := range boxes {
+			page = pressTwice(page.Tick(first, false), saveButton)
+			page = pressTwice(page.Tick(second, false), saveButton)
+			page = pressTwice(page.Tick(first, true), saveButton)
+			page = pressTwice(page.Tick(second, true), saveButton)
+			require.True(t, page.IsTicked(first) && page.IsTicked(second), "%s and %s", first, second)
+
+			// A topic that lost its last channel is off as a whole.
+			page = pressTwice(page.Tick("news EMAIL", true).Tick("news SMS", true), saveButton)
+			require.Empty(t, s.turnedOff(), "%s and %s", first, second)
+		}
+	}
+
+	for _, body := range []string{oneClick, ""} {
+		require.Equal(t, http.StatusOK, s.do("POST "+s.link()+"?all&done=x", body).Code)
+		require.Equal(t, "news EMAIL", s.turnedOff())
+		s.openPage().Press("Subscribe")
+	}
 }
 
 func TestAnOptOutWorksOnAPageWhoseOtherTopicsAreGone(t *testing.T) {

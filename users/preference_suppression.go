@@ -260,6 +260,7 @@ func (c *Client) updateContactSuppressions(
 
 		_, err := c.store.RemoveSuppressions(ctx, q, store.Removal{
 			SuppressionFilter: store.SuppressionFilter{ID: entry.ID},
+			Seen:              entry.ChosenAt(), // an open transaction may be repeating the opt-out
 			Event:             c.core.ReportEvents(),
 			Silent:            shared || !sameCategory || announce,
 		})
