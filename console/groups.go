@@ -294,7 +294,7 @@ func (req *request) confirmedGroup() (notifyq.Group, *groupPage, notifyq.Operati
 		return notifyq.Group{}, nil, op, err
 	}
 
-	group, page, err := req.selectedGroup(core.Options{AsOf: asOf.Time, WithoutAdvice: true})
+	group, page, err := req.selectedGroup(core.Options{AsOf: asOf.Time})
 	if err != nil {
 		return group, nil, op, err
 	}
