@@ -188,9 +188,6 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	return total, nil
 }
 
-// erasesBefore returns the time from which an erasure keeps data, or zero.
-func (c *Client) erasesBefore() time.Time { return cmp.Or(c.options.ReplayedAt, c.options.AsOf) }
-
 // warnIfUserStored keeps the erasure of a user's jobs from being taken for that of all their data.
 func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) error {
 	stored, err := c.store.UserStored(ctx, c.pool, tenant, user)
@@ -299,7 +296,7 @@ func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string
 	}
 
 	return c.inTx(ctx, func(q store.Querier) error {
-		found, err := c.store.RequestedAddresses(ctx, q, tenant, c.erasesBefore(), matches)
+		found, err := c.store.RequestedAddresses(ctx, q, tenant, c.options.ReplayedAt, matches)
 		if err != nil {
 			return err
 		}
@@ -360,13 +357,13 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
 	err = c.inTx(ctx, func(q store.Querier) error {
-		return c.store.EraseRequestedUser(ctx, q, *tenant, p.User, c.erasesBefore())
+		return c.store.EraseRequestedUser(ctx, q, *tenant, p.User, c.options.ReplayedAt)
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true, Before: c.erasesBefore()}}
+	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true, Before: c.options.ReplayedAt}}
 	erase := func() (err error) {
 		if err := c.withdrawForErasure(ctx, &erasures[0], progress); err != nil { // the search may take a while
 			return err
@@ -471,7 +468,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 	typed := append([]string{p.Recipient}, found.numbers...)
 	erasures := make([]store.Erasure, len(found.keys)+len(found.addresses))
 	for i, key := range slices.Concat(found.keys, found.addresses) {
-		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys), Before: c.erasesBefore()}
+		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys), Before: c.options.ReplayedAt}
 	}
 
 	recipients := slices.Clone(typed)
@@ -521,7 +518,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 		// Keep users' contacts until all is done, because package users needs them to repeat its erasure.
 		if total.InFlight == 0 && progress.copiesErased && progress.claimedCopies == 0 {
 			for _, recipient := range recipients {
-				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant, c.erasesBefore()); err != nil {
+				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant, c.options.ReplayedAt); err != nil {
 					return err
 				}
 			}

@@ -36,7 +36,7 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 	erased := erasure.Matcher(func(text string) bool {
 		return address.Mailbox(text) != "" && slices.Contains(keys, c.mailboxKey(text))
 	})
-	search := store.MailSearch{Tenant: tenant, Before: c.erasesBefore(), Pattern: erasure.Pattern(mailboxes)}
+	search := store.MailSearch{Tenant: tenant, Before: c.options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
 	err := c.eachRequest(ctx, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {

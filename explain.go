@@ -176,11 +176,12 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 
 func (c *Client) diagnosticReader() diagnose.Reader {
 	return diagnose.Reader{
-		Store:         c.store,
-		Pool:          c.pool,
-		Tenant:        c.tenant,
-		Logger:        c.log,
-		WithoutCaveat: c.options.WithoutCaveat,
+		Store:              c.store,
+		Pool:               c.pool,
+		Tenant:             c.tenant,
+		Logger:             c.log,
+		WithoutCaveat:      c.options.WithoutCaveat,
+		WithGroupCanceller: c.options.WithGroupCanceller,
 	}
 }
 

@@ -184,7 +184,6 @@ type groupChange struct {
 	GroupCancellation
 	paused  bool
 	suspect bool
-	grew    bool // see store.Swept
 }
 
 func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
@@ -233,12 +232,8 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		return groupChange{}, err
 	}
 
-	if result.grew {
-		result.Warning = strings.TrimSpace(result.Warning + " The group got jobs or inbox items after it was counted. They were not cancelled.")
-	}
-
 	// Skip this check in a caller's transaction, which may hold the pool's last connection.
-	if change == store.CancelGroup && tx == nil && !result.grew {
+	if change == store.CancelGroup && tx == nil {
 		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.margins.Warning)
 		defer cancel()
 
@@ -267,14 +262,13 @@ func (g Group) apply(
 		capped = []string{g.target.Tenant}
 	}
 
-	asOf := g.client.options.AsOf
-	if err := g.client.store.LockGroupFor(ctx, q, g.target.GroupKey, change, asOf); err != nil {
+	if err := g.client.store.LockGroupFor(ctx, q, g.target.GroupKey, change, g.client.options.AsOf); err != nil {
 		return groupChange{}, err
 	}
 
 	var swept store.Swept
 	err := g.client.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
-		swept, err = g.client.store.ChangeGroup(ctx, q, g.target.GroupKey, change, asOf, store.By(op))
+		swept, err = g.client.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
 		return err
 	})
 	if err != nil {
@@ -292,7 +286,6 @@ func (g Group) apply(
 		},
 		paused:  change == store.PauseGroup || match.StaysPaused(),
 		suspect: match.Suspect(),
-		grew:    swept.Grew,
 	}, nil
 }
 

@@ -236,6 +236,48 @@ func TestRepeatedJobFormsChangeNothing(t *testing.T) {
 	require.Equal(t, 1, b.formWith(b.get(at), "Cancel job").submitAtOnce())
 }
 
+func TestSendNowWorksAfterAWorkersAttemptButOnlyOnce(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Delay: time.Hour})
+	retryLater := func() {
+		b.exec(`update @notification_queue set next_attempt_at = now() + interval '1 hour', updated_at = now() where id = $1`, job.ID)
+	}
+
+	sendNow := b.formWith(b.get("jobs/"+job.ID.String()), "Send now")
+	retryLater()
+	require.Contains(t, sendNow.submit(), "The job is now due.")
+
+	retryLater()
+	require.Contains(t, sendNow.submit(), "Nothing was changed")
+	require.Equal(t, 1, b.auditEntries("send_now"))
+}
+
+func TestTenantsViewerIsNotRefusedOnFreshPages(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Actor: "ann", Tenant: new("acme"), MayOperate: true}, nil
+	}})
+	dead := b.schedule(notifyq.Notification{IdempotencyKey: "dead", Tenant: "acme", Group: "sale", MaxAttempts: 1})
+	for range 2 {
+		b.deliver(errors.New("outage"))
+		b.formWith(b.get("jobs/"+dead.ID.String()), "Redrive").submit()
+		b.requireStatus(notifyq.StatusPending, dead.ID)
+	}
+
+	later := b.schedule(notifyq.Notification{IdempotencyKey: "later", Tenant: "acme", Group: "sale", Delay: time.Hour})
+	require.Contains(t, b.formWith(b.get("jobs/"+later.ID.String()), "Send now").submit(), successNotice)
+
+	page := b.get("groups?name=sale")
+	for _, button := range []string{"Pause group", "Resume group", "Pause group", "Cancel group"} {
+		page = b.formWith(page, button).submit()
+		require.Contains(t, page, successNotice)
+	}
+	b.requireStatus(notifyq.StatusCancelled, dead.ID, later.ID)
+}
+
 func TestStaleButtonsKeepAGroupsLaterState(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
@@ -262,33 +304,37 @@ func TestStaleButtonsKeepAGroupsLaterState(t *testing.T) {
 		require.NotContains(t, b.formWith(page, "Resume group").submit(), successNotice)
 		require.True(t, paused())
 
-		require.Contains(t, b.formWith(page, "Cancel group").submit(), "stays paused")
-		require.True(t, paused())
+		require.Contains(t, b.formWith(page, "Cancel group").submit(), "1 pending job")
+		require.False(t, paused())
 	}
 }
 
-func TestGroupCancellationTakesOnlyTheCountedJobs(t *testing.T) {
+func TestGroupCancellationTakesLaterJobsButOnlyOnce(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{})
 	for scope, action := range map[string]string{"": "cancel_group", "&all=true": "cancel_group_in_all_tenants"} {
 		name := fmt.Sprint("sale", len(scope))
 		at := "groups?name=" + name + scope
-		counted := b.schedule(notifyq.Notification{IdempotencyKey: name, Group: name})
-		page := b.formWith(b.get(at), "Pause group").submit()
-		later := b.schedule(notifyq.Notification{IdempotencyKey: name + "later", Group: name})
+		shown := b.schedule(notifyq.Notification{IdempotencyKey: name, Group: name, Delay: time.Hour})
+		cancel := b.formWith(b.get(at), "Cancel group")
+		secondTab := b.formWith(b.get("groups?name="+name), "Cancel group")
 
-		cancel := b.formWith(page, "Cancel group")
-		require.Contains(t, cancel.submit(), "1 pending job")
-		require.NotContains(t, cancel.submit(), successNotice)
-		b.deliver(nil)
-		b.requireStatus(notifyq.StatusCancelled, counted.ID)
-		b.requireStatus(notifyq.StatusPending, later.ID) // the end of the pause would have sent it
+		b.deadLetters(name, name+"dead", 1)
+		later := b.schedule(notifyq.Notification{IdempotencyKey: name + "later", Group: name})
+		require.Contains(t, cancel.submit(), "2 pending jobs, 1 failed or dead-lettered job.")
+		b.requireStatus(notifyq.StatusCancelled, shown.ID, later.ID)
+
+		// The name is used again.
+		next := b.schedule(notifyq.Notification{IdempotencyKey: name + "next", Group: name})
+		require.Contains(t, cancel.submit(), "Nothing was changed")
+		require.Contains(t, secondTab.submit(), "Nothing was changed")
+		b.requireStatus(notifyq.StatusPending, next.ID)
+		require.Equal(t, 1, b.auditEntries(action))
 
 		b.formWith(b.get(at), "Cancel group").submitAtOnce()
 		require.Equal(t, 2, b.auditEntries(action))
-		b.requireStatus(notifyq.StatusCancelled, later.ID)
-		require.Contains(t, b.get(at), ">Finished<")
+		b.requireStatus(notifyq.StatusCancelled, next.ID)
 	}
 }
 
@@ -341,6 +387,10 @@ func TestJobNamesWhoCancelledItsGroup(t *testing.T) {
 		own, err := b.client.ForTenant("acme").Explain(t.Context(), id)
 		require.NoError(t, err)
 		require.Empty(t, own.Causes[0].By+own.Causes[0].Reason)
+
+		forPrograms, err := b.client.Explain(t.Context(), id)
+		require.NoError(t, err)
+		require.Equal(t, notifyq.ReasonGroupCancelled, forPrograms.Causes[0].Reason)
 	}
 }
 
@@ -396,7 +446,7 @@ func TestBulkCancelSparesJobsThatMatchedOnlyLater(t *testing.T) {
 	require.Contains(t, cancel.submit(), "Nothing was cancelled")
 }
 
-func TestErasureSparesJobsThatCameAfterItsPreview(t *testing.T) {
+func TestErasureTakesJobsThatCameAfterItsPreview(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	b := open(t, console.Options{RequireReason: true})
@@ -410,12 +460,13 @@ func TestErasureSparesJobsThatCameAfterItsPreview(t *testing.T) {
 
 	later := b.schedule(notifyq.Notification{IdempotencyKey: "later"})
 	page = erase.submit("reason", "she asked")
-	b.requireStatus(notifyq.StatusCancelled, counted.ID)
-	b.requireStatus(notifyq.StatusPending, later.ID)
-	require.Contains(t, page, "The recipient got 1 job after the preview")
+	b.requireStatus(notifyq.StatusCancelled, counted.ID, later.ID)
+	require.Contains(t, page, "Recipient erased from 2 jobs")
 
+	tables, err := b.db.TablesWith(t.Context(), counted.Recipient)
+	require.NoError(t, err)
+	require.Empty(t, tables)
 	require.Contains(t, erase.submit(), "No job was erased")
-	b.requireStatus(notifyq.StatusPending, later.ID)
 }
 
 // A period's results count attempts, so they include jobs that were redriven since.

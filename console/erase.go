@@ -23,8 +23,7 @@ type erasePage struct {
 	Who     string
 	Scope   string
 	Counted *notifyq.Erased // nil until the recipient is known
-	AsOf    stamp
-	Moved   bool // the tenant is in another database, but late reports may have left the address here
+	Moved   bool            // the tenant is in another database, but late reports may have left the address here
 
 	// Users are the users who have the address. The erasure does not delete them.
 	Users  []userRow
@@ -152,12 +151,7 @@ func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, pa
 	return withPage(preview, func(*request) error { return req.confirmErasure(client, params, page) })(req)
 }
 
-func (req *request) previewErasure(client *notifyq.Client, params notifyq.EraseParams, page erasePage) (err error) {
-	page.AsOf, err = req.newStamp()
-	if err != nil {
-		return err
-	}
-
+func (req *request) previewErasure(client *notifyq.Client, params notifyq.EraseParams, page erasePage) error {
 	params.DryRun = true
 	maskUser := func(tenant, id string) string {
 		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
@@ -181,9 +175,9 @@ func (req *request) previewErasure(client *notifyq.Client, params notifyq.EraseP
 	return nil
 }
 
-// confirmErasure erases the jobs that the preview counted.
+// confirmErasure also erases what came after the preview. A repeated form erases again, because nothing records whom it erased.
 func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseParams, page erasePage) error {
-	op, asOf, err := req.confirmation()
+	op, err := req.operation()
 	if err != nil {
 		return err
 	}
@@ -195,7 +189,7 @@ func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseP
 	ctx, _ = req.client.WithWarnings(ctx)
 
 	params.Operation = op
-	erased, err := core.With(client, core.Options{AsOf: asOf.Time, AllTenants: req.viewer.Tenant == nil}).Erase(ctx, params)
+	erased, err := core.With(client, core.Options{AllTenants: req.viewer.Tenant == nil}).Erase(ctx, params)
 	moved := errors.Is(err, notifyq.ErrTenantMoved)
 	if err != nil && !moved {
 		return err
@@ -204,8 +198,9 @@ func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseP
 	warnings := []string{erased.Warning}
 	if moved {
 		warnings = append(warnings, "The erasure is incomplete, because the tenant has moved. Repeat it in the console of the tenant's new database.")
-	} else {
-		warnings = append(warnings, remainingJobsWarning(ctx, client, params, erased))
+	} else if erased.InFlight > 0 {
+		warnings = append(warnings, "The erasure is incomplete, because workers are processing "+countNoun(erased.InFlight, "job")+
+			". Erase the recipient again when they have finished.")
 	}
 
 	users := url.Values{}
@@ -224,22 +219,4 @@ func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseP
 
 	form.Redirect(req.w, req.r, req.root()+strings.TrimSuffix("erase?"+users.Encode(), "?"), result)
 	return nil
-}
-
-// remainingJobsWarning says which jobs still have the recipient after an erasure, or is empty.
-func remainingJobsWarning(ctx context.Context, client *notifyq.Client, params notifyq.EraseParams, erased notifyq.Erased) string {
-	if erased.InFlight > 0 {
-		return "The erasure is incomplete, because workers are processing " + countNoun(erased.InFlight, "job") +
-			". Erase the recipient again when they have finished."
-	}
-
-	params.DryRun = true
-	left, err := core.With(client, core.Options{SkipCopies: true}).Erase(ctx, params)
-	if err != nil {
-		return "The recipient may have got jobs after the preview. Preview the erasure again to find them."
-	}
-	if jobs := left.Erased + left.InFlight; jobs > 0 {
-		return "The recipient got " + countNoun(jobs, "job") + " after the preview. Erase the recipient again to include those."
-	}
-	return ""
 }

@@ -136,7 +136,7 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 
 func (req *request) groupRedrivable(page *groupPage) part[int] {
 	return loadOne(req.ctx(), req.parts, func(ctx context.Context) (int, error) {
-		jobs, err := req.core.Store().GroupRedrivable(ctx, req.core.Pool(), page.key(), page.AsOf.Time)
+		jobs, err := req.core.Store().GroupRedrivable(ctx, req.core.Pool(), page.key())
 		return jobs, req.core.DatabaseError("group failures", err)
 	})
 }
@@ -249,15 +249,12 @@ func (s *site) cancelGroup(req *request) error {
 
 	stopped := stoppedByCancel(done, failures)
 	if len(stopped) == 0 && !done.More {
-		return req.unchanged("groups"+page.Query(), "Nothing was cancelled, because none of the counted jobs could still be sent.")
+		return req.unchanged("groups"+page.Query(), "The group was cancelled, but it had nothing left to send.")
 	}
 
 	message := strings.TrimSuffix("Group cancelled: "+strings.Join(stopped, ", "), ": ") + "."
 	if done.More {
 		message += " Workers are cancelling the rest."
-	}
-	if req.isPausedAfterCancel(page) {
-		message += " The group stays paused."
 	}
 	return req.done("groups"+page.Query(), message)
 }
@@ -281,12 +278,6 @@ func stoppedByCancel(done notifyq.GroupCancellation, failures part[int]) []strin
 	return stopped
 }
 
-// isPausedAfterCancel returns false after an error, because the cancellation has succeeded and its page shows the pause.
-func (req *request) isPausedAfterCancel(page *groupPage) bool {
-	state, err := req.core.Store().GroupState(req.ctx(), req.core.Pool(), page.key())
-	return err == nil && !state.PausedAt.IsZero()
-}
-
 // confirmedGroup returns the group that a form names, as its page showed it.
 func (req *request) confirmedGroup() (notifyq.Group, *groupPage, notifyq.Operation, error) {
 	op, asOf, err := req.confirmation()
@@ -295,12 +286,7 @@ func (req *request) confirmedGroup() (notifyq.Group, *groupPage, notifyq.Operati
 	}
 
 	group, page, err := req.selectedGroup(core.Options{AsOf: asOf.Time})
-	if err != nil {
-		return group, nil, op, err
-	}
-
-	page.AsOf = asOf
-	return group, page, op, nil
+	return group, page, op, err
 }
 
 func (p *groupPage) key() store.GroupKey {

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/mailpreview"
 )
 
@@ -256,7 +257,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		return err
 	}
 
-	explanation, err := req.client.Explain(req.ctx(), id)
+	explanation, err := core.With(req.client, core.Options{WithGroupCanceller: true}).Explain(req.ctx(), id)
 	if err != nil {
 		return err
 	}

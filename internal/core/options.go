@@ -53,13 +53,15 @@ type Options struct {
 	// SeenOptOut makes Resubscribe keep an opt-out that was made or repeated later.
 	SeenOptOut time.Time
 
-	// AsOf is the database's time when an operator saw what the call acts on. Redrives, cancellations, erasures, SendNow and
-	// the pauses of groups and redrives then leave whatever has changed since. A call that would repeat or undo a later change
-	// returns store.ErrNoEffect or store.ErrStale.
+	// AsOf is the database's time when an operator saw what the call acts on. Redrives and CancelMany then leave the jobs that
+	// have changed since. A call that would repeat or undo a later change returns store.ErrNoEffect or store.ErrStale.
 	AsOf time.Time
 
 	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
 	WithoutSuppressionCap bool
+
+	// WithGroupCanceller makes Explain say who cancelled a job's group and why, instead of the code group_cancelled.
+	WithGroupCanceller bool
 
 	// WithoutCaveat makes Explain omit diagnose.Unconfirmed. A page that lists many jobs says it once.
 	WithoutCaveat bool

@@ -32,6 +32,9 @@ type Reader struct {
 
 	// WithoutCaveat makes Explain omit [Unconfirmed].
 	WithoutCaveat bool
+
+	// WithGroupCanceller makes Explain say who cancelled a job's group and why.
+	WithGroupCanceller bool
 }
 
 // Stored values that the rules read. The root package has their public constants.

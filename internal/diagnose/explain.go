@@ -80,7 +80,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 func (r Reader) loadGroupCanceller(ctx context.Context, state *jobState) error {
 	job := &state.Job
 	byGroup := job.Withdrawn == reasonGroupCancelled || (job.Reason == reasonGroupCancelled && state.What != "cancel")
-	if !byGroup || job.FinishedAt.IsZero() || state.ForTenant {
+	if !r.WithGroupCanceller || !byGroup || job.FinishedAt.IsZero() || state.ForTenant {
 		return nil
 	}
 

@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -30,10 +28,6 @@ var (
 select true from @notification_outcomes o
  where o.id = $1 and ($2::text is null or o.tenant is not distinct from $2) and o.finished_at <= $3 for update`)
 
-	lockUnchangedQueueRowSQL = register(`
-select true from @notification_queue q
- where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) and q.updated_at <= $3 for update`)
-
 	lockUnchangedRedriveSQL = register(`
 select true from @redrives r
  where r.id = $1 and ($2::text is null or r.owner is not distinct from $2) and r.changed_at <= $3 for update`)
@@ -42,11 +36,6 @@ select true from @redrives r
 // LockFinishedJob returns ErrStale unless the job had finished by asOf, and was not redriven since. A zero asOf skips the check.
 func (s *Store) LockFinishedJob(ctx context.Context, tx Querier, id uuid.UUID, tenant *string, asOf time.Time) error {
 	return s.lockUnchanged(ctx, tx, lockUnchangedOutcomeSQL, id, tenant, asOf)
-}
-
-// LockUnfinishedJob is like LockFinishedJob, for a job in the queue.
-func (s *Store) LockUnfinishedJob(ctx context.Context, tx Querier, id uuid.UUID, tenant *string, asOf time.Time) error {
-	return s.lockUnchanged(ctx, tx, lockUnchangedQueueRowSQL, id, tenant, asOf)
 }
 
 // LockRedrive is like LockFinishedJob, for a redrive that nobody has paused, resumed or cancelled since asOf.
@@ -69,7 +58,41 @@ func (s *Store) lockUnchanged(ctx context.Context, tx Querier, st statement, id 
 	return nil
 }
 
-var groupTimesSQL = register(`select g.paused_at, g.held_until, g.cancelled_at from @groups g where g.tenant = $1 and g.name = $2`)
+var (
+	lockQueuedJobSQL = register(`
+select true from @notification_queue q where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) for update`)
+
+	sentNowSinceSQL = register(`select true from @operations o where o.job_id = $1 and o.id > $2 and o.what = 'send_now' limit 1`)
+)
+
+// LockUnfinishedJob returns ErrStale if the job has finished, or if SendNow was called for it since asOf. Workers' retries and
+// deferrals do not count. A zero asOf skips the check.
+func (s *Store) LockUnfinishedJob(ctx context.Context, tx Querier, id uuid.UUID, tenant *string, asOf time.Time) error {
+	if asOf.IsZero() {
+		return nil
+	}
+
+	queued, err := collectWithForcedPlan(ctx, s, tx, s.sql(lockQueuedJobSQL), []any{pgUUID(id), tenant}, pgx.RowTo[bool])
+	if err != nil {
+		return err
+	}
+
+	// A second statement sees the entry of a call that held the lock.
+	args := []any{pgUUID(id), asOf.UnixMicro() << operationTimeShift}
+	repeated, err := collectWithForcedPlan(ctx, s, tx, s.sql(sentNowSinceSQL), args, pgx.RowTo[bool])
+	if err != nil {
+		return err
+	}
+
+	if len(queued) == 0 || len(repeated) > 0 {
+		return ErrStale
+	}
+	return nil
+}
+
+var groupTimesSQL = register(`
+select g.paused_at, g.held_until, greatest(g.cancelled_at, (select a.cancelled_at from @groups a where a.tenant = chr(10) and a.name = $2))
+  from @groups g where g.tenant = $1 and g.name = $2`)
 
 // LockGroupFor returns ErrNoEffect or ErrStale if the action would repeat or undo a change since asOf. A zero asOf skips the check.
 func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, action GroupAction, asOf time.Time) error {
@@ -91,7 +114,7 @@ func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, ac
 		return ErrNoEffect
 	case action == PauseGroup && pauseEndedAt.After(asOf), action == ResumeGroup && pausedAt.After(asOf):
 		return ErrStale
-	case action == CancelGroup && !cancelledAt.Before(asOf): // a confirmed cancellation stores its asOf
+	case action == CancelGroup && cancelledAt.After(asOf):
 		return ErrNoEffect
 	}
 	return nil
@@ -210,65 +233,4 @@ func (s *Store) PendingAsOf(ctx context.Context, pool *pgxpool.Pool, jobs []Job,
 	}
 
 	return slices.DeleteFunc(jobs, func(j Job) bool { return later[j.ID] || j.LastRedrivenAt.After(asOf) }), nil
-}
-
-// Every tenant's jobs are a range of the index, so this takes one lookup for each tenant.
-var groupGrewSQL = register(`
-select true from unnest($1::text[]) t(tenant)
- cross join lateral (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant and n.id >= $3
-                      order by n.group_name, n.id limit 1) n
- limit 1`)
-
-// GroupCutoff limits the cancellation of a group. The zero value sets no limit.
-type GroupCutoff struct {
-	Before time.Time // later jobs, inbox items and pauses remain
-	Grew   bool      // there are later jobs or items, so every pause remains, because its end would send them
-}
-
-// idBound returns the first ID of the jobs that remain.
-func (c GroupCutoff) idBound() pgtype.UUID { return pgUUID(Period{Until: c.Before}.end()) }
-
-// pauseBound returns the time after which a pause must have begun to remain, or NULL.
-func (c GroupCutoff) pauseBound() pgtype.Timestamptz {
-	if c.Grew {
-		return optionalTime(time.Unix(0, 0))
-	}
-	return optionalTime(c.Before)
-}
-
-// groupCutoff returns the cutoff for cancelling what a group held at asOf, which may be zero.
-func (s *Store) groupCutoff(ctx context.Context, q Querier, group GroupKey, asOf time.Time) (GroupCutoff, error) {
-	if asOf.IsZero() {
-		return GroupCutoff{}, nil
-	}
-
-	tenants := []string{group.Tenant}
-	if group.Tenant == AllTenants {
-		found, err := s.GroupTenants(ctx, q, group.Name, math.MaxInt32)
-		if err != nil {
-			return GroupCutoff{}, err
-		}
-
-		tenants = make([]string, len(found))
-		for i := range found {
-			tenants[i] = found[i].Name
-		}
-	}
-
-	args := []any{tenants, group.Name, pgUUID(FirstIDAt(asOf))}
-	laterJobs, err := collectWithForcedPlan(ctx, s, q, s.sql(groupGrewSQL), args, pgx.RowTo[bool])
-	if err != nil {
-		return GroupCutoff{}, err
-	}
-
-	items, err := s.CountWaitingItems(ctx, q, ItemFilter{GroupKey: group}, math.MaxInt32)
-	if err != nil {
-		return GroupCutoff{}, err
-	}
-	earlierItems, err := s.CountWaitingItems(ctx, q, ItemFilter{GroupKey: group, StoredBefore: asOf}, math.MaxInt32)
-	if err != nil {
-		return GroupCutoff{}, err
-	}
-
-	return GroupCutoff{Before: asOf, Grew: len(laterJobs) > 0 || items > earlierItems}, nil
 }

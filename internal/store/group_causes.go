@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -64,18 +63,17 @@ func (s *Store) GroupPauses(ctx context.Context, pool *pgxpool.Pool, group Group
 const groupRedrivableTemplate = `
 select count(*) from {jobs} j
  cross join lateral (select from @notification_outcomes o join @notifications n on n.id = any(array[o.id])
-                      where o.id = j.id and o.status + 0 in ({redrivable}) and ` + canRequeueSQL + ` offset 0) o
- where j.id < $3`
+                      where o.id = j.id and o.status + 0 in ({redrivable}) and ` + canRequeueSQL + ` offset 0) o`
 
-// GroupRedrivable counts those of a group's newest jobs that were created before a time, and that a redrive would send.
-func (s *Store) GroupRedrivable(ctx context.Context, pool *pgxpool.Pool, group GroupKey, before time.Time) (jobs int, err error) {
+// GroupRedrivable counts those of a group's newest jobs that a redrive would send.
+func (s *Store) GroupRedrivable(ctx context.Context, pool *pgxpool.Pool, group GroupKey) (jobs int, err error) {
 	st := groupRedrivableSQL
 	if group.Tenant == AllTenants {
 		st = allTenantsRedrivableSQL
 	}
 
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), group.Tenant, group.Name, pgUUID(FirstIDAt(before))).QueryRow(scanInto(&jobs))
+		b.Queue(s.sql(st), group.Tenant, group.Name).QueryRow(scanInto(&jobs))
 	})
 	return jobs, err
 }

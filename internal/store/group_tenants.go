@@ -184,7 +184,7 @@ func (s *Store) ListGroups(
 
 var endPauseInAllTenantsSQL = register(`
 update @groups set paused_at = null, changed_at = statement_timestamp(), held_from = paused_at, held_until = statement_timestamp()
- where tenant = chr(10) and name = $1 and paused_at <= coalesce($2::timestamptz, paused_at) returning name`)
+ where tenant = chr(10) and name = $1 and paused_at is not null returning name`)
 
 // A tenant that has its own pause is swept when that ends.
 var resumeTenantsSQL = register(`
@@ -197,13 +197,18 @@ insert into @groups (tenant, name) select unnest($1::text[]), $2::text
 on conflict (tenant, name) do update set changed_at = excluded.changed_at`)
 
 // This is cancelGroupSQL for several tenants.
-var cancelTenantsSQL = registerGroupCancellation(`g.tenant = any($1::text[])`, `g.tenant`)
+var cancelTenantsSQL = register(`
+update @groups g
+   set `+endPauseSQL+`, sweep_after = '{start}',
+       cancel_through = (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant
+                          order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
+ where g.tenant = any($1::text[]) and g.name = $2`, "{start}", uuid.Nil.String())
 
 // changeInAllTenants writes one row for a pause, so that it covers tenants that have no jobs yet and waits for no tenant's
 // lock. Resuming and cancelling start a sweep in each tenant.
-func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, cutoff GroupCutoff, by By) (Swept, error) {
+func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by By) (Swept, error) {
 	// The pause is locked before the tenants are listed, because a worker holds that lock while it defers a job.
-	pauseChanged, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup, cutoff)
+	pauseChanged, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup)
 	if err != nil {
 		return Swept{}, err
 	}
@@ -227,12 +232,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		steps = []statement{resumeLostPausesSQL}
 	}
 	for _, step := range steps {
-		args := []any{tenants, name}
-		if step == cancelTenantsSQL {
-			args = append(args, cutoff.idBound(), cutoff.pauseBound())
-		}
-
-		if _, err := collectWithForcedPlan(ctx, s, tx, s.sql(step), args, pgx.RowTo[string]); err != nil {
+		if _, err := collectWithForcedPlan(ctx, s, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
 			return Swept{}, err
 		}
 	}
@@ -244,8 +244,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 
 	var items int
 	if action == CancelGroup {
-		filter := ItemFilter{GroupKey: GroupKey{Tenant: AllTenants, Name: name}, StoredBefore: cutoff.Before}
-		items, err = s.DropScheduledItems(ctx, tx, filter, "")
+		items, err = s.DropScheduledItems(ctx, tx, ItemFilter{GroupKey: GroupKey{Tenant: AllTenants, Name: name}}, "")
 		if err != nil {
 			return Swept{}, err
 		}
@@ -261,13 +260,13 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 }
 
 // setPauseInAllTenants starts or ends a group's pause, and reports whether that was a change.
-func (s *Store) setPauseInAllTenants(ctx context.Context, tx Querier, name string, paused bool, cutoff GroupCutoff) (bool, error) {
+func (s *Store) setPauseInAllTenants(ctx context.Context, tx Querier, name string, paused bool) (bool, error) {
 	if paused {
 		started, err := collect(ctx, tx, s.sql(pauseGroupSQL), []any{AllTenants, name}, pgx.RowTo[string])
 		return len(started) > 0, err
 	}
 
-	ended, err := collectWithForcedPlan(ctx, s, tx, s.sql(endPauseInAllTenantsSQL), []any{name, cutoff.pauseBound()}, pgx.RowTo[string])
+	ended, err := collectWithForcedPlan(ctx, s, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
 	if err != nil {
 		return false, err
 	}

@@ -75,30 +75,20 @@ func (s *Store) NoteCancellation(ctx context.Context, tx Querier, group GroupKey
 	return err
 }
 
-// cancelGroupTemplate cancels the jobs with IDs below $3, and ends the pause unless that began after $4. It never lowers the bound
-// of an unfinished sweep. Citus allows the function only in the FROM clause.
-const cancelGroupTemplate = `
-update @groups g
-   set paused_at = case when g.paused_at > $4::timestamptz then g.paused_at end,
-       held_from = case when {ends pause} then g.paused_at else g.held_from end,
-       held_until = case when {ends pause} then t.now else g.held_until end, sweep_after = '{start}',
-       cancel_through = greatest(g.cancel_through, (
-           select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = {tenant} and coalesce(n.id) < $3::uuid
-            order by n.group_name desc, n.id desc limit 1))
-  from (select statement_timestamp() as now offset 0) t
- where {rows} and g.name = $2`
-
-func registerGroupCancellation(rows, tenant string) statement {
-	return register(cancelGroupTemplate,
-		"{rows}", rows,
-		"{tenant}", tenant,
-		"{ends pause}", `g.paused_at <= coalesce($4::timestamptz, g.paused_at)`,
-		"{start}", uuid.Nil.String(),
-	)
-}
+// endPauseSQL ends the pause of the group g, if it has one. Citus allows the function only in the FROM clause.
+const (
+	endPauseSQL = `paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
+       held_until = case when g.paused_at is null then g.held_until else t.now end`
+	fromNowSQL = ` from (select statement_timestamp() as now offset 0) t`
+)
 
 // Runs after noteCancellationSQL, so that it sees the job of a replacement or an arrival that it waited for.
-var cancelGroupSQL = registerGroupCancellation(`g.tenant = $1`, `$1`)
+var cancelGroupSQL = register(`
+update @groups g
+   set `+endPauseSQL+`, sweep_after = '{start}',
+       cancel_through = (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
+                          order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
+ where g.tenant = $1 and g.name = $2`, "{start}", uuid.Nil.String())
 
 var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3::integer)`)
 
@@ -109,8 +99,6 @@ type Swept struct {
 	Resumed   int
 	More      bool
 	Items     int // inbox items that a cancellation removed
-
-	Grew bool // see GroupCutoff
 }
 
 func (w *Swept) scan(row pgx.Row) error {
@@ -118,32 +106,15 @@ func (w *Swept) scan(row pgx.Row) error {
 }
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
-// Unless asOf is zero, a cancellation leaves what came later.
-func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, asOf time.Time, by By) (done Swept, err error) {
-	var cutoff GroupCutoff
+func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by By) (Swept, error) {
 	if action == CancelGroup {
-		if err := s.NoteCancellation(ctx, q, group, asOf); err != nil {
-			return Swept{}, err
-		}
-
-		cutoff, err = s.groupCutoff(ctx, q, group, asOf)
-		if err != nil {
+		if err := s.NoteCancellation(ctx, q, group, time.Time{}); err != nil {
 			return Swept{}, err
 		}
 	}
-
 	if group.Tenant == AllTenants {
-		done, err = s.changeInAllTenants(ctx, q, group.Name, action, cutoff, by)
-	} else {
-		done, err = s.changeInTenant(ctx, q, group, action, cutoff, by)
+		return s.changeInAllTenants(ctx, q, group.Name, action, by)
 	}
-
-	done.Grew = cutoff.Grew
-	return done, err
-}
-
-func (s *Store) changeInTenant(ctx context.Context, q Querier, group GroupKey, action GroupAction, cutoff GroupCutoff, by By) (Swept, error) {
-	args := []any{group.Tenant, group.Name}
 
 	var change statement
 	switch action {
@@ -153,16 +124,15 @@ func (s *Store) changeInTenant(ctx context.Context, q Querier, group GroupKey, a
 		change = resumeGroupSQL
 	case CancelGroup:
 		change = cancelGroupSQL
-		args = append(args, cutoff.idBound(), cutoff.pauseBound())
 	}
 
 	// A database/sql transaction reports no row count.
-	changed, err := collect(ctx, q, s.sql(change), args, pgx.RowTo[string])
+	changed, err := collect(ctx, q, s.sql(change), []any{group.Tenant, group.Name}, pgx.RowTo[string])
 	if err != nil {
 		return Swept{}, err
 	}
 
-	done, err := s.startSweep(ctx, q, group, action, cutoff)
+	done, err := s.startSweep(ctx, q, group, action)
 	if err != nil {
 		return done, err
 	}
@@ -172,7 +142,7 @@ func (s *Store) changeInTenant(ctx context.Context, q Querier, group GroupKey, a
 }
 
 // startSweep does the first part of what follows from a change of one tenant's group.
-func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, action GroupAction, cutoff GroupCutoff) (done Swept, err error) {
+func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, action GroupAction) (done Swept, err error) {
 	switch action {
 	case PauseGroup:
 		return done, nil
@@ -180,7 +150,7 @@ func (s *Store) startSweep(ctx context.Context, q Querier, group GroupKey, actio
 		args := []any{[]string{group.Tenant}, group.Name}
 		_, err = collectWithForcedPlan(ctx, s, q, s.sql(resumeLostPausesSQL), args, pgx.RowTo[string])
 	case CancelGroup:
-		done.Items, err = s.DropScheduledItems(ctx, q, ItemFilter{GroupKey: group, StoredBefore: cutoff.Before}, "")
+		done.Items, err = s.DropScheduledItems(ctx, q, ItemFilter{GroupKey: group}, "")
 	}
 	if err != nil {
 		return done, err

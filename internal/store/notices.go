@@ -39,7 +39,7 @@ const (
 
 // ItemFilter selects inbox items that wait for their time, or for the end of a pause. Empty fields other than Tenant match all.
 type ItemFilter struct {
-	GroupKey     // Tenant may be AllTenants, unless User is set
+	GroupKey     // Tenant may be AllTenants, unless User or StoredBefore is set
 	Category     string
 	User         string
 	Key          string

@@ -94,22 +94,21 @@ func (p *planTables) checkGroups(t *testing.T) {
 		"marked":             {sql: sql(markedJobsSQL), args: []any{planBatch}, reads: []string{"notification_queue_cancelled"}},
 		"sweeping":           {sql: sql(sweepingGroupsSQL), reads: []string{"groups_sweeping"}},
 		"prune":              {sql: sql(pruneGroupsSQL), args: []any{planBatch}, reads: []string{"groups_idle", "groups_pkey", "notice_requests_group", "user_notices_scheduled_group", optionsByName}},
-		"cancel":             {sql: sql(cancelGroupSQL), args: []any{"", "news", pgUUID(uuid.Max), time.Now()}, reads: []string{"groups_pkey", "notifications_group"}},
+		"cancel":             {sql: sql(cancelGroupSQL), args: []any{"", "news"}, reads: []string{"groups_pkey", "notifications_group"}},
 		"state":              {sql: sql(groupStateSQL), args: []any{"", "news"}, reads: both},
 		"tenants":            {sql: sql(groupTenantsSQL), args: []any{"news", planBatch}, reads: both},
-		"end pause":          {sql: sql(endPauseInAllTenantsSQL), args: []any{"news", time.Now()}, reads: []string{"groups_pkey"}},
-		"cancel tenants":     {sql: sql(cancelTenantsSQL), args: []any{[]string{"", "many"}, "news", pgUUID(uuid.Max), time.Now()}, reads: both},
+		"end pause":          {sql: sql(endPauseInAllTenantsSQL), args: []any{"news"}, reads: []string{"groups_pkey"}},
+		"cancel tenants":     {sql: sql(cancelTenantsSQL), args: []any{[]string{"", "many"}, "news"}, reads: both},
 		"list":               {sql: sql(listGroupsSQL), args: []any{AllTenants, "k9", "", "", 50}, reads: both},
 		"tenant's list":      {sql: sql(listTenantGroupsSQL), args: []any{"", "", "", "", 50}, reads: append([]string{"notifications_tenant_group"}, both...)},
 		"spellings":          {sql: sql(groupSpellingsSQL), args: []any{AllTenants, cases}, reads: []string{"notifications_group"}},
 		"tenant's spellings": {sql: sql(tenantGroupSpellingsSQL), args: []any{"", cases}, reads: []string{"notifications_tenant_group"}},
-		"grew":               {sql: sql(groupGrewSQL), args: []any{[]string{"", "many"}, "news", pgUUID(anID)}, reads: []string{"notifications_group"}},
 		"pauses": {
 			sql: sql(groupPausesSQL), args: []any{"many", "k5"},
 			reads: []string{"channel_states_pkey", "tenant_limits_pkey", "notifications_group", queueByID},
 		},
 		"redrivable": {
-			sql: sql(groupRedrivableSQL), args: []any{"many", "k5", pgUUID(uuid.Max)},
+			sql: sql(groupRedrivableSQL), args: []any{"many", "k5"},
 			reads: []string{"notifications_group", outcomeByID, jobByID, policyByKey, policyExpiry},
 		},
 		"canceller": {sql: sql(groupCancellerSQL), args: []any{"many", "k5", int64(1), planBatch, false}, reads: []string{"operations_pkey"}, sorts: 1},
@@ -146,7 +145,8 @@ func (p *planTables) confirmationPlans() map[string]planned {
 	subject := []any{pgUUID(anID), "many", time.Now()}
 	return map[string]planned{
 		"outcome":   {sql: sql(lockUnchangedOutcomeSQL), args: subject, reads: []string{outcomeByID}},
-		"queue row": {sql: sql(lockUnchangedQueueRowSQL), args: subject, reads: []string{queueByID}},
+		"queue row": {sql: sql(lockQueuedJobSQL), args: subject[:2], reads: []string{queueByID}},
+		"sent now":  {sql: sql(sentNowSinceSQL), args: []any{pgUUID(anID), int64(1)}, reads: []string{"operations_job"}},
 		"redrive":   {sql: sql(lockUnchangedRedriveSQL), args: subject, reads: []string{"redrives_pkey"}},
 		"started":   {sql: sql(redrivesSinceSQL), args: []any{"many", pgUUID(anID), time.Now()}, reads: []string{"redrives_pkey"}},
 		"attempts": {

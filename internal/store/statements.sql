@@ -620,8 +620,7 @@ select count(*) from (select n.id from "notifyq".notifications n
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) o
- where j.id < $3;
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) o;
 
 -- name: store.anyKeySQL
 select exists(select from "notifyq".api_keys);
@@ -976,13 +975,10 @@ update "notifyq".redrives r
 
 -- name: store.cancelGroupSQL
 update "notifyq".groups g
-   set paused_at = case when g.paused_at > $4::timestamptz then g.paused_at end,
-       held_from = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then g.paused_at else g.held_from end,
-       held_until = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then t.now else g.held_until end, sweep_after = '00000000-0000-0000-0000-000000000000',
-       cancel_through = greatest(g.cancel_through, (
-           select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1 and coalesce(n.id) < $3::uuid
-            order by n.group_name desc, n.id desc limit 1))
-  from (select statement_timestamp() as now offset 0) t
+   set paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
+       held_until = case when g.paused_at is null then g.held_until else t.now end, sweep_after = '00000000-0000-0000-0000-000000000000',
+       cancel_through = (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
+                          order by n.group_name desc, n.id desc limit 1) from (select statement_timestamp() as now offset 0) t
  where g.tenant = $1 and g.name = $2;
 
 -- name: store.cancelJobsSQL
@@ -1099,13 +1095,10 @@ select count(*) from gone;
 
 -- name: store.cancelTenantsSQL
 update "notifyq".groups g
-   set paused_at = case when g.paused_at > $4::timestamptz then g.paused_at end,
-       held_from = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then g.paused_at else g.held_from end,
-       held_until = case when g.paused_at <= coalesce($4::timestamptz, g.paused_at) then t.now else g.held_until end, sweep_after = '00000000-0000-0000-0000-000000000000',
-       cancel_through = greatest(g.cancel_through, (
-           select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant and coalesce(n.id) < $3::uuid
-            order by n.group_name desc, n.id desc limit 1))
-  from (select statement_timestamp() as now offset 0) t
+   set paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
+       held_until = case when g.paused_at is null then g.held_until else t.now end, sweep_after = '00000000-0000-0000-0000-000000000000',
+       cancel_through = (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant
+                          order by n.group_name desc, n.id desc limit 1) from (select statement_timestamp() as now offset 0) t
  where g.tenant = any($1::text[]) and g.name = $2;
 
 -- name: store.cancellationsSQL
@@ -3361,7 +3354,7 @@ select count(*), (select row_security_active('"notifyq".notifications') or row_s
 
 -- name: store.endPauseInAllTenantsSQL
 update "notifyq".groups set paused_at = null, changed_at = statement_timestamp(), held_from = paused_at, held_until = statement_timestamp()
- where tenant = chr(10) and name = $1 and paused_at <= coalesce($2::timestamptz, paused_at) returning name;
+ where tenant = chr(10) and name = $1 and paused_at is not null returning name;
 
 -- name: store.endPolicyWaitsSQL
 with mine as materialized (
@@ -4976,12 +4969,6 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
   from (select coalesce((array_agg(p.tenant))[$2], $9::text), (array_agg(p.id))[$2] from page p) last
   left join counts on true;
 
--- name: store.groupGrewSQL
-select true from unnest($1::text[]) t(tenant)
- cross join lateral (select n.id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant and n.id >= $3
-                      order by n.group_name, n.id limit 1) n
- limit 1;
-
 -- name: store.groupHasRequestsSQL
 select (select true from "notifyq".notice_requests r where r.group_name = $2::text and $1::text in (chr(10), r.tenant)
          order by r.group_name, r.tenant, r.created_at limit 1) is not null;
@@ -5031,8 +5018,7 @@ select count(*) from (select n.id from "notifyq".notifications n
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) o
- where j.id < $3;
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) o;
 
 -- name: store.groupSpellingsSQL
 with recursive found (length, prefixes) as (
@@ -5077,7 +5063,8 @@ with recursive found (position, tenant, next) as (
 select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.tenant and g.name = $1) is not null from found f where f.position > 0;
 
 -- name: store.groupTimesSQL
-select g.paused_at, g.held_until, g.cancelled_at from "notifyq".groups g where g.tenant = $1 and g.name = $2;
+select g.paused_at, g.held_until, greatest(g.cancelled_at, (select a.cancelled_at from "notifyq".groups a where a.tenant = chr(10) and a.name = $2))
+  from "notifyq".groups g where g.tenant = $1 and g.name = $2;
 
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
@@ -6474,6 +6461,9 @@ select p.step, p.after_at, p.after_id, p.actor
 -- name: store.lockPurgedJobsSQL
 select n.id from "notifyq".notifications n where n.tenant = any(array[$1::text]) and n.tenant <> '' and n.id > $2 order by n.tenant, n.id limit $3 for update;
 
+-- name: store.lockQueuedJobSQL
+select true from "notifyq".notification_queue q where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) for update;
+
 -- name: store.lockRecipientSQL
 select n.recipient from "notifyq".notifications n where n.id = $1::uuid for key share;
 
@@ -6528,10 +6518,6 @@ select set_config('lock_timeout', $1, true);
 -- name: store.lockUnchangedOutcomeSQL
 select true from "notifyq".notification_outcomes o
  where o.id = $1 and ($2::text is null or o.tenant is not distinct from $2) and o.finished_at <= $3 for update;
-
--- name: store.lockUnchangedQueueRowSQL
-select true from "notifyq".notification_queue q
- where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) and q.updated_at <= $3 for update;
 
 -- name: store.lockUnchangedRedriveSQL
 select true from "notifyq".redrives r
@@ -10452,6 +10438,9 @@ select array_agg(id) from gone;
 -- name: store.sentChannelsSQL
 select distinct m.channel from (select m.channel, m.outcome from "notifyq".outcome_minutes m order by m.minute desc limit $1) m
  where m.outcome = 2;
+
+-- name: store.sentNowSinceSQL
+select true from "notifyq".operations o where o.job_id = $1 and o.id > $2 and o.what = 'send_now' limit 1;
 
 -- name: store.sentSQL
 with gone as (
