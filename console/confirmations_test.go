@@ -338,6 +338,23 @@ func TestGroupCancellationTakesLaterJobsButOnlyOnce(t *testing.T) {
 	}
 }
 
+func TestGroupIsCancelledAfterABulkCancellationOfItsPendingJobs(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.deadLetters("sale", "dead", 1)
+	b.schedule(notifyq.Notification{IdempotencyKey: "pending", Group: "sale"})
+	cancel := b.formWith(b.get("groups?name=sale"), "Cancel group")
+
+	_, err := b.client.ForTenant("").CancelMany(t.Context(), notifyq.CancelParams{Filter: notifyq.ListParams{Group: "sale"}})
+	require.NoError(t, err)
+	cancel.submit()
+
+	redriven, err := b.client.RedriveMany(t.Context(), notifyq.RedriveParams{})
+	require.NoError(t, err)
+	require.Zero(t, redriven.Retried)
+}
+
 func TestGroupOfDeadLettersIsCancelled(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})

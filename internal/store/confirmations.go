@@ -90,9 +90,17 @@ func (s *Store) LockUnfinishedJob(ctx context.Context, tx Querier, id uuid.UUID,
 	return nil
 }
 
-var groupTimesSQL = register(`
-select g.paused_at, g.held_until, greatest(g.cancelled_at, (select a.cancelled_at from @groups a where a.tenant = chr(10) and a.name = $2))
-  from @groups g where g.tenant = $1 and g.name = $2`)
+var groupTimesSQL = register(`select g.paused_at, g.held_until from @groups g where g.tenant = $1 and g.name = $2`)
+
+// A bulk cancellation of a tenant's pending jobs sets cancelled_at too, so the audit log must confirm it. The condition isfinite
+// selects operations_tenant.
+var groupCancelledSinceSQL = register(`
+select true from @groups g
+ where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2 and g.cancelled_at > $3
+   and (g.tenant = chr(10) or (
+           select true from @operations o
+            where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $4 and o.what = 'cancel_group' and o.group_name = $2
+            order by o.tenant, o.id limit 1))`)
 
 // LockGroupFor returns ErrNoEffect or ErrStale if the action would repeat or undo a change since asOf. A zero asOf skips the check.
 func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, action GroupAction, asOf time.Time) error {
@@ -103,9 +111,21 @@ func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, ac
 		return err
 	}
 
-	var pausedAt, pauseEndedAt, cancelledAt time.Time
+	if action == CancelGroup {
+		args := []any{group.Tenant, group.Name, asOf, asOf.UnixMicro() << operationTimeShift}
+		repeated, err := collectWithForcedPlan(ctx, s, tx, s.sql(groupCancelledSinceSQL), args, pgx.RowTo[bool])
+		if err != nil {
+			return err
+		}
+		if len(repeated) > 0 {
+			return ErrNoEffect
+		}
+		return nil
+	}
+
+	var pausedAt, pauseEndedAt time.Time
 	row := tx.QueryRow(ctx, s.sql(groupTimesSQL), group.Tenant, group.Name)
-	if err := row.Scan(timeScanner{&pausedAt}, timeScanner{&pauseEndedAt}, timeScanner{&cancelledAt}); err != nil {
+	if err := row.Scan(timeScanner{&pausedAt}, timeScanner{&pauseEndedAt}); err != nil {
 		return err
 	}
 
@@ -114,8 +134,6 @@ func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, ac
 		return ErrNoEffect
 	case action == PauseGroup && pauseEndedAt.After(asOf), action == ResumeGroup && pausedAt.After(asOf):
 		return ErrStale
-	case action == CancelGroup && cancelledAt.After(asOf):
-		return ErrNoEffect
 	}
 	return nil
 }

@@ -111,6 +111,9 @@ func (p *planTables) checkGroups(t *testing.T) {
 			sql: sql(groupRedrivableSQL), args: []any{"many", "k5"},
 			reads: []string{"notifications_group", outcomeByID, jobByID, policyByKey, policyExpiry},
 		},
+		"cancelled since": {
+			sql: sql(groupCancelledSinceSQL), args: []any{"many", "k5", time.Now(), int64(1)}, reads: []string{"groups_pkey", "operations_tenant"},
+		},
 		"canceller": {sql: sql(groupCancellerSQL), args: []any{"many", "k5", int64(1), planBatch, false}, reads: []string{"operations_pkey"}, sorts: 1},
 		"mixed digests": {
 			sql: sql(mixedDigestsInFlightSQL), args: []any{"many", "k5", planBatch},

@@ -4886,6 +4886,14 @@ select o.* from (select n.id from "notifyq".notifications n where n.tenant = $3 
  cross join lateral (
      select o.reason, o.private_reason from "notifyq".notification_outcomes o where o.id = n.id and o.status + 0 = 5 offset 0) o limit $2) o;
 
+-- name: store.groupCancelledSinceSQL
+select true from "notifyq".groups g
+ where g.tenant = any(array[$1::text, chr(10)]) and g.name = $2 and g.cancelled_at > $3
+   and (g.tenant = chr(10) or (
+           select true from "notifyq".operations o
+            where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $4 and o.what = 'cancel_group' and o.group_name = $2
+            order by o.tenant, o.id limit 1));
+
 -- name: store.groupCancellerSQL
 select o.actor, o.reason
   from ((select * from "notifyq".operations o where o.id < $3::bigint order by o.id desc limit $4)
@@ -5063,8 +5071,7 @@ with recursive found (position, tenant, next) as (
 select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.tenant and g.name = $1) is not null from found f where f.position > 0;
 
 -- name: store.groupTimesSQL
-select g.paused_at, g.held_until, greatest(g.cancelled_at, (select a.cancelled_at from "notifyq".groups a where a.tenant = chr(10) and a.name = $2))
-  from "notifyq".groups g where g.tenant = $1 and g.name = $2;
+select g.paused_at, g.held_until from "notifyq".groups g where g.tenant = $1 and g.name = $2;
 
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
