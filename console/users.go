@@ -28,6 +28,11 @@ var (
 		title:  "User not found",
 		Do:     "The user is not stored, was erased or belongs to another tenant.",
 	}
+	errNoTenantsScope = &pageError{
+		status: http.StatusForbidden,
+		title:  "You cannot view a tenant's users",
+		Do:     "Sign in with that tenant's API key, or with a key for all tenants that also has the tenants scope.",
+	}
 )
 
 // directory returns the stored users. It returns nil unless this process has users and the viewer may see them.
@@ -40,9 +45,29 @@ func (req *request) directory() person.Directory {
 	return directory
 }
 
+// usersTenant returns the tenant whose users the viewer may see, or nil for all.
+func (req *request) usersTenant() *string {
+	if req.viewer.Tenant == nil && person.OnlyDefaultTenant(req.ctx()) {
+		return new("")
+	}
+	return req.viewer.Tenant
+}
+
+// checkUsersOf returns an error unless the viewer may see the tenant's users. A tenant's viewer must not learn that others' exist.
+func (req *request) checkUsersOf(tenant string) error {
+	switch own := req.usersTenant(); {
+	case own == nil || *own == tenant:
+		return nil
+	case req.viewer.Tenant == nil:
+		return errNoTenantsScope
+	default:
+		return errNoUser
+	}
+}
+
 // visibleUser returns the ID of a stored user, or "" if the viewer may not see that user.
 func (req *request) visibleUser(tenant, id string) string {
-	if own := req.viewer.Tenant; req.viewer.MayViewUsers && (own == nil || *own == tenant) {
+	if req.viewer.MayViewUsers && req.checkUsersOf(tenant) == nil {
 		return id
 	}
 	return ""
@@ -51,7 +76,7 @@ func (req *request) visibleUser(tenant, id string) string {
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
 	directory := req.directory()
-	own := req.viewer.Tenant
+	own := req.usersTenant()
 	otherTenant := tenant != nil && own != nil && *tenant != *own
 	if directory == nil || otherTenant {
 		return nil, "", nil
@@ -146,8 +171,9 @@ func (u userRow) Devices() int {
 
 type usersPage struct {
 	formData
-	Users []userRow
-	Next  string
+	Users       []userRow
+	Next        string
+	OnlyDefault bool
 }
 
 // listUsers takes its filters by POST, to keep personal data out of URLs.
@@ -161,9 +187,9 @@ func listUsers(req *request) error {
 		return err
 	}
 
-	page := usersPage{formData: form}
+	page := usersPage{formData: form, OnlyDefault: req.usersTenant() != req.viewer.Tenant}
 	params := person.ListParams{Search: form.text("q"), Cursor: form.Get("cursor")}
-	page.Users, page.Next, err = req.findUsers(nilIfEmpty(form.text("tenant")), params)
+	page.Users, page.Next, err = req.findUsers(nilIfEmpty(form.Get("tenant")), params)
 	if err != nil {
 		return err
 	}
@@ -192,6 +218,9 @@ func userOfJob(req *request) error {
 
 	job, err := req.client.Get(req.ctx(), id)
 	if err != nil {
+		return err
+	}
+	if err := req.checkUsersOf(job.Tenant); err != nil {
 		return err
 	}
 
@@ -232,8 +261,8 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 		if err != nil {
 			return replaceNotFound(err, errNoUser)
 		}
-		if own := req.viewer.Tenant; own != nil && *own != tenant {
-			return errNoUser
+		if err := req.checkUsersOf(tenant); err != nil {
+			return err
 		}
 
 		err = serve(&userRequest{request: req, users: directory.In(tenant), id: id})

@@ -180,3 +180,14 @@ type Directory interface {
 	Export(ctx context.Context, id string, w io.Writer, op notifyq.Operation) error
 	Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error)
 }
+
+type defaultTenantKey struct{}
+
+// WithDefaultTenant limits a console request to the users without a tenant. An API key for all tenants needs a further scope to
+// read the others. It is the viewer's permission, so it belongs to the request.
+func WithDefaultTenant(ctx context.Context) context.Context {
+	return context.WithValue(ctx, defaultTenantKey{}, true)
+}
+
+// OnlyDefaultTenant reports whether ctx came from [WithDefaultTenant].
+func OnlyDefaultTenant(ctx context.Context) bool { return ctx.Value(defaultTenantKey{}) != nil }

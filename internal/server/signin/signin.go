@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/server/scheme"
 	"github.com/notifyq/notifyq/internal/store"
@@ -84,6 +85,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type user struct {
 	console.Viewer
 	session *session // nil where no key is needed
+
+	// onlyDefaultUsers mirrors the API, in which a key for all tenants needs the scope tenants to name one.
+	onlyDefaultUsers bool
 }
 
 type viewerKey struct{}
@@ -164,7 +168,8 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 			MayViewUsers: key.Allows(auth.ScopeUsers),
 			NoReveal:     !key.MayReveal(),
 		},
-		session: s,
+		session:          s,
+		onlyDefaultUsers: key.WholeSystem() && !key.Allows(auth.ScopeTenants),
 	}, nil
 }
 
@@ -221,7 +226,12 @@ func redirectToForm(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) serveWithinQuota(w http.ResponseWriter, r *http.Request, u user, next http.Handler) {
-	r = r.WithContext(context.WithValue(r.Context(), viewerKey{}, u.Viewer))
+	ctx := context.WithValue(r.Context(), viewerKey{}, u.Viewer)
+	if u.onlyDefaultUsers {
+		ctx = person.WithDefaultTenant(ctx)
+	}
+
+	r = r.WithContext(ctx)
 	if err := h.cfg.Share(w, r, u.Actor, next); err != nil {
 		h.renderError(w, r, err)
 	}

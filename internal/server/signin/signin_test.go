@@ -3,6 +3,7 @@ package signin
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"io"
 	"log/slog"
@@ -409,7 +410,7 @@ func TestRevealNeedsRevealOrOperateScope(t *testing.T) {
 	}
 }
 
-func TestAKeySeesTheUsersOfTheTenantsWhoseJobsItSees(t *testing.T) {
+func TestAKeySeesTheSameUsersAsInTheAPI(t *testing.T) {
 	t.Parallel()
 	s := open(t)
 	people, err := users.New(s.db.Pool, s.Client, users.Config{})
@@ -418,8 +419,24 @@ func TestAKeySeesTheUsersOfTheTenantsWhoseJobsItSees(t *testing.T) {
 	require.NoError(t, people.ForTenant("shop").Put(t.Context(), users.User{ID: "of-shop"}))
 	s.keys, err = auth.ParseKeys(operator + ":*:read+operate+tenants," + reader + ":*:read+users," + shop + ":shop:read+users," + support + ":*:read+users+tenants")
 	require.NoError(t, err)
-	for key, want := range map[string][2]bool{operator: {}, reader: {true, true}, shop: {false, true}, support: {true, true}} {
+	for key, want := range map[string][2]bool{operator: {}, reader: {true, false}, shop: {false, true}, support: {true, true}} {
 		page := s.browser(t).signIn(t, key, "users").body
 		require.Equal(t, want, [2]bool{strings.Contains(page, "of-nobody"), strings.Contains(page, "of-shop")}, key)
+	}
+
+	require.NoError(t, people.SetCategory(t.Context(), "news", users.Category{Via: []users.Via{{Channel: "SMS"}}}))
+	require.NoError(t, people.ForTenant("shop").Put(t.Context(), users.User{ID: "of-shop", Addresses: map[notifyq.Channel]string{"SMS": "+14155550123"}}))
+	sent, err := people.ForTenant("shop").Notify(t.Context(), users.Notice{
+		Key: "k", Category: "news", To: []string{"of-shop"}, Extra: map[notifyq.Channel]json.RawMessage{"SMS": []byte(`{"text":"hello"}`)},
+	})
+	require.NoError(t, err)
+	link := "jobs/" + sent.Jobs[0].String() + "/user"
+	allowed := s.browser(t).signIn(t, support, link)
+	require.Equal(t, http.StatusOK, allowed.status)
+
+	for _, path := range []string{link, strings.TrimPrefix(allowed.path, "/x/y/")} {
+		refused := s.browser(t).signIn(t, reader, path)
+		require.Equal(t, http.StatusForbidden, refused.status)
+		require.Contains(t, refused.body, "the tenants scope")
 	}
 }
