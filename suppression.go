@@ -300,7 +300,9 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 
 	c.warn(ctx, "add suppressions", target)
 	if refused > 0 {
-		return added, &store.CapError{Cap: store.CapSuppressions, Refused: refused}
+		reached := c.store.CapReached(ctx, c.pool, store.CapSuppressions, c.tenantName())
+		reached.Refused = refused
+		return added, reached
 	}
 	return added, nil
 }

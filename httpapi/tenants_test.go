@@ -163,7 +163,7 @@ func TestImportOverTheCapStoresItsOptOuts(t *testing.T) {
 	}
 	require.Contains(t, upload(acmeAll, "&dryRun=true").object(t)["warning"], "no room for 1 of the manual entries")
 	refused := upload(acmeAll, "").requireProblem(t, http.StatusConflict, "cap_reached")
-	require.Contains(t, refused.Detail, "no room for 1 of the manual entries. All other entries were stored.")
+	require.Contains(t, refused.Detail, "cap of 1 has no room for 1 of the manual entries. All other entries were stored.")
 	stored := s.get(t, "/suppressions", bearer(acmeAll)...)
 	require.Len(t, stored.object(t)["items"], 2)
 	require.Contains(t, stored.body, "c@example.com")

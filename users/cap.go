@@ -2,6 +2,7 @@ package users
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -172,6 +173,18 @@ func (caps *inboxCaps) grant(tenant string, a allowance) {
 		caps.allowances = map[string]allowance{}
 	}
 	caps.allowances[tenant] = a
+}
+
+// withCapValue adds the cap's value to a refusal that lacks it. Such a refusal has aborted the attempt, which could not read it.
+func (c *Client) withCapValue(ctx context.Context, err error) error {
+	reached, ok := errors.AsType[*store.CapError](err)
+	if !ok || reached.Limit != 0 {
+		return err
+	}
+
+	return c.read(ctx, "notify", func(q store.Querier) error {
+		return c.store.CapReached(ctx, q, reached.Cap, c.tenant)
+	})
 }
 
 // canAvoidCap reports whether an essential notice can be sent without what a full cap counts. A message needs neither its inbox

@@ -54,6 +54,21 @@ func TestAFullInboxCapDoesNotStopEssentialMail(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrCapReached)
 }
 
+func TestRefusedSharedContentNamesItsCap(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	require.NoError(t, root.queue.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Caps: notifyq.Caps{ContentBytes: 7}}, op))
+	a, n := root.tenant("acme"), news("terms", names("u", 25)...)
+	for _, id := range n.To {
+		a.put(person(id, id+"@example.com"))
+	}
+
+	n.Data = json.RawMessage(`{"text":"` + strings.Repeat("x", 2000) + `"}`)
+	_, err := a.Notify(t.Context(), n)
+	require.ErrorContains(t, err, "contentBytes cap of 7")
+	require.Zero(t, a.count("notifications"))
+}
+
 func TestFullCapsDoNotStopALargeEssentialNotice(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -214,7 +214,7 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 			return nil, errNoTemplate
 		}
 		if err != nil {
-			return nil, err
+			return nil, c.withCapValue(ctx, err)
 		}
 
 		return f, nil
