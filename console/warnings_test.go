@@ -39,4 +39,5 @@ func TestWarningsNameTheConsolesOwnControls(t *testing.T) {
 	require.NoError(t, b.client.Policies().Set(t.Context(), "ads", quiet, notifyq.Operation{}))
 	_, page = b.post("tenants/limits?name=acme", hiddenFields(b.get("tenants?name=acme"), "Backlog", "100"))
 	check(page, "“Backlog reserve”")
+	assert.Regexp(t, `(?s)Reminders.*“Backlog reserve”`, b.get(""))
 }

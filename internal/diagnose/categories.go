@@ -22,8 +22,6 @@ const (
 	// An item waits for a user's digest only if it expires at least an hour after it.
 	minDailyDigestExpiry  = 25 * time.Hour
 	minWeeklyDigestExpiry = minDailyDigestExpiry + 6*24*time.Hour
-
-	reserveAdvice = "Set a reserve with notifyq limits set -backlog-reserve (BacklogReserve in Go), and give the codes HIGH priority."
 )
 
 // Waits selects the rules that are checked for conflicts with quiet hours and users' digests.
@@ -103,9 +101,14 @@ func (r Reader) WaitWarnings(ctx context.Context, q store.Querier, w Waits) ([]s
 	if text == "" {
 		return all, nil
 	}
+	return append(all, text+" "+reserveAdvice(ctx)), nil
+}
 
-	const inConsole = "Enter a “Backlog reserve” on the tenant's page, and give the codes HIGH priority."
-	return append(all, text+" "+core.Advice(ctx, reserveAdvice, inConsole)), nil
+func reserveAdvice(ctx context.Context) string {
+	how := core.Advice(ctx,
+		"Set a reserve with notifyq limits set -backlog-reserve (BacklogReserve in Go)",
+		"Enter a “Backlog reserve” on the tenant's page")
+	return how + ", and give the codes HIGH priority."
 }
 
 // expiryWarnings checks a tenant's overrides, or the default policies if tenant is nil.
@@ -249,7 +252,7 @@ func (r Reader) reserveReminders(ctx context.Context) []Reminder {
 	if text == "" {
 		return nil
 	}
-	return []Reminder{{Code: "no_reserve", Text: text, Do: reserveAdvice}}
+	return []Reminder{{Code: "no_reserve", Text: text, Do: reserveAdvice(ctx)}}
 }
 
 // suppressedCategoryWarning names the categories of new suppressions that nothing uses. Suppressions ignore the case.
