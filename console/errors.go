@@ -108,7 +108,7 @@ func (req *request) explain(err error) *pageError {
 	}
 
 	m := errormap.Of(err)
-	page := &pageError{status: m.Status, title: m.Title, Do: m.Detail}
+	page := &pageError{status: m.Status, title: m.Title, Do: strings.TrimPrefix(m.Detail, m.Title+". ")} // the page shows both
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		if invalid.Field == "Reason" {
 			return errLongReason

@@ -49,5 +49,5 @@ func TestEachRefusalHasItsOwnCause(t *testing.T) {
 	tenant.Store(nil)
 	_, err = b.client.PurgeTenant(ctx, "acme", op)
 	require.NoError(t, err)
-	refused("tenants/resume?name=acme", nil, http.StatusConflict, "The tenant is being purged")
+	refused("tenants/resume?name=acme", nil, http.StatusConflict, "The tenant is being purged.</strong> Nothing was stored.")
 }
