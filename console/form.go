@@ -102,10 +102,10 @@ var validationMessages = map[string]string{
 	"Backlog":       "Enter a whole number up to 10,000,000.",
 	"Horizon":       "Enter a number of days up to 3,650.",
 	"Weight":        "Enter a whole number from 1 to 100.",
-	"Quotas":        "Use up to 100 valid channel names, and quotas from 1 to 1,000,000,000,000. A reserve must be less than each quota in its row.",
+	"Quotas":        "Use up to 100 valid channel names, and quotas from 1 to 1,000,000,000,000. A reserve needs a quota in its row, and must be less than each one.",
 
 	"ScheduledUntil":   "Enter a valid time.",
-	"BacklogReserve":   "Enter a whole number that is less than the backlog.",
+	"BacklogReserve":   "Enter a whole number that is less than the backlog in this form.",
 	"Exempt":           "Enter names of limits, such as backlog, contentBytes or quotas.EMAIL.daily.",
 	"ContentBytes":     capRule,
 	"Policies":         capRule,

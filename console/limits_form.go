@@ -110,13 +110,15 @@ func (f limitsForm) parseLimits() notifyq.TenantLimits {
 	}
 
 	l.CountCopies = f.Has("CountCopies")
-	l.Exempt = strings.Fields(strings.ReplaceAll(f.Get("Exempt"), ",", " "))
+	l.Exempt = splitNames(f.Get("Exempt"))
 	if days := f.parseFloat("Horizon", math.MaxInt16); days > 0 {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}
 
 	return l
 }
+
+func splitNames(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
 
 func (f limitsForm) parseQuotas() map[notifyq.Channel]notifyq.Quota {
 	quotas := map[notifyq.Channel]notifyq.Quota{}

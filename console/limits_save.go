@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
@@ -20,6 +21,9 @@ func (s *site) saveLimits(req *request) error {
 	if err := req.respellQuotas(submitted); err != nil {
 		return err
 	}
+	if err := req.respellExemptions(submitted); err != nil {
+		return err
+	}
 
 	shown := limitsForm{newFormData(form.Before(data.Values))}.parseLimits()
 	entered := submitted.parseLimits()
@@ -29,19 +33,20 @@ func (s *site) saveLimits(req *request) error {
 	}
 
 	var merge limitsMerge
-	var merged notifyq.TenantLimits
-	stored, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
+	again := submitted // after a refusal, it also has what others have changed
+	_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
 		merge = limitsMerge{}
-		merged = merge.apply(*l, shown, entered)
+		merged := merge.apply(*l, shown, entered)
+		again = newLimitsForm(*l, merged)
 		if len(merge.conflicts) == 0 {
 			*l = merged
 		}
 	}, op)
 	if err != nil {
-		if err := submitted.recordInvalid(err); err != nil {
+		if err := again.recordInvalid(err); err != nil {
 			return err
 		}
-		return req.showTenant(name, submitted)
+		return req.showTenant(name, again)
 	}
 
 	page := "tenants" + tenantQuery(name)
@@ -53,7 +58,7 @@ func (s *site) saveLimits(req *request) error {
 			Do: "Somebody else has changed these since you opened the page: " + strings.Join(merge.conflicts, ", ") +
 				". Compare “Limits in effect” with your entries, and save again to replace them.",
 		}
-		return req.showTenant(name, newLimitsForm(stored.TenantLimits, merged))
+		return req.showTenant(name, again)
 	case !merge.changed:
 		return req.unchanged(page, "No limit was changed.")
 	default:
@@ -75,5 +80,28 @@ func (req *request) respellQuotas(f limitsForm) error {
 		}
 		f.Set(field, string(channel))
 	}
+	return nil
+}
+
+// respellExemptions does the same for new names such as quotas.email.daily.
+func (req *request) respellExemptions(f limitsForm) error {
+	const prefix = "quotas."
+
+	stored := splitNames(f.Get(form.Was("Exempt")))
+	names := splitNames(f.Get("Exempt"))
+	for i, name := range names {
+		quota, ok := strings.CutPrefix(name, prefix)
+		if !ok || slices.Contains(stored, name) {
+			continue
+		}
+
+		respelled, err := req.typedChannel(quota) // it takes the period for a subchannel, and keeps it
+		if err != nil {
+			return err
+		}
+		names[i] = prefix + string(respelled)
+	}
+
+	f.Set("Exempt", strings.Join(names, ", "))
 	return nil
 }

@@ -189,3 +189,29 @@ func TestSuppressionForAllTenantsIsFoundInEach(t *testing.T) {
 	require.Contains(t, page, `data-label="Tenant">All<`)
 	require.NotContains(t, page, other.ID.String())
 }
+
+func TestRefusedLimitsShowAnotherOperatorsChange(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.setLimits(notifyq.TenantLimits{Quotas: quotas{"SMS": {Daily: 10}}})
+	opened := b.get(acmePage)
+	theirs := notifyq.TenantLimits{Quotas: quotas{"SMS": {Daily: 10, Reserve: 8}}}
+	b.setLimits(theirs)
+
+	status, page := b.post(acmeLimits, limitsEntries(opened, "Daily0", "5"))
+	require.Equal(t, http.StatusBadRequest, status)
+	require.Equal(t, theirs, b.limits())
+	require.Equal(t, "8", limitsEntries(page).Get("Reserve0"), "the reserve that the error is about")
+
+	b.post(acmeLimits, limitsEntries(page, "Reserve0", "1"))
+	require.Equal(t, quotas{"SMS": {Daily: 5, Reserve: 1}}, b.limits().Quotas)
+}
+
+func TestTypedExemptionMeansTheChannelInUse(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.setLimits(notifyq.TenantLimits{Exempt: []string{"quotas.sms.daily"}})
+
+	b.post(acmeLimits, limitsEntries(b.get(acmePage), "Exempt", "quotas.sms.daily,quotas.email.daily backlog"))
+	require.Equal(t, []string{"backlog", "quotas.EMAIL.daily", "quotas.sms.daily"}, b.limits().Exempt)
+}
