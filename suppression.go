@@ -694,7 +694,7 @@ func (ss Suppressions) removeMatching(ctx context.Context, q store.Querier, filt
 		}
 	}
 
-	removal := store.Removal{SuppressionFilter: filter, Event: ss.client.cfg.ReportEvents}
+	removal := store.Removal{SuppressionFilter: filter, Seen: ss.client.options.AsOf, Event: ss.client.cfg.ReportEvents}
 	channel := cmp.Or(filter.Channel, string(ChannelSMS))
 	for _, number := range filter.Addresses {
 		removal.Nationals = append(removal.Nationals, address.Nationals(channel, number)...)

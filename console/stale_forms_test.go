@@ -175,6 +175,33 @@ func TestOldRemoveFormKeepsALaterSuppression(t *testing.T) {
 	require.Equal(t, []notifyq.Suppression{later}, entries)
 }
 
+func TestOldRemoveFormKeepsARepeatedOptOut(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	list := b.client.Suppressions()
+	stop := func() {
+		_, err := list.Add(t.Context(), notifyq.Suppression{Channel: "SMS", Address: "+14155550123", Reason: notifyq.SuppressionStop}, notifyq.Operation{})
+		require.NoError(t, err)
+	}
+	remove := func(page string, wantStatus, wantLeft int) string {
+		t.Helper()
+		status, page := b.post(b.actionOf(page, "/remove"), hiddenFields(page))
+		require.Equal(t, wantStatus, status)
+
+		entries, _, err := list.List(t.Context(), notifyq.SuppressionFilter{}, 0, "")
+		require.NoError(t, err)
+		require.Len(t, entries, wantLeft)
+		return page
+	}
+
+	stop()
+	old := b.get("suppressions")
+	stop()
+	fresh := remove(old, http.StatusNotFound, 1)
+	remove(fresh, http.StatusOK, 0)
+	require.Contains(t, remove(fresh, http.StatusNotFound, 0), "No addresses are suppressed.")
+}
+
 func TestSuppressionForAllTenantsIsFoundInEach(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})

@@ -15,8 +15,8 @@ import (
 
 var errNoSuppression = &pageError{
 	status: http.StatusNotFound,
-	title:  "Suppression not found",
-	Do:     "It has expired or was already removed. If it was added again since, the list has the new entry.",
+	title:  "Nothing was removed",
+	Do:     "The suppression has expired or was already removed, or it was added again after you opened the page. Check the list.",
 }
 
 // suppressionsPage is the list or the form for a new entry.
@@ -24,6 +24,7 @@ type suppressionsPage struct {
 	formData
 	Entries []notifyq.Suppression
 	Next    url.Values // the form that requests the next page
+	AsOf    stamp
 }
 
 // Reasons returns the options of the reason menu.
@@ -67,7 +68,12 @@ func (s *site) serveSuppressions(req *request) error {
 		Reason:   notifyq.SuppressionReason(form.Get("Kind")),
 	}
 
-	page := suppressionsPage{formData: form}
+	asOf, err := req.newStamp()
+	if err != nil {
+		return err
+	}
+
+	page := suppressionsPage{formData: form, AsOf: asOf}
 	entries, next, err := req.listSuppressions(filter, form.Get("Cursor"))
 	if err := page.showInvalid(err); err != nil {
 		return err
@@ -183,6 +189,7 @@ func (req *request) suppress(entry notifyq.Suppression, op notifyq.Operation) (a
 }
 
 // RemoveURL returns the action that removes an entry. An entry that is added again has the same ID, so the URL has its time too.
+// A repeated opt-out keeps both, and only the form's stamp protects it.
 func (suppressionsPage) RemoveURL(s notifyq.Suppression) string {
 	return "suppressions/" + s.ID.String() + "/remove?added=" + strconv.FormatInt(s.CreatedAt.UnixMicro(), 10)
 }
@@ -193,7 +200,7 @@ func (s *site) removeSuppression(req *request) error {
 		return errNoSuppression
 	}
 
-	op, err := req.operation()
+	op, asOf, err := req.confirmation()
 	if err != nil {
 		return err
 	}
@@ -203,7 +210,7 @@ func (s *site) removeSuppression(req *request) error {
 		filter.Until = time.UnixMicro(added + 1)
 	}
 
-	removed, err := req.client.Suppressions().Remove(req.ctx(), filter, op)
+	removed, err := req.clientAsOf(asOf).Suppressions().Remove(req.ctx(), filter, op)
 	if err != nil {
 		return err
 	}
