@@ -55,6 +55,7 @@ type Options struct {
 
 	// AsOf is the database's time when an operator saw what the call acts on. Redrives and CancelMany then leave the jobs that
 	// have changed since. A call that would repeat or undo a later change returns store.ErrNoEffect or store.ErrStale.
+	// Suppressions.Remove keeps an entry that was repeated since.
 	AsOf time.Time
 
 	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
