@@ -5,6 +5,7 @@ package signin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -152,8 +153,11 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	if errors.Is(err, auth.ErrNoKeys) {
 		return anonymousUser(r)
 	}
-	if err != nil {
+	if errors.Is(err, auth.ErrUnknownKey) {
 		return user{}, err
+	}
+	if err != nil {
+		return user{}, fmt.Errorf("%w: %w", auth.ErrKeysUnavailable, err)
 	}
 	if !key.Allows(auth.ScopeRead) {
 		return user{}, errNoRead
