@@ -19,17 +19,28 @@ async function fetchToken(url) {
 	return text.startsWith('{') ? JSON.parse(text).token : text;
 }
 
+// combine returns one change with the last choice for each control.
+function combine(changes) {
+	const all = Object.assign({}, ...changes);
+	for (const list of ['preferences', 'frequencies']) {
+		const choices = changes.flatMap(change => change[list] ?? []);
+		all[list] &&= [...new Map(choices.map(choice => [`${choice.category} ${choice.channel}`, choice])).values()];
+	}
+	if (changes.filter(change => change.was).length > 1) delete all.was; // the first edit may or may not be stored
+	return all;
+}
+
 // Session makes one user's requests. They fail once it has ended, so they never affect the next user.
 class Session extends AbortController {
 	saved = Promise.resolve(); // when all calls of save have ended
 	finishInput; // saves what the user is typing
-	#waiting = new Set();
+	#unanswered = new Set(); // the changes of save, oldest first
 
 	constructor(token, renew, restart) {
 		super();
 		Object.assign(this, {token, renew, restart, user: userOf(token)});
 		addEventListener('pagehide', () => this.#flush(), {signal: this.signal});
-		document.addEventListener('visibilitychange', () => this.finishInput?.(), {signal: this.signal}); // phones may skip pagehide
+		document.addEventListener('visibilitychange', () => document.hidden && this.#flush(), {signal: this.signal}); // phones may skip pagehide
 	}
 
 	end() {
@@ -39,27 +50,43 @@ class Session extends AbortController {
 
 	// Changes are sent in order, because a later one may reverse an earlier one.
 	save(path, change) {
-		let sent;
-		const send = () => {
-			this.#waiting.delete(send);
-			return sent ??= this.call(path, 'PATCH', change);
-		};
-		this.#waiting.add(send);
-		const result = this.saved.then(send);
+		const entry = {path, change, request: new AbortController()};
+		this.#unanswered.add(entry);
+		const result = this.saved
+			.then(() => entry.replacement ?? this.#patch(path, change, entry.request.signal))
+			.catch(error => {
+				if (error instanceof TypeError && !entry.replacement) this.#flush(); // a navigation may cancel it before pagehide
+				return entry.replacement ?? Promise.reject(error);
+			})
+			.finally(() => this.#unanswered.delete(entry));
 		this.saved = result.catch(() => {});
 		return result;
 	}
 
-	// A change that still waits for its turn would be lost with the page.
+	// Changes that wait for their turn would be lost with the page, and separate requests could overtake each other. So one
+	// request replaces them, and also the request in flight.
 	#flush() {
 		this.finishInput?.();
-		for (const send of this.#waiting) send().catch(() => {}); // the caller of save gets the error
+		for (const path of ['preferences', 'timing']) {
+			const entries = [...this.#unanswered].filter(entry => entry.path === path);
+			if (!entries.length) continue;
+			entries[0].request.abort();
+			const replacement = this.#patch(path, combine(entries.map(entry => entry.change)));
+			replacement.catch(() => {}); // the callers of save get the error
+			for (const entry of entries) entry.replacement = replacement;
+		}
+		this.#unanswered.clear();
+	}
+
+	// An older server ignores an unknown header, but would refuse an unknown member.
+	#patch(path, {was, ...change}, signal) {
+		return this.call(path, 'PATCH', change, {signal, headers: was && {'Notifyq-Was': JSON.stringify(was)}});
 	}
 
 	async fetch(path, options, renewed) {
 		const response = await fetch(new URL(path, import.meta.url), {
-			headers: {Authorization: `Bearer ${this.token}`, 'Content-Type': 'application/json'},
 			cache: 'no-store', ...options,
+			headers: {Authorization: `Bearer ${this.token}`, 'Content-Type': 'application/json', ...options.headers},
 		});
 		if (response.ok) return response;
 		this.signal.throwIfAborted();
@@ -72,10 +99,14 @@ class Session extends AbortController {
 		return this.fetch(path, options, true);
 	}
 
-	// A change is completed even if a link leaves the page or removes the element.
-	async call(path, method, body) {
+	// A change is completed even if a link leaves the page or removes the element. One with a signal is not, because Chromium
+	// does not cancel a keepalive request.
+	async call(path, method, body, {signal, headers} = {}) {
 		this.signal.throwIfAborted();
-		const options = {method, body: JSON.stringify(body), keepalive: !!body, signal: AbortSignal.timeout(REQUEST_MS)};
+		const options = {
+			method, headers, body: JSON.stringify(body), keepalive: !!body && !signal,
+			signal: AbortSignal.any([AbortSignal.timeout(REQUEST_MS), signal].filter(Boolean)),
+		};
 		const result = await (await this.fetch(path, options)).json();
 		if (!body) this.signal.throwIfAborted();
 		return result;

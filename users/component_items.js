@@ -72,7 +72,10 @@ class Items {
 		const nearest = [...before.slice(index + 1), ...before.slice(0, index).reverse()].find(row => row.isConnected) ?? rows[0];
 		this.#setStop(nearest?.controls[before[index]?.controls.indexOf(this.#stop) ?? 0]);
 		if (!focusedRow) return;
-		if (this.#stop) this.#stop.changedAt = now;
+
+		// Somebody who has just removed a row expects the next one, and may be working down the list.
+		const expected = now - focusedRow.pressedAt < REPEAT_MS;
+		if (this.#stop) Object.assign(this.#stop, expected ? {nextInSeries: true} : {changedAt: now});
 		(this.#stop ?? panel).focus();
 	}
 
@@ -93,7 +96,10 @@ class Items {
 		};
 		const actions = [view.action('read', () => mark(item.read ? 'unread' : 'read'))];
 		if (!item.archived) actions.push(view.action('archive', () => mark('archived')));
-		for (const action of actions) action.setAttribute('aria-describedby', item.id);
+		for (const action of actions) {
+			action.setAttribute('aria-describedby', item.id);
+			action.addEventListener('click', () => row.pressedAt = performance.now());
+		}
 		const avatar = isWebURL(item.data?.avatar) &&
 			element('img', {part: 'avatar', alt: '', referrerPolicy: 'no-referrer', src: item.data.avatar, onerror: () => avatar.remove()});
 		const controls = [link, ...actions], [first, ...others] = controls.map(control => {

@@ -5,7 +5,8 @@ const REPEAT_PX = 24; // two taps land apart, but neighbouring controls are 30 p
 const REACTION_MS = 250; // a quicker press was meant for what was there before
 
 // ignoreRepeats cancels a click that repeats the previous one, or that hits a node which has only just changed. A node tells
-// when that was: changedAt counts for every press, and movedAt only for a pointer.
+// when that was: changedAt counts for every press, and movedAt only for a pointer. A key may repeat sooner on a node that is
+// nextInSeries.
 function ignoreRepeats(host, signal) {
 	let press, repeated, previous;
 	const listen = (target, type, listener) => target.addEventListener(type, listener, {signal, capture: true});
@@ -17,7 +18,8 @@ function ignoreRepeats(host, signal) {
 	const begin = event => {
 		if (event.repeat) return;
 		press = !event.key || ['Enter', ' '].includes(event.key) ? event : null;
-		repeated = previous && event.timeStamp - previous.at < REPEAT_MS && samePlace(event, previous.press);
+		const limit = event.key && event.composedPath()[0].nextInSeries ? REACTION_MS : REPEAT_MS;
+		repeated = previous && event.timeStamp - previous.at < limit && samePlace(event, previous.press);
 		if (!repeated) previous = null;
 	};
 

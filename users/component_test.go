@@ -144,13 +144,16 @@ func TestQuietHoursChangeOnlyWhereTheyDifferFromWhatWasShown(t *testing.T) {
 		{other, QuietHours{}, night, `{}`, http.StatusOK},
 		{other, other, night, `{"from":"06:00","until":"07:00"}`, http.StatusBadRequest},
 		{other, other, `{"form":""}`, night, http.StatusBadRequest},
+		{other, other, `{`, night, http.StatusBadRequest},
 		{QuietHours{}, QuietHours{}, night, `{"from":"23:00","until":"07:00"}`, http.StatusBadRequest},
 	} {
 		_, err := s.SetTiming(s.ctx, "ann", Timing{QuietHours: &c.stored})
 		require.NoError(t, err)
 
-		body := `{"was":` + c.was + `,"quietHours":` + c.sent + `}`
-		require.Equal(t, c.status, s.call(s.token("ann"), "PATCH /me/timing", body).Code, body)
+		body := `{"quietHours":` + c.sent + `}`
+		w := s.do("PATCH /me/timing", body,
+			"Authorization", "Bearer "+s.token("ann"), "Content-Type", "application/json", wasHeader, c.was)
+		require.Equal(t, c.status, w.Code, body)
 
 		timing, err := s.Timing(s.ctx, "ann")
 		require.NoError(t, err)

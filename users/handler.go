@@ -678,7 +678,12 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, sess session
 	}
 
 	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (Timing, error) {
-		change, was, err := decodeTiming(body)
+		change, err := decodeTiming(body)
+		if err != nil {
+			return Timing{}, err
+		}
+
+		was, err := shownQuietHours(r)
 		if err != nil {
 			return Timing{}, err
 		}
@@ -686,20 +691,34 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, sess session
 	})
 }
 
-// decodeTiming also returns the member "was", in which the web component repeats the quiet hours that it showed.
-func decodeTiming(body []byte) (change Timing, was *QuietHours, err error) {
-	var objects []json.RawMessage
-	var quiet, shown *json.RawMessage
-	err = decodeBody(body,
-		jsonMember{name: "frequencies", into: &objects, rule: "must be an array", maxLen: maxFrequencies},
-		jsonMember{name: "quietHours", into: &quiet, rule: "must be an object"},
-		jsonMember{name: "was", into: &shown, rule: "must be an object"},
-	)
-	if err != nil {
-		return Timing{}, nil, err
+// wasHeader has the quiet hours that the web component showed, as JSON. Like /me/inbox/view, it is only for the component.
+const wasHeader = "Notifyq-Was"
+
+// shownQuietHours returns nil if the request has no wasHeader.
+func shownQuietHours(r *http.Request) (*QuietHours, error) {
+	object := json.RawMessage(r.Header.Get(wasHeader))
+	if len(object) == 0 {
+		return nil, nil
+	}
+	if strictjson.Check(object, strictjson.Limits{}) != nil {
+		return nil, invalid(wasHeader, "must be a JSON object")
 	}
 
-	change.Frequencies = make([]FrequencyChoice, len(objects))
+	return decodeQuietHours(wasHeader+".", &object)
+}
+
+func decodeTiming(body []byte) (Timing, error) {
+	var objects []json.RawMessage
+	var quiet *json.RawMessage
+	err := decodeBody(body,
+		jsonMember{name: "frequencies", into: &objects, rule: "must be an array", maxLen: maxFrequencies},
+		jsonMember{name: "quietHours", into: &quiet, rule: "must be an object"},
+	)
+	if err != nil {
+		return Timing{}, err
+	}
+
+	change := Timing{Frequencies: make([]FrequencyChoice, len(objects))}
 	for i, object := range objects {
 		ch := &change.Frequencies[i]
 		err := decodeObject(fmt.Sprintf("frequencies[%d].", i), object, []jsonMember{
@@ -709,21 +728,16 @@ func decodeTiming(body []byte) (change Timing, was *QuietHours, err error) {
 			{name: "digestAt"},
 		})
 		if err != nil {
-			return Timing{}, nil, err
+			return Timing{}, err
 		}
 	}
 
 	change.QuietHours, err = decodeQuietHours("quietHours.", quiet)
 	if err != nil {
-		return Timing{}, nil, err
+		return Timing{}, err
 	}
 
-	was, err = decodeQuietHours("was.", shown)
-	if err != nil {
-		return Timing{}, nil, err
-	}
-
-	return change, was, nil
+	return change, nil
 }
 
 func decodeQuietHours(prefix string, object *json.RawMessage) (*QuietHours, error) {

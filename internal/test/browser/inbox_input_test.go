@@ -17,8 +17,11 @@ import (
 
 var pauses atomic.Int64
 
-// afterAPause returns a time that is at least two seconds after all earlier events.
-func afterAPause() time.Time { return time.Now().Add(time.Duration(pauses.Add(2)) * time.Second) }
+// afterAPause returns a time that is at least two seconds after all earlier events. It is an hour ahead, so that it also follows
+// the page's own changes, however late they are.
+func afterAPause() time.Time {
+	return time.Now().Add(time.Hour + time.Duration(pauses.Add(2))*time.Second)
+}
 
 func timestamp(at time.Time) input.TimeSinceEpoch {
 	return input.TimeSinceEpoch(float64(at.UnixMicro()) / 1e6)

@@ -6,8 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/users"
@@ -53,6 +55,8 @@ func (s *inboxSite) enabled(category, channel string) bool {
 // watchRequests prepares settle. A request waits for the promise window.gate, and window.refuse may return its response.
 func (p inboxTab) watchRequests() {
 	p.t.Helper()
+	// Another test's window would take the focus, which ends a key press or the typing of a number.
+	dispatch(p, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
 	p.run(`const send = fetch; window.running = 0;
 		window.fetch = async (url, options) => {
 			if (!url.pathname || url.pathname === '/me/stream') return send(url, options);
@@ -153,6 +157,46 @@ func TestInboxIgnoresAClickThatWasAimedAtAnotherRow(t *testing.T) {
 	p.clickAt(where, afterAPause())
 	p.settle()
 	require.Equal(t, "new", s.archived())
+}
+
+func TestInboxArchivesRowsInQuickSuccession(t *testing.T) {
+	tab := openTab(t)
+	s := serveInbox(t)
+	s.fill(8)
+	p := visit(t, tab, s.url)
+	p.watchRequests()
+	p.click(bell)
+	p.awaitTitles("1,2,3,4,5,6,7,8")
+	enter := func(at time.Time) {
+		p.keyDown(kb.Enter, at, false)
+		p.keyUp(kb.Enter, at)
+		p.settle()
+	}
+
+	// No press is later than the response to the one before it.
+	p.run(`$('[name=archive]').focus(); performance.now = () => 1e12`)
+	at := afterAPause()
+	for i := range time.Duration(3) {
+		enter(at.Add(i * 300 * time.Millisecond))
+	}
+	require.Equal(t, "1,2,3", s.archived())
+
+	// Another tab archives the focused item, so a press at that moment was meant for it.
+	page, err := s.people.Inbox(t.Context(), "ann", users.InboxParams{Limit: 1})
+	require.NoError(t, err)
+	_, err = s.people.Mark(t.Context(), "ann", users.Archived, users.Selection{IDs: []uuid.UUID{page.Items[0].ID}})
+	require.NoError(t, err)
+	p.awaitTitles("5,6,7,8")
+	enter(afterAPause())
+	require.Equal(t, "1,2,3,4", s.archived())
+
+	// A script's clicks are never ignored.
+	p.run(`for (const button of $$('[name=archive]').slice(0, 2)) button.click()`)
+	p.settle()
+	require.Equal(t, "1,2,3,4,5,6", s.archived())
+
+	p.press(kb.Escape)
+	p.await(`[!!$(':popover-open'), root.activeElement.part.value]`, "false,bell")
 }
 
 func TestInboxKeyboardWith120Items(t *testing.T) {

@@ -1,11 +1,15 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
@@ -16,13 +20,18 @@ import (
 
 func (p inboxTab) openPreferences() {
 	p.t.Helper()
-	// Another test's window would take the focus, which ends the typing of a number.
-	dispatch(p, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
 	p.awaitCount(0)
 	p.watchRequests()
 	p.click(bell)
 	p.click(`[name=preferences]`)
 	p.await(`!!$('[part=switch]')`, true)
+}
+
+// stopTypingClock keeps a slow machine from making a pause in the typing. The page's function pause makes one.
+func (p inboxTab) stopTypingClock() {
+	p.t.Helper()
+	p.run(`const start = setTimeout;
+		window.setTimeout = (f, ms, ...rest) => ms === 2000 ? (window.pause = f, -1) : start(f, ms, ...rest)`)
 }
 
 // typeTime types into a field such as 10:00 PM, from its hour.
@@ -58,7 +67,7 @@ func TestInboxKeepsATypedTime(t *testing.T) {
 			s.setQuietHours("22:00", "07:00")
 			p := visit(t, tab, s.url)
 			p.openPreferences()
-			p.run(`const start = setTimeout; window.setTimeout = (f, ms, ...rest) => ms === 2000 ? -1 : start(f, ms, ...rest)`) // she never pauses
+			p.stopTypingClock()
 
 			p.typeTime("from", "1130")
 			p.typeTime("until", "1") // the start of 10:00
@@ -74,8 +83,10 @@ func TestInboxWaitsForTheRestOfATime(t *testing.T) {
 	s.setQuietHours("22:00", "07:00")
 	p := visit(t, tab, s.url)
 	p.openPreferences()
+	p.stopTypingClock()
 
 	p.typeTime("from", "113")
+	p.run(`pause()`)
 	p.await(`$('small[role=alert]').textContent`, "This time is not saved yet. Finish it, or press Enter.")
 	s.tell("ann", "one")
 	p.awaitCount(1)
@@ -95,17 +106,88 @@ func TestInboxWaitsForTheRestOfATime(t *testing.T) {
 	p.await(`root.activeElement.name`, "back")
 }
 
-func TestInboxSendsWaitingChangesBeforeThePageGoes(t *testing.T) {
+// overtakeNextChange delays the next PATCH request. finish serves it, and waits until that has ended.
+func (s *inboxSite) overtakeNextChange() (arrived <-chan struct{}, finish func()) {
+	held, release, served := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	s.before.Store(new(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPatch {
+			return
+		}
+		s.before.Store(nil)
+		defer close(served)
+
+		body, _ := io.ReadAll(r.Body) // the server notices a disconnect only after the body
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		close(held)
+		select {
+		case <-release:
+		case <-s.t.Context().Done():
+		}
+		select {
+		case <-r.Context().Done():
+		case <-time.After(20 * time.Second): // reached only by failing tests
+		}
+		s.handler.ServeHTTP(httptest.NewRecorder(), r)
+	})))
+	return held, func() {
+		close(release)
+		<-served
+	}
+}
+
+func TestInboxSendsTheLastChoicesBeforeThePageGoes(t *testing.T) {
+	tab := openTab(t)
+	s, _ := serveTiming(t)
+	s.setQuietHours("22:00", "07:00")
+	_, err := s.people.SetPreferences(t.Context(), "ann", users.Preference{Category: "activity", Channel: notifyq.ChannelPush})
+	require.NoError(t, err)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+	p.stopTypingClock()
+
+	arrived, finish := s.overtakeNextChange()
+	p.click(`[value="activity PUSH"]`)
+	<-arrived
+	for range 3 {
+		p.click(`[value="activity PUSH"]`)
+	}
+	p.click(`[value="alerts INBOX"]`)
+	p.run(`$('select').focus()`)
+	p.press(kb.ArrowDown, kb.ArrowDown)
+	p.typeTime("from", "1130"+kb.Enter)
+	p.typeTime("until", "0900")
+	do(t, tab, reload())
+
+	s.await("the last change is stored", func() bool { return !s.enabled("alerts", "INBOX") })
+	finish()
+	require.False(t, s.enabled("activity", "PUSH"), "the slow opt-in must not reverse the opt-out")
+	s.awaitTiming("weekly{23:30 09:00}")
+}
+
+func TestInboxRepeatsAChangeThatTheBrowserCancels(t *testing.T) {
 	tab := openTab(t)
 	s := serveInbox(t)
 	p := visit(t, tab, s.url)
 	p.openPreferences()
-	p.run(`const send = fetch; window.fetch = (url, options) => send(url, options).then(() => new Promise(() => {}))`) // no response arrives
+	p.run(`window.refuse = ({method, keepalive}) => { if (method === 'PATCH' && !keepalive) throw new TypeError('cancelled') }`)
 
-	p.click(`[value="activity PUSH"]`)
 	p.click(`[value="activity EMAIL"]`)
-	do(t, tab, reload())
-	s.await("both changes are stored", func() bool { return s.enabled("activity", "PUSH") && !s.enabled("activity", "EMAIL") })
+	s.await("the opt-out is stored", func() bool { return !s.enabled("activity", "EMAIL") })
+	p.settle()
+	p.await(`[$('[part=error]').hidden, $('[value="activity EMAIL"]').checked]`, "true,false")
+}
+
+func TestInboxChangesQuietHoursWithOnlyDocumentedMembers(t *testing.T) {
+	tab := openTab(t)
+	s, _ := serveTiming(t)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+	p.run(`window.refuse = ({body}) => { window.sent ??= body }`)
+
+	// During an upgrade, the request may reach an older server, which refuses unknown members.
+	p.click(`[name=quiet]`)
+	s.awaitTiming("immediately{22:00 07:00}")
+	p.await(`sent`, `{"quietHours":{"from":"22:00","until":"07:00"}}`)
 }
 
 func TestAStaleInboxSavesOnlyWhatChanged(t *testing.T) {
@@ -113,6 +195,7 @@ func TestAStaleInboxSavesOnlyWhatChanged(t *testing.T) {
 	s, _ := serveTiming(t)
 	p := visit(t, tab, s.url)
 	p.openPreferences()
+	p.stopTypingClock()
 
 	s.setQuietHours("21:00", "06:00")
 	p.click(`[name=quiet]`)
