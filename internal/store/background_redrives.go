@@ -508,7 +508,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		}
 
 		step.Redriven = len(requeued)
-		if err := s.removeRefusals(ctx, q, requeued, addressesOf, redrive.By); err != nil {
+		if err := s.removeRefusals(ctx, q, requeued, addressesOf, BulkAction{By: redrive.By, ID: redrive.ID}); err != nil {
 			return err
 		}
 	}

@@ -88,7 +88,7 @@ func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *st
 	if !done {
 		return false, nil
 	}
-	return true, s.removeRefusals(ctx, q, []uuid.UUID{id}, addressesOf, by)
+	return true, s.removeRefusals(ctx, q, []uuid.UUID{id}, addressesOf, BulkAction{By: by})
 }
 
 // Bulk selects finished jobs.
@@ -172,7 +172,7 @@ func (s *Store) RedriveMany(
 	}
 
 	retried.Jobs = len(requeued)
-	return retried, s.removeRefusals(ctx, q, requeued, addressesOf, action.By)
+	return retried, s.removeRefusals(ctx, q, requeued, addressesOf, action)
 }
 
 func (b *Bulk) filterArgs() []any {

@@ -52,7 +52,7 @@ select count(*), case when min(tenant) = max(tenant) then min(tenant) end from g
 
 // removeRefusals deletes the entries that would fail redriven jobs again. A refusal's entry has its job's tenant, so the
 // entries of other tenants and those for all tenants stay.
-func (s *Store) removeRefusals(ctx context.Context, q Querier, jobs []uuid.UUID, addressesOf AddressesOf, by By) error {
+func (s *Store) removeRefusals(ctx context.Context, q Querier, jobs []uuid.UUID, addressesOf AddressesOf, redrive BulkAction) error {
 	if len(jobs) == 0 {
 		return nil
 	}
@@ -73,7 +73,17 @@ func (s *Store) removeRefusals(ctx context.Context, q Querier, jobs []uuid.UUID,
 	if removed == 0 {
 		return nil
 	}
-	return s.AuditSuppressions(ctx, q, "remove_suppressions", tenant, by, removed)
+
+	record := AuditRecord{What: "remove_suppressions", By: redrive.By, Tenant: tenant, Affected: removed}
+	if redrive.ID != uuid.Nil {
+		// The removals of a redrive are one entry for each tenant, because a tenant must see only its own count.
+		scope := AllTenants
+		if tenant != nil {
+			scope = *tenant
+		}
+		record.BulkID = uuid.NewSHA1(redrive.ID, []byte(scope))
+	}
+	return s.Audit(ctx, q, record)
 }
 
 func (s *Store) findRefusals(ctx context.Context, q Querier, jobs []uuid.UUID, addressesOf AddressesOf) ([]uuid.UUID, error) {

@@ -1,6 +1,8 @@
 package features
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -10,6 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 // auditLines returns a client's audit log, oldest first. It reads pages of two entries.
@@ -89,4 +94,32 @@ func TestGroupActionsInASQLTxAreAudited(t *testing.T) {
 	require.NoError(t, tx.Commit())
 
 	require.Equal(t, []string{"pause_group 1 ", "resume_group 1 ", "cancel_group 1 "}, auditLines(t, f.client))
+}
+
+func TestLongRedriveRemovesItsRefusalsInOneEntry(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for i := range 3 {
+		f.schedule(inTenant("acme", email(fmt.Sprintf("u%d@example.test", i), "hello")))
+	}
+
+	refuse := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Suppress(errors.New("no such user"), notifyq.SuppressionInvalid)
+	})
+	cfg := f.workerConfig()
+	cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: refuse, Timeout: patience}
+	require.NoError(t, notifyqtest.RunDue(t.Context(), f.pool, cfg))
+
+	redrive, err := f.client.StartRedrive(t.Context(), notifyq.StartRedriveParams{Status: notifyq.StatusFailed, Tenant: "acme"})
+	require.NoError(t, err)
+	addresses := func(job *store.Claimed) []string { return []string{job.Recipient} }
+	for range 2 {
+		_, err := core.InterfaceOf(f.client).Store().StepRedrive(t.Context(), f.pool, redrive.ID, 2, addresses)
+		require.NoError(t, err)
+	}
+
+	lines := auditLines(t, f.client.ForTenant("acme"))
+	require.Len(t, lines, 2)
+	require.Contains(t, lines[0], "redriven: 3")
+	require.Equal(t, "remove_suppressions 3 ", lines[1])
 }
