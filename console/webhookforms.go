@@ -2,6 +2,8 @@ package console
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"net/http"
 	"slices"
@@ -11,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/store"
@@ -18,8 +21,8 @@ import (
 
 // This file has the forms of tenants' endpoints.
 //
-// An action locks the endpoint, and then reads in the audit log what was done since its form's stamp. A repeated form finds its own
-// entry there, even if the endpoint was deleted meanwhile.
+// An action locks the endpoint, and compares it with what its form showed. Creating and sending leave no such trace in the
+// endpoint, so those forms look for their own entry in the audit log.
 
 // secretOverlap is how long a replaced secret also signs.
 const secretOverlap = 24 * time.Hour
@@ -49,44 +52,24 @@ var (
 	}
 )
 
-// history is what was done to an endpoint since a form was shown.
-type history []store.EndpointOperation
+// endpointCheck decides whether a form still applies to an endpoint, which tx has locked.
+type endpointCheck func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error
 
-func (h history) has(what string) bool {
-	return slices.ContainsFunc(h, func(op store.EndpointOperation) bool { return op.What == what })
-}
+func noCheck(context.Context, store.Querier, *store.TenantEndpoint) error { return nil }
 
-func (h history) hasBy(what, actor string) bool {
-	return slices.Contains(h, store.EndpointOperation{What: what, Actor: actor})
-}
-
-// endpointCheck decides whether a form still applies to an endpoint, which is locked.
-type endpointCheck func(e *store.TenantEndpoint, since history) error
-
-// checkedWebhooks returns a tenant's endpoints, whose changes must pass check.
-func (req *request) checkedWebhooks(tenant string, check endpointCheck) notifyq.WebhookEndpoints {
-	prepare := func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
-		if !req.r.PostForm.Has(asOfField) {
-			return check(e, nil)
+// once returns a check that fails with repeated if the audit log has op after asOf.
+func (req *request) once(op store.EndpointOperation, asOf stamp, repeated error) endpointCheck {
+	return func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
+		done, err := req.core.Store().HasEndpointOperation(ctx, tx, e, op, asOf.Time)
+		if done {
+			return repeated
 		}
-
-		asOf, err := parseStamp(req.r.PostForm.Get(asOfField))
-		if err != nil {
-			return err
-		}
-
-		since, err := req.core.Store().EndpointOperations(ctx, tx, e, asOf.Time)
-		if err != nil {
-			return err
-		}
-		return check(e, since)
+		return err
 	}
-
-	return core.With(req.clientOf(tenant), core.Options{PrepareEndpoint: prepare}).WebhookEndpoints()
 }
 
 func (s *site) createWebhook(req *request) error {
-	op, err := req.operation()
+	op, asOf, err := req.confirmation()
 	if err != nil {
 		return err
 	}
@@ -94,12 +77,8 @@ func (s *site) createWebhook(req *request) error {
 	fields := newFormData(req.r.PostForm)
 	tenant := fields.text("Tenant")
 	name := fields.text("Name")
-	endpoints := req.checkedWebhooks(tenant, func(_ *store.TenantEndpoint, since history) error {
-		if since.hasBy("create_webhook", op.Actor) {
-			return errAlreadyShown
-		}
-		return nil
-	})
+	creation := store.EndpointOperation{What: "create_webhook", Actor: op.Actor}
+	endpoints := core.With(req.clientOf(tenant), core.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
 
 	settings := notifyq.WebhookSettings{URL: fields.text("URL"), Events: splitTopics(fields.Get("Events"))}
 	_, secret, err := endpoints.Create(req.ctx(), name, settings, op)
@@ -163,12 +142,15 @@ type webhookRequest struct {
 	*request
 	hook webhook
 	op   notifyq.Operation
+	asOf stamp
+
+	auditID uuid.UUID // makes several calls one entry
 }
 
 // onWebhook loads the endpoint and calls act.
 func onWebhook(act func(*webhookRequest) error) func(*request) error {
 	return func(req *request) error {
-		op, err := req.operation()
+		op, asOf, err := req.confirmation()
 		if err != nil {
 			return err
 		}
@@ -178,7 +160,7 @@ func onWebhook(act func(*webhookRequest) error) func(*request) error {
 			return err
 		}
 
-		err = act(&webhookRequest{request: req, hook: hook, op: op})
+		err = act(&webhookRequest{request: req, hook: hook, op: op, asOf: asOf})
 		if result, ok := errors.AsType[noChange](err); ok {
 			return req.unchanged(hook.Path(""), string(result))
 		}
@@ -186,14 +168,17 @@ func onWebhook(act func(*webhookRequest) error) func(*request) error {
 	}
 }
 
-// checked is like checkedWebhooks. It also refuses a form that showed an earlier endpoint of the same name.
+// checked returns the endpoints, whose changes must pass check. It also refuses a form that showed an earlier endpoint of the
+// same name.
 func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
-	return w.checkedWebhooks(w.hook.Tenant, func(e *store.TenantEndpoint, since history) error {
-		if since.has("create_webhook") {
+	prepare := func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
+		if e.CreatedAt.After(w.asOf.Time) {
 			return errWebhookReplaced
 		}
-		return check(e, since)
-	})
+		return check(ctx, tx, e)
+	}
+
+	return core.With(w.clientOf(w.hook.Tenant), core.Options{PrepareEndpoint: prepare, AuditID: w.auditID}).WebhookEndpoints()
 }
 
 // finish returns to the endpoint's page, which shows the message.
@@ -214,7 +199,9 @@ func updateWebhook(w *webhookRequest) error {
 		}
 	}
 
-	endpoints := w.checked(func(e *store.TenantEndpoint, _ history) error { return fields.checkEdit(settings, e) })
+	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
+		return fields.checkEdit(settings, e)
+	})
 	_, err := endpoints.Update(w.ctx(), w.hook.ID, settings, w.op)
 	if err == nil {
 		return w.finish("Endpoint updated.")
@@ -265,12 +252,12 @@ func (f formData) recordOtherEdit(field, stored string) {
 }
 
 func enableWebhook(w *webhookRequest) error {
-	endpoints := w.checked(func(e *store.TenantEndpoint, since history) error {
+	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
 		switch {
 		case e.DisabledAt.IsZero():
 			return noChange("The endpoint was already enabled.")
-		case since.has("disable_webhook"):
-			return noChange("Nothing was changed, because somebody disabled the endpoint after this page was loaded.")
+		case e.DisabledAt.After(w.asOf.Time):
+			return noChange("Nothing was changed, because the endpoint was disabled again after this page was loaded.")
 		}
 		return nil
 	})
@@ -298,11 +285,11 @@ func countDeliveries(n int, adjective string) string {
 }
 
 func disableWebhook(w *webhookRequest) error {
-	endpoints := w.checked(func(e *store.TenantEndpoint, since history) error {
+	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
 		switch {
 		case !e.DisabledAt.IsZero():
 			return noChange("The endpoint was already disabled.")
-		case since.has("enable_webhook"):
+		case e.EnabledAt.After(w.asOf.Time):
 			return noChange("Nothing was changed, because somebody enabled the endpoint after this page was loaded.")
 		}
 		return nil
@@ -314,21 +301,19 @@ func disableWebhook(w *webhookRequest) error {
 	return w.finish("Endpoint disabled.")
 }
 
-// sendingOnce returns the endpoints for an action that sends something, unless the viewer has done that since the form was shown.
-func (w *webhookRequest) sendingOnce(what string, repeated noChange) notifyq.WebhookEndpoints {
-	return w.checked(func(e *store.TenantEndpoint, since history) error {
-		switch {
-		case !e.DisabledAt.IsZero():
+// sendingOnce returns the endpoints for an action that sends something, unless the viewer has done the same since the form was shown.
+func (w *webhookRequest) sendingOnce(what string, details audittext.Details, repeated noChange) notifyq.WebhookEndpoints {
+	once := w.once(store.EndpointOperation{What: what, Actor: w.op.Actor, Details: details}, w.asOf, repeated)
+	return w.checked(func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
+		if !e.DisabledAt.IsZero() {
 			return noChange("Nothing was sent, because the endpoint is disabled.")
-		case since.hasBy(what, w.op.Actor):
-			return repeated
 		}
-		return nil
+		return once(ctx, tx, e)
 	})
 }
 
 func testWebhook(w *webhookRequest) error {
-	endpoints := w.sendingOnce("test_webhook", "Your test event was already queued. No second one was added.")
+	endpoints := w.sendingOnce("test_webhook", "", "Your test event was already queued. No second one was added.")
 	if _, err := endpoints.SendTest(w.ctx(), w.hook.ID, w.op); err != nil {
 		return err
 	}
@@ -341,8 +326,8 @@ func rotateWebhookSecret(w *webhookRequest) error {
 		overlap = 0
 	}
 
-	endpoints := w.checked(func(e *store.TenantEndpoint, since history) error {
-		if since.has("rotate_webhook_secret") {
+	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
+		if shown := w.r.PostForm.Get("version"); shown != "" && shown != secretVersion(e) {
 			return errAlreadyShown
 		}
 		if overlap == 0 {
@@ -356,6 +341,12 @@ func rotateWebhookSecret(w *webhookRequest) error {
 		return err
 	}
 	return w.showSecret(secretPage{Name: w.hook.Name, Secret: secret, Path: w.hook.Path("")})
+}
+
+// secretVersion identifies an endpoint's secret. It is a hash of the encrypted value, so it reveals nothing.
+func secretVersion(e *store.TenantEndpoint) string {
+	sum := sha256.Sum256(e.Secret)
+	return hex.EncodeToString(sum[:8])
 }
 
 // keepSecret selects the secret that signs beside the new one. If the response to a rotation was lost, the receiver still uses the
@@ -390,12 +381,15 @@ func replayWebhook(w *webhookRequest) error {
 	ctx, cancel := w.longContext()
 	defer cancel()
 
-	endpoints := w.sendingOnce("replay_webhook", "Nothing more was resent, because you have already resent after loading that page.")
-	total, next, err := endpoints.Replay(ctx, w.hook.ID, filter, w.op)
+	w.auditID = uuid.Must(uuid.NewV7())
+
+	const repeated = "Nothing more was resent, because you have already resent that after loading the page."
+	first := w.sendingOnce("replay_webhook", audittext.OfReplay(filter.EventID, string(filter.State)), repeated)
+	total, next, err := first.Replay(ctx, w.hook.ID, filter, w.op)
 	for err == nil && next != "" {
 		var resent int
 		filter.Cursor = next
-		resent, next, err = w.clientOf(w.hook.Tenant).WebhookEndpoints().Replay(ctx, w.hook.ID, filter, w.op)
+		resent, next, err = w.checked(noCheck).Replay(ctx, w.hook.ID, filter, w.op)
 		total += resent
 	}
 
@@ -412,7 +406,7 @@ func replayWebhook(w *webhookRequest) error {
 
 func deleteWebhook(req *request) error {
 	err := onWebhook(func(w *webhookRequest) error {
-		endpoints := w.checked(func(*store.TenantEndpoint, history) error { return nil })
+		endpoints := w.checked(noCheck)
 		return endpoints.Delete(w.ctx(), w.hook.ID, w.op)
 	})(req)
 

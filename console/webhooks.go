@@ -174,6 +174,7 @@ type webhookPage struct {
 	AsOf          stamp
 	Endpoint      webhook
 	PreviousUntil time.Time // zero unless the previous secret still signs
+	SecretVersion string
 	Deliveries    []notifyq.WebhookDelivery
 	State         string
 	Next          string
@@ -200,9 +201,12 @@ func (req *request) showWebhook(fields formData) error {
 		return replaceNotFound(err, errNoWebhook)
 	}
 
-	previousUntil, err := req.previousSecretUntil(hook)
+	stored, err := req.core.Store().TenantEndpoint(req.ctx(), req.core.Pool(), hook.Tenant, hook.ID, false)
 	if err != nil {
-		return err
+		return req.core.DatabaseError("get webhook endpoint", err)
+	}
+	if stored == nil {
+		return errNoWebhook
 	}
 
 	fields.showUnlessChanged("URL", hook.URL)
@@ -212,11 +216,15 @@ func (req *request) showWebhook(fields formData) error {
 		formData:      fields,
 		AsOf:          asOf,
 		Endpoint:      hook,
-		PreviousUntil: previousUntil,
+		SecretVersion: secretVersion(stored),
 		Deliveries:    deliveries,
 		State:         query.Get("state"),
 		Next:          next,
 	}
+	if stored.PreviousUntil.After(stored.ReadAt) {
+		page.PreviousUntil = stored.PreviousUntil
+	}
+
 	req.render(fields.status(), "webhook", "Webhook endpoint "+hook.Name, page)
 	return nil
 }
@@ -227,16 +235,4 @@ func (f formData) showUnlessChanged(field, stored string) {
 		f.Set(field, stored)
 		f.Set(form.Was(field), stored)
 	}
-}
-
-// previousSecretUntil returns when the endpoint's previous secret stops signing, or zero if it has stopped.
-func (req *request) previousSecretUntil(hook webhook) (time.Time, error) {
-	stored, err := req.core.Store().TenantEndpoint(req.ctx(), req.core.Pool(), hook.Tenant, hook.ID, false)
-	if err != nil {
-		return time.Time{}, req.core.DatabaseError("get webhook endpoint", err)
-	}
-	if stored == nil || !stored.PreviousUntil.After(stored.ReadAt) {
-		return time.Time{}, nil
-	}
-	return stored.PreviousUntil, nil
 }

@@ -237,6 +237,12 @@ func TestPendingAndParkedDeliveriesAreResentTogether(t *testing.T) {
 	require.Contains(t, resend.submit(), "1,005 deliveries will be resent")
 	require.Equal(t, 1005, b.countRows("webhook_deliveries where next_attempt_at <= now() and num_nonnulls(parked_at, published_at) = 0"))
 
+	entries, _, err := b.client.AuditLog(t.Context(), notifyq.AuditParams{Action: "replay_webhook"})
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+	require.Equal(t, 1005, entries[0].Affected)
+	require.Equal(t, "state: unpublished", entries[0].Details)
+
 	one := b.formWithButton(b.get(crmPage+"&state=published"), "Resend<")
 	require.Contains(t, one.submit(), "1 delivery will be resent")
 	b.exec(`update @webhook_deliveries set published_at = now()`)

@@ -30,7 +30,7 @@ type Options struct {
 	// AllTenants means that the caller of Erase may access all tenants, although the client is scoped to one.
 	AllTenants bool
 
-	// AuditID makes the calls of Erase that share it one entry of the audit log.
+	// AuditID makes the calls of Erase or WebhookEndpoints.Replay that share it one entry of the audit log.
 	AuditID uuid.UUID
 
 	// SkipRequests keeps Erase from removing an address from the new users of notice requests.

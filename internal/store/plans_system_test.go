@@ -103,6 +103,14 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"delete":           {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none", planBatch}, reads: []string{log, key}},
 		"delete orphans":   {sql: p.store.sql(deleteOrphanedDeliveriesSQL), args: []any{ids, id}, reads: []string{key, byID}},
 		"prune":            {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
+		"failing endpoints": {
+			sql: p.store.sql(failingTenantEndpointsSQL), args: []any{3, 5}, free: true,
+			reads: []string{"Seq Scan on tenant_endpoints"}, sorts: 1, most: 1000,
+		},
+		"repeated form": {
+			sql: p.store.sql(hasEndpointOperationSQL), args: []any{"1", int64(1), "crm", "test_webhook", "ann", ""},
+			reads: []string{"operations_tenant"}, bounds: map[string]string{"operations_tenant": "id) > "},
+		},
 		"erase by address": {
 			sql: p.store.sql(eraseEventsOfAddress.deliveries), args: []any{"a", "a", nil}, reads: []string{"webhook_deliveries_address", byID},
 		},

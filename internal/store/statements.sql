@@ -3561,10 +3561,6 @@ select id from gone;
 select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact_status(x::text::xid8) status
  where status is distinct from 'in progress';
 
--- name: store.endpointOperationsSQL
-select distinct o.what, o.actor from "notifyq".operations o
- where o.tenant = $1 and isfinite(o.at) and o.id > $3 and o.tenant_endpoint = $2;
-
 -- name: store.endpointsOfTenantSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
@@ -5075,6 +5071,13 @@ select g.paused_at, g.held_until from "notifyq".groups g where g.tenant = $1 and
 
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
+
+-- name: store.hasEndpointOperationSQL
+select count(*) > 0 from (
+    select from "notifyq".operations o
+     where (o.tenant, o.id) > ($1::text, $2::bigint) and o.tenant <= $1::text and isfinite(o.at)
+       and o.tenant_endpoint = $3 and o.what = $4 and o.actor = $5 and coalesce(o.details, '') = $6
+     order by o.tenant, o.id limit 1) o;
 
 -- name: store.hasOrderedEventsSQL
 select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null

@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/audittext"
 )
 
 // TenantEndpoint is a webhook endpoint that a tenant owns.
@@ -207,19 +209,26 @@ func (s *Store) DeleteTenantEndpoint(ctx context.Context, tx Querier, id string)
 
 // EndpointOperation says that an actor has performed an operation on a tenant's endpoint.
 type EndpointOperation struct {
-	What  string
-	Actor string
+	What    string
+	Actor   string
+	Details audittext.Details
 }
 
-// The condition isfinite selects operations_tenant.
-var endpointOperationsSQL = register(`
-select distinct o.what, o.actor from @operations o
- where o.tenant = $1 and isfinite(o.at) and o.id > $3 and o.tenant_endpoint = $2`)
+// The condition isfinite and the order select operations_tenant.
+var hasEndpointOperationSQL = register(`
+select count(*) > 0 from (
+    select from @operations o
+     where (o.tenant, o.id) > ($1::text, $2::bigint) and o.tenant <= $1::text and isfinite(o.at)
+       and o.tenant_endpoint = $3 and o.what = $4 and o.actor = $5 and coalesce(o.details, '') = $6
+     order by o.tenant, o.id limit 1) o`)
 
-// EndpointOperations returns what was done after the given time to any endpoint with this one's tenant and name.
-func (s *Store) EndpointOperations(ctx context.Context, q Querier, endpoint *TenantEndpoint, after time.Time) ([]EndpointOperation, error) {
-	args := []any{endpoint.Tenant, endpoint.Name, after.UnixMicro() << operationTimeShift}
-	return collect(ctx, q, s.sql(endpointOperationsSQL), args, pgx.RowToStructByPos[EndpointOperation])
+// HasEndpointOperation reports whether op was done after the given time to any endpoint with this one's tenant and name.
+func (s *Store) HasEndpointOperation(
+	ctx context.Context, q Querier, endpoint *TenantEndpoint, op EndpointOperation, after time.Time,
+) (found bool, err error) {
+	args := []any{endpoint.Tenant, after.UnixMicro() << operationTimeShift, endpoint.Name, op.What, op.Actor, string(op.Details)}
+	err = q.QueryRow(ctx, s.sql(hasEndpointOperationSQL), args...).Scan(&found)
+	return found, err
 }
 
 var webhooksInUseSQL = register(`select exists (select from @tenant_endpoints) or exists (select from @webhook_deliveries)`)

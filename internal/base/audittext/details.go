@@ -3,6 +3,8 @@ package audittext
 import (
 	"strconv"
 	"time"
+
+	"github.com/google/uuid"
 )
 
 // Details describes an action, as in "channel: EMAIL; perSecond: 5". Each method returns it with one more value, unless that is
@@ -10,6 +12,15 @@ import (
 //
 // Erasure does not search details, and tenants can read them. Never add an address, a user, a URL or an error text.
 type Details string
+
+// OfReplay describes which deliveries of a webhook endpoint were resent.
+func OfReplay(event uuid.UUID, state string) Details {
+	details := Details("").With("state", state)
+	if event == uuid.Nil {
+		return details
+	}
+	return details.With("event", event.String())
+}
 
 // With adds a name and its value.
 func (d Details) With(name, value string) Details {
