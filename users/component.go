@@ -40,7 +40,8 @@ var componentModule = sync.OnceValue(func() scriptModule {
 
 	// No string in the script spans lines or has " // ", so its indentation and comments can go.
 	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?| // .*`).ReplaceAllString(source.String(), "")
-	plain := []byte(strings.Replace(script, "/* component.css */", componentCSS, 1))
+	css := strings.NewReplacer("\t", "", ": ", ":", "; ", ";").Replace(componentCSS)
+	plain := []byte(strings.Replace(script, "/* component.css */", css, 1))
 
 	var compressed bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestCompression) // the level is valid, and a buffer cannot fail

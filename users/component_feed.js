@@ -43,11 +43,12 @@ class Feed {
 		this.#term = null;
 	}
 
-	#receive({joined, resigned, rank, counts}) {
+	#receive({joined, resigned, rank, counts, latest}) {
 		if (this.#term && (joined || rank < this.#rank)) { // a leader that was hung may have sent old counts
 			this.#channel.postMessage({rank: this.#rank, counts: this.#counts});
 			return;
 		}
+		if (JSON.stringify(latest) !== JSON.stringify(this.#counts)) counts ??= latest; // a paused page misses messages
 		if (counts) this.#onCounts(this.#counts = counts);
 		if (resigned && !this.#term) this.#follow(0);
 		if (rank) {
@@ -64,7 +65,7 @@ class Feed {
 	async #lead() {
 		const {signal} = this.#term = new AbortController();
 		this.#rank += Math.random(); // of two leaders, the lower one yields
-		const beat = () => this.#session.renewing || this.#channel.postMessage({rank: this.#rank}); // a token source may hang
+		const beat = () => this.#session.renewing || this.#channel.postMessage({rank: this.#rank, latest: this.#counts}); // a token source may hang
 		beat();
 		this.#timer = setInterval(beat, HEARTBEAT_MS);
 		for (let failures = 0; !signal.aborted; failures++) {

@@ -28,7 +28,8 @@ func TestComponentIsOneModuleUnder12KB(t *testing.T) {
 	require.NoError(t, err)
 	script, err := io.ReadAll(reader)
 	require.NoError(t, err)
-	require.Contains(t, string(script), componentCSS)
+	withoutSpace := func(text string) string { return strings.Join(strings.Fields(text), "") }
+	require.Contains(t, withoutSpace(string(script)), withoutSpace(componentCSS))
 	require.NotRegexp(t, "[`$\\\\]", componentCSS, "it becomes a template literal")
 	require.NotRegexp(t, `\bimport[ (]`, string(script))
 	for _, encodings := range []string{"", "br", "gzip;q=0", "gzip; q=0.0, br"} {

@@ -78,27 +78,30 @@ func TestInboxOutlivesALeaderThatHangsOrIsFrozen(t *testing.T) {
 	second := first.another(s.url)
 	second.awaitCount(0)
 
-	do(t, tab, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error { // a breakpoint gives no warning
-		_, err := cdp.Call(ctx, target, debugger.Enable, debugger.EnableParams{})
-		return err
-	}))
-	first.run(`setTimeout(() => { debugger })`)
-	s.await("a second leader", func() bool { return s.opened.Load() > 1 })
-	s.tell("ann", "one")
-	second.awaitCount(1)
-	do(t, tab, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
-		_, err := cdp.Call(ctx, target, debugger.Disable, cdp.Empty{})
-		return err
-	}))
-	first.awaitCount(1)
-	s.awaitStreams(1)
+	// The first tab hangs as the leader, and then as a follower.
+	for i, title := range []string{"one", "two"} {
+		do(t, tab, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error { // a breakpoint gives no warning
+			_, err := cdp.Call(ctx, target, debugger.Enable, debugger.EnableParams{})
+			return err
+		}))
+		first.run(`setTimeout(() => { debugger })`)
+		s.await("a second leader", func() bool { return s.opened.Load() > 1 })
+		s.tell("ann", title)
+		second.awaitCount(i + 1)
+		do(t, tab, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
+			_, err := cdp.Call(ctx, target, debugger.Disable, cdp.Empty{})
+			return err
+		}))
+		first.awaitCount(i + 1)
+		s.awaitStreams(1)
+	}
 
 	do(t, second.ctx, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
 		_, err := cdp.Call(ctx, target, page.SetWebLifecycleState, page.SetWebLifecycleStateParams{State: "frozen"})
 		return err
 	}))
-	s.tell("ann", "two")
-	first.awaitCount(2)
+	s.tell("ann", "three")
+	first.awaitCount(3)
 	s.awaitStreams(1)
 }
 
