@@ -83,6 +83,9 @@ type channelsPage struct {
 	MoreHolds  int
 }
 
+// AsOf returns the time of the channels' states, which may come from the cache.
+func (p channelsPage) AsOf() stamp { return stamp{p.Health.CheckedAt} }
+
 // Describe summarizes a hold in one sentence.
 func (channelsPage) Describe(h notifyq.Hold) string {
 	return holdtext.Hold{
@@ -128,26 +131,17 @@ func (s *site) resumeChannel(req *request) error {
 }
 
 func (req *request) pausableChannel() (pausable, error) {
-	op, err := req.operation()
-	if err != nil {
-		return pausable{}, err
-	}
-
 	name := req.r.PathValue("channel")
 	if textrule.Channel(name) != "" {
 		return pausable{}, errNoPage
 	}
 
-	pausedAt, err := req.core.Store().ChannelPausedAt(req.ctx(), req.core.Pool(), name)
-	if err != nil {
-		return pausable{}, req.core.DatabaseError("read pause", err)
-	}
-
 	return pausable{
-		noun:     "channel",
-		page:     "channels",
-		pausedAt: pausedAt,
-		set: func(paused bool) error {
+		noun:  "channel",
+		name:  name,
+		page:  "channels",
+		state: req.core.Store().ChannelPause,
+		set: func(paused bool, op notifyq.Operation) error {
 			if paused {
 				return req.client.PauseChannel(req.ctx(), notifyq.Channel(name), op)
 			}

@@ -41,7 +41,6 @@ var templateFuncs = template.FuncMap{
 	"statusBadge":      statusBadge,
 	"activity":         activityURL,
 	"group":            failureGroupURL,
-	"pauseID":          pauseID,
 	"was":              form.Before,
 	"groupQuery":       groupQuery,
 	"assetVersion":     func() string { return assetVersion },

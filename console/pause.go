@@ -1,50 +1,54 @@
 package console
 
 import (
-	"net/http"
-	"strconv"
+	"context"
 	"time"
-)
 
-// pauseID identifies a pause in the form that ends it.
-func pauseID(pausedAt time.Time) string { return strconv.FormatInt(pausedAt.UnixMicro(), 10) }
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
 
 // pausable is a channel or a tenant.
 type pausable struct {
-	noun     string // in lower case
-	page     string
-	pausedAt time.Time // zero if it is not paused
-	set      func(paused bool) error
+	noun  string // in lower case
+	name  string
+	page  string
+	state func(ctx context.Context, q store.Querier, name string, since time.Time) (store.PauseState, error)
+	set   func(paused bool, op notifyq.Operation) error
 }
 
-var errPausedAgain = &pageError{
-	status: http.StatusConflict,
-	title:  "Nothing was resumed",
-	Do:     "Somebody has resumed and paused again since you opened the page. Check the new pause before you end it.",
+func (req *request) pause(p pausable, done string) error {
+	return req.conclude(p.page, req.setPaused(p, true), messages{
+		done:     done,
+		noEffect: "The " + p.noun + " was already paused.",
+		stale:    "Nothing was paused, because somebody has resumed the " + p.noun + " since you opened the page. Pause it again if you still want to.",
+	})
 }
 
-func (req *request) pause(p pausable, message string) error {
-	if !p.pausedAt.IsZero() {
-		return req.unchanged(p.page, "The "+p.noun+" was already paused.")
-	}
+func (req *request) resume(p pausable, done string) error {
+	return req.conclude(p.page, req.setPaused(p, false), messages{
+		done:     done,
+		noEffect: "The " + p.noun + " was not paused.",
+		stale:    "Nothing was resumed, because somebody has paused the " + p.noun + " again since you opened the page.",
+	})
+}
 
-	if err := p.set(true); err != nil {
+// setPaused needs no lock. A concurrent repeat changes nothing, and the opposite change would have to follow within milliseconds.
+func (req *request) setPaused(p pausable, paused bool) error {
+	op, asOf, err := req.confirmation()
+	if err != nil {
 		return err
 	}
-	return req.done(p.page, message)
-}
 
-// resume ends only the pause that the form showed.
-func (req *request) resume(p pausable, message string) error {
-	if p.pausedAt.IsZero() {
-		return req.unchanged(p.page, "The "+p.noun+" was not paused.")
-	}
-	if shown := req.r.URL.Query().Get("pause"); shown != "" && shown != pauseID(p.pausedAt) {
-		return errPausedAgain
+	state, err := p.state(req.ctx(), req.core.Pool(), p.name, asOf.Time)
+	switch {
+	case err != nil:
+		return req.core.DatabaseError("read pause", err)
+	case state.Paused == paused:
+		return store.ErrNoEffect
+	case state.Changed:
+		return store.ErrStale
 	}
 
-	if err := p.set(false); err != nil {
-		return err
-	}
-	return req.done(p.page, message)
+	return p.set(paused, op)
 }

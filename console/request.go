@@ -80,8 +80,12 @@ func (v view) Posted() bool { return v.posted != nil }
 
 // Failed reports whether the form with the given action was posted and has failed.
 func (v view) Failed(action string) bool {
+	if v.Failure == nil {
+		return false
+	}
+
 	target, err := url.Parse("/" + action)
-	if err != nil || v.Failure == nil {
+	if err != nil {
 		return false
 	}
 	return target.Path == v.posted.Path && target.Query().Encode() == v.posted.Query().Encode()

@@ -27,6 +27,7 @@ func limitsEntries(page string, edits ...string) url.Values {
 	for _, field := range regexp.MustCompile(`<input [^>]*name="([\w.]+)"[^>]* value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
 		form.Set(field[1], html.UnescapeString(field[2]))
 	}
+	form.Del("asOf") // of the page's other form
 	for i := 0; i < len(edits); i += 2 {
 		form.Set(edits[i], edits[i+1])
 	}
@@ -123,7 +124,7 @@ func TestTypedNamesMeanTheOnesInUse(t *testing.T) {
 	require.Contains(t, b.get("audit?tenant=acme+"), `value="acme"`)
 }
 
-func TestResumeEndsOnlyThePauseThatItsFormShowed(t *testing.T) {
+func TestOldPauseAndResumeFormsUndoNothing(t *testing.T) {
 	t.Parallel()
 	b := open(t, console.Options{})
 	b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k"})
@@ -137,23 +138,28 @@ func TestResumeEndsOnlyThePauseThatItsFormShowed(t *testing.T) {
 	}
 
 	for path, paused := range isPaused {
-		pause := b.actionOf(b.get(path), "/pause")
-		b.post(pause, nil)
-		_, page := b.post(pause, nil)
-		require.Regexp(t, `<p class="notice" role="status">The \w+ was already paused`, page)
+		opened := b.get(path)
+		pause := b.actionOf(opened, "/pause")
+		b.post(pause, hiddenFields(opened))
+		_, whilePaused := b.post(pause, hiddenFields(opened))
+		require.Regexp(t, `<p class="notice" role="status">The \w+ was already paused`, whilePaused)
 
-		resume := b.actionOf(page, "/resume")
-		b.post(resume, nil)
-		_, page = b.post(resume, nil)
+		resume := b.actionOf(whilePaused, "/resume")
+		b.post(resume, hiddenFields(whilePaused))
+		_, page := b.post(resume, hiddenFields(whilePaused))
 		require.Regexp(t, `<p class="notice" role="status">The \w+ was not paused`, page)
+
+		_, page = b.post(pause, hiddenFields(opened))
+		require.Contains(t, page, "Nothing was paused")
 		require.False(t, paused())
 
-		b.post(pause, nil)
-		status, page := b.post(resume, nil)
-		require.Equal(t, http.StatusConflict, status)
+		b.post(pause, hiddenFields(page))
+		_, page = b.post(resume, hiddenFields(whilePaused))
+		require.Contains(t, page, "Nothing was resumed")
 		require.True(t, paused())
 
-		b.post(b.actionOf(page, "/resume"), nil)
+		b.setLimits(notifyq.TenantLimits{Paused: b.limits().Paused, Weight: len(path)}) // another change is no reason to refuse
+		b.post(resume, hiddenFields(page))
 		require.False(t, paused())
 	}
 }

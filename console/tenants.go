@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 )
 
 // tenantPage is the template data for one tenant's limits and usage.
@@ -16,6 +17,7 @@ type tenantPage struct {
 	limitsForm
 	Limits  notifyq.StoredLimits
 	Query   string
+	AsOf    stamp
 	Usage   map[notifyq.Channel]channelUsage
 	Days    []notifyq.DailyUsage          // newest first
 	Summary part[[]notifyq.TenantSummary] // empty if the tenant is not active
@@ -115,6 +117,11 @@ func (s *site) serveTenants(req *request) error {
 
 // showTenant renders a tenant's page. Without a submitted form, it fills in the current limits.
 func (req *request) showTenant(name string, form limitsForm) error {
+	asOf, err := req.newStamp()
+	if err != nil {
+		return err
+	}
+
 	limits, err := req.client.Limits().Get(req.ctx(), name)
 	if err != nil {
 		return err
@@ -124,7 +131,7 @@ func (req *request) showTenant(name string, form limitsForm) error {
 		form = newLimitsForm(limits.TenantLimits, limits.TenantLimits)
 	}
 
-	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
+	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name), AsOf: asOf}
 	err = page.loadUsage(req.ctx(), req.backend)
 	logMissing(req.options.Logger, err)
 	page.NoUsage = err != nil
@@ -200,22 +207,17 @@ func (s *site) resumeTenant(req *request) error {
 }
 
 func (req *request) pausableTenant() (pausable, error) {
-	op, err := req.operation()
-	if err != nil {
-		return pausable{}, err
-	}
-
 	name := req.r.URL.Query().Get("name")
-	limits, err := req.client.Limits().Get(req.ctx(), name)
-	if err != nil {
-		return pausable{}, err
+	if name == "" || textrule.Text(name, notifyq.MaxTenantBytes) != "" {
+		return pausable{}, errNoPage
 	}
 
 	return pausable{
-		noun:     "tenant",
-		page:     "tenants" + tenantQuery(name),
-		pausedAt: limits.PausedAt,
-		set: func(paused bool) error {
+		noun:  "tenant",
+		name:  name,
+		page:  "tenants" + tenantQuery(name),
+		state: req.core.Store().TenantPause,
+		set: func(paused bool, op notifyq.Operation) error {
 			_, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op)
 			return err
 		},

@@ -205,7 +205,9 @@ func TestAnOptInKeepsAnOpenOptOut(t *testing.T) {
 			require.NoError(s.t, errorOf(s.SetPreferences(s.ctx, "ann", Preference{Category: category, Channel: channel})))
 		}
 	}
-	topic, channel, category := set("news", email), set(AllCategories, email), set("news", AllChannels)
+	topic := set("news", email)
+	channel := set(AllCategories, email)
+	category := set("news", AllChannels)
 	entry := notifyq.Suppression{Channel: email, Address: annsEmail, Category: "news", Reason: notifyq.SuppressionUnsubscribe}
 	address := func(s *site) { s.suppress(entry) }
 

@@ -92,8 +92,11 @@ select o.actor, o.reason
 func (s *Store) GroupCanceller(ctx context.Context, pool *pgxpool.Pool, job *Job) (by By, ok bool, err error) {
 	args := []any{job.Tenant, job.Group, job.FinishedAt.UnixMicro() << operationTimeShift, AuditScan, job.Status != StatusCancelled}
 	found, err := collectWithForcedPlan(ctx, s, pool, s.sql(groupCancellerSQL), args, pgx.RowToStructByPos[By])
-	if err != nil || len(found) == 0 {
+	if err != nil {
 		return By{}, false, err
+	}
+	if len(found) == 0 {
+		return By{}, false, nil
 	}
 	return found[0], true, nil
 }

@@ -1215,8 +1215,8 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
 -- name: store.changingLimitsSQL
 select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock_shared(k);
 
--- name: store.channelPausedAtSQL
-select c.paused_at from "notifyq".channel_states c where c.channel = $1 and c.paused_at is not null;
+-- name: store.channelPauseSQL
+select c.paused_at is not null, coalesce(greatest(c.paused_at, c.resumed_at) > $2, false) from "notifyq".channel_states c where c.channel = $1;
 
 -- name: store.channelStatesSQL
 with recursive live(channel) as (
@@ -11318,6 +11318,13 @@ select k.name, k.scopes, k.created_at, k.expires_at, k.replaced_at from "notifyq
 select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text from "notifyq".tenant_limits l where l.tenant = any($1::text[]);
+
+-- name: store.tenantPauseSQL
+select l.paused_at is not null,
+       coalesce((select true from "notifyq".operations o
+                  where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $2 and o.what in ('pause_tenant', 'resume_tenant')
+                  order by o.tenant, o.id limit 1), false)
+  from "notifyq".tenant_limits l where l.tenant = $1;
 
 -- name: store.tenantProvidersSQL
 select j.provider

@@ -108,10 +108,15 @@ func (e *CapError) Is(target error) bool { return target == ErrCapReached }
 // CapReached returns the error for a cap that has refused a write. It omits the cap's value if it cannot read it.
 func (s *Store) CapReached(ctx context.Context, q Querier, name Cap, tenant string) *CapError {
 	limits, err := s.LimitsOfTenants(ctx, q, []string{tenant})
-	if err != nil || len(limits) == 0 {
+	if err != nil {
 		return &CapError{Cap: name}
 	}
-	return &CapError{Cap: name, Limit: *limits[0].Of(name)}
+
+	reached := &CapError{Cap: name}
+	if len(limits) > 0 {
+		reached.Limit = *limits[0].Of(name)
+	}
+	return reached
 }
 
 var capRoomSQL = register(`select @cap_room($1::text, $2::text)`)

@@ -36,7 +36,7 @@ func TestRefreshWarnsOnlyAfterTheSessionEnds(t *testing.T) {
 }
 
 func TestTenantFormsSurviveReloadsDoubleClicksAndASecondTab(t *testing.T) {
-	tab := openTab(t, "status of 409")
+	tab := openTab(t)
 	m, base := serveIncident(t)
 	page := base + "tenants?name=acme"
 	limits := func() notifyq.TenantLimits {
@@ -72,6 +72,6 @@ func TestTenantFormsSurviveReloadsDoubleClicksAndASecondTab(t *testing.T) {
 	setPaused(true)
 	do(t, tab, loads(chromedp.Click(`.actions button`)))
 	require.True(t, limits().Paused)
-	require.Contains(t, got(t, tab, chromedp.Evaluate[string](notices)), "Nothing was resumed.")
+	require.Contains(t, got(t, tab, chromedp.Evaluate[string](notices)), "Nothing was resumed")
 	checkAccessible(t, tab)
 }
