@@ -28,7 +28,10 @@ func (s stamp) String() string { return s.UTC().Format(time.RFC3339Nano) }
 
 func parseStamp(text string) (stamp, error) {
 	t, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil || t.Unix() <= 0 {
+	if err != nil {
+		return stamp{}, errNotShown
+	}
+	if t.Unix() <= 0 { // a zero time would turn the checks off
 		return stamp{}, errNotShown
 	}
 	return stamp{t}, nil

@@ -173,7 +173,9 @@ func (f limitsForm) parseFloat(field string, bound float64) float64 {
 
 	n, err := strconv.ParseFloat(f.text(field), 64)
 	switch {
-	case err != nil || math.IsNaN(n) || n < 0 || n > bound:
+	case err != nil:
+		f.Errors[field] = validationMessages[field]
+	case math.IsNaN(n) || n < 0 || n > bound:
 		f.Errors[field] = validationMessages[field]
 	case n == 0:
 		f.Errors[field] = zeroRule

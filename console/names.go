@@ -58,13 +58,17 @@ func (req *request) typedTenant(text string) (string, error) {
 	if isInvalid(err) {
 		return trimmed, nil
 	}
-	if err != nil || len(jobs.Jobs) > 0 {
-		return text, err
+	if err != nil {
+		return "", err
 	}
 
 	active, _, err := req.client.Tenants(req.ctx(), notifyq.TenantParams{Tenant: text})
-	if err != nil || len(active) > 0 {
-		return text, err
+	if err != nil {
+		return "", err
+	}
+
+	if len(jobs.Jobs) > 0 || len(active) > 0 {
+		return text, nil
 	}
 	return trimmed, nil
 }

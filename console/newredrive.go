@@ -244,8 +244,11 @@ func (req *request) explainMatch(ctx context.Context, counted *notifyq.Redrive) 
 		Until:         counted.CreatedUntil,
 		Limit:         1,
 	})
-	if err != nil || len(found.Jobs) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(found.Jobs) == 0 {
+		return nil, nil
 	}
 
 	explanation, err := req.client.Explain(ctx, found.Jobs[0].ID)

@@ -147,11 +147,12 @@ func (p *planTables) confirmationPlans() map[string]planned {
 	sql := p.store.sql
 	subject := []any{pgUUID(anID), "many", time.Now()}
 	return map[string]planned{
-		"outcome":   {sql: sql(lockUnchangedOutcomeSQL), args: subject, reads: []string{outcomeByID}},
-		"queue row": {sql: sql(lockQueuedJobSQL), args: subject[:2], reads: []string{queueByID}},
-		"sent now":  {sql: sql(sentNowSinceSQL), args: []any{pgUUID(anID), int64(1)}, reads: []string{"operations_job"}},
-		"redrive":   {sql: sql(lockUnchangedRedriveSQL), args: subject, reads: []string{"redrives_pkey"}},
-		"started":   {sql: sql(redrivesSinceSQL), args: []any{"many", pgUUID(anID), time.Now()}, reads: []string{"redrives_pkey"}},
+		"outcome":        {sql: sql(lockUnchangedOutcomeSQL), args: subject, reads: []string{outcomeByID}},
+		"queue row":      {sql: sql(lockQueuedJobSQL), args: subject[:2], reads: []string{queueByID}},
+		"sent now":       {sql: sql(sentNowSinceSQL), args: []any{pgUUID(anID), int64(1)}, reads: []string{"operations_job"}},
+		"tenant's pause": {sql: sql(tenantPauseSQL), args: []any{"many", int64(1)}, reads: []string{"tenant_limits_pkey", "operations_tenant"}},
+		"redrive":        {sql: sql(lockUnchangedRedriveSQL), args: subject, reads: []string{"redrives_pkey"}},
+		"started":        {sql: sql(redrivesSinceSQL), args: []any{"many", pgUUID(anID), time.Now()}, reads: []string{"redrives_pkey"}},
 		"attempts": {
 			sql: sql(attemptedSinceSQL), args: []any{uuids(p.ids()), time.Now(), ErrorLength}, reads: []string{"notification_attempts_pkey"},
 		},
