@@ -193,13 +193,13 @@ linters:
         linters: [contextcheck, noctx]
       # The console's handlers take their context from the request, which the linter cannot trace through a closure.
       - linters: [contextcheck]
-        text: Handler->routes->
+        text: Handler->routes->|->(typedTenant|currentEndpoint)`
       # Documentation snippets omit routine error handling.
       - path: internal/test/docs/
         linters: [ineffassign, staticcheck]
       # Packages testmode, timing and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|marginSlot|corePort|relayOptions|clientStages|workerStages|deliveryFacts|callerAccess) is unused
+        text: (testOptions|marginSlot|corePort|relayOptions|clientStages|workerStages|deliveryFacts|callerAccess|hiddenOptions) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("

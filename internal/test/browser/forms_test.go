@@ -66,8 +66,11 @@ func TestTenantFormsSurviveReloadsDoubleClicksAndASecondTab(t *testing.T) {
 	require.NotContains(t, got(t, tab, chromedp.Evaluate[string](notices)), "was already paused")
 	require.NotContains(t, got(t, tab, chromedp.Evaluate[string](notices)), "Tenant paused")
 
+	do(t, tab, back(), chromedp.WaitReady(`[name=Weight]`))
+	require.Equal(t, notifyq.TenantLimits{Backlog: 50, Weight: 2}, limits())
+
 	setPaused(true)
-	do(t, tab, reload(), chromedp.Click(`.actions summary`))
+	do(t, tab, chromedp.Navigate(page), chromedp.Click(`.actions summary`))
 	setPaused(false)
 	setPaused(true)
 	do(t, tab, loads(chromedp.Click(`.actions button`)))

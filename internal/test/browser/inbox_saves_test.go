@@ -108,7 +108,9 @@ func TestInboxWaitsForTheRestOfATime(t *testing.T) {
 
 // overtakeNextChange delays the next PATCH request. finish serves it, and waits until that has ended.
 func (s *inboxSite) overtakeNextChange() (arrived <-chan struct{}, finish func()) {
-	held, release, served := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	held := make(chan struct{})
+	release := make(chan struct{})
+	served := make(chan struct{})
 	s.before.Store(new(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPatch {
 			return
