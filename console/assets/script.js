@@ -37,11 +37,14 @@ if ('posted' in document.body.dataset) {
 	const overview = document.querySelector('header nav a')
 	document.querySelector('.who form')?.addEventListener('submit', () => history.replaceState(null, '', overview.href))
 
-	// A page from the back/forward cache has not asked the server whether its session still exists.
+	// A page from the back/forward cache has not asked the server whether its session still exists. A reload submits the form
+	// again, which is safe only for a search.
 	addEventListener('pageshow', event => {
 		if (!event.persisted) return
+		const isSearch = document.querySelector('main input[name=q]') !== null
 		document.body.replaceChildren()
-		location.reload()
+		if (isSearch) location.reload()
+		else location.replace(location.pathname + location.search)
 	})
 }
 

@@ -126,4 +126,15 @@ func TestBackAfterSigningOutShowsNothingPersonal(t *testing.T) {
 	require.Contains(t, source(), `name="key"`, "the user's page is gone")
 	goBack()
 	require.NotContains(t, source(), address)
+
+	// Chromium never restores the response to a POST, but other browsers may. Asking the server must not repeat the action.
+	signIn("jobs/" + job.ID.String())
+	do(t, tab, ask("/reveal"))
+	require.Contains(t, source(), address)
+	do(t, tab, loads(chromedp.Func(func(ctx context.Context, _ *chromedp.Target) error {
+		_, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`dispatchEvent(new PageTransitionEvent('pageshow', {persisted: true}))`))
+		return err
+	})))
+	require.Contains(t, source(), job.ID.String())
+	require.NotContains(t, source(), address, "only a second reveal would show it")
 }
