@@ -91,17 +91,7 @@ func (r endpoint) Why() string {
 	return "the endpoint failed continuously for too long."
 }
 
-// endpointFrom returns the endpoint named in the URL, or nil if there is no such endpoint.
-func (s *site) endpointFrom(req *request) (*endpoint, error) {
-	o := req.overview()
-	if o.down {
-		return nil, errDatabase
-	}
-
-	return findEndpoint(o.Endpoints.Value, endpointName(req)), nil
-}
-
-// currentEndpoint is like endpointFrom, but does not use the cache.
+// currentEndpoint returns the endpoint named in the URL, or nil if there is none. It does not use the cache.
 func (req *request) currentEndpoint() (*endpoint, error) {
 	all, err := req.client.Endpoints(req.ctx())
 	if err != nil {
@@ -152,6 +142,8 @@ var errNoEndpoint = &pageError{
 // maxRedrivenOnEnable limits the events redriven when an endpoint is enabled. The HTTP API has the same limit.
 const maxRedrivenOnEnable = 10_000
 
+const disabledAgain = "Nothing was changed, because the endpoint was disabled again after this page was loaded."
+
 func (s *site) enableEndpoint(req *request) error {
 	form, err := req.formData()
 	if err != nil {
@@ -169,12 +161,20 @@ func (s *site) enableEndpoint(req *request) error {
 		return s.showParkedEvents(req, form)
 	}
 
+	asOf, err := req.postedStamp()
+	if err != nil {
+		return err
+	}
+
 	current, err := req.currentEndpoint()
 	if err != nil {
 		return err
 	}
 	if current != nil && !current.Disabled() {
 		return req.unchanged(parkedEventsURL(params.Name), "The endpoint was already enabled. Nothing was redriven.")
+	}
+	if current != nil && current.DisabledAt.After(asOf.Time) {
+		return req.unchanged(parkedEventsURL(params.Name), disabledAgain)
 	}
 
 	redriven, err := req.client.EnableEndpoint(req.ctx(), params)

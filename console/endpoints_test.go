@@ -94,6 +94,24 @@ func TestEndpointIsEnabledWithReasonAndRate(t *testing.T) {
 	require.Contains(t, body, "Webhook endpoint not found")
 }
 
+func TestOldEnableFormDoesNotUndoALaterDisabling(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.endpoint("billing", true, 2)
+	opened := b.get("receivers/events?of=billing")
+	enable := b.actionOf(opened, "receivers/enable")
+
+	// Somebody enables it, and a relay disables it again.
+	b.exec(`update @webhook_endpoints set disabled_at = statement_timestamp()`)
+
+	_, page := b.post(enable, hiddenFields(opened, "PerSecond", "5"))
+	require.Equal(t, 2, b.parked("billing"))
+	require.Contains(t, page, "disabled again")
+
+	b.post(enable, hiddenFields(page, "PerSecond", "5"))
+	require.Zero(t, b.parked("billing"))
+}
+
 func TestEventsAreRedrivenSinglyOrInBulk(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

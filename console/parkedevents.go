@@ -50,6 +50,7 @@ type parkedEventsPage struct {
 	Next    string
 	Address url.Values // the query that selects the endpoint
 	Of      *endpoint
+	AsOf    stamp // of the endpoint, which may come from the cache
 	Events  []parkedEvent
 	Parked  int
 	More    bool // Parked is a lower bound
@@ -57,9 +58,9 @@ type parkedEventsPage struct {
 
 func (s *site) showParkedEvents(req *request, form formData) error {
 	query := req.r.URL.Query()
-	selected, err := s.endpointFrom(req)
-	if err != nil {
-		return err
+	o := req.overview()
+	if o.down {
+		return errDatabase
 	}
 
 	params := notifyq.ParkedParams{Endpoint: endpointName(req), Limit: parkedPerPage, Cursor: query.Get("from")}
@@ -98,7 +99,8 @@ func (s *site) showParkedEvents(req *request, form formData) error {
 		From:     params.Cursor,
 		Next:     page.Next,
 		Address:  url.Values{"of": {params.Endpoint}},
-		Of:       selected,
+		Of:       findEndpoint(o.Endpoints.Value, params.Endpoint),
+		AsOf:     stamp{o.Health.CheckedAt},
 		Events:   events,
 		Parked:   min(parked, parkedPerPage+parkedCounted),
 		More:     parked > parkedPerPage+parkedCounted,

@@ -257,7 +257,7 @@ func enableWebhook(w *webhookRequest) error {
 		case e.DisabledAt.IsZero():
 			return noChange("The endpoint was already enabled.")
 		case e.DisabledAt.After(w.asOf.Time):
-			return noChange("Nothing was changed, because the endpoint was disabled again after this page was loaded.")
+			return noChange(disabledAgain)
 		}
 		return nil
 	})
