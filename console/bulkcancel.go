@@ -45,9 +45,13 @@ func (s *site) previewCancel(req *request) error {
 		return req.redirect(jobFilter.URL("activity"))
 	}
 
+	if err := req.form(); err != nil {
+		return err
+	}
+
 	page := cancelPage{filter: jobFilter}
-	if earlier := req.r.FormValue(asOfField); earlier != "" {
-		jobFilter.Params.Cursor = req.r.FormValue("cursor")
+	if earlier := req.r.Form.Get(asOfField); earlier != "" {
+		jobFilter.Params.Cursor = req.r.Form.Get("cursor")
 		page.AsOf, err = parseStamp(earlier)
 	} else {
 		page.AsOf, err = req.newStamp()

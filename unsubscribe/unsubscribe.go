@@ -125,7 +125,7 @@ func readForm(w http.ResponseWriter, r *http.Request) (submitted linkpage.Form, 
 		return linkpage.Form{}, http.StatusBadRequest
 	}
 
-	return linkpage.ParseForm(r, body), http.StatusOK
+	return linkpage.NewForm(r, body), http.StatusOK
 }
 
 // errBusy is not logged, because link scanners cause it.

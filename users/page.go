@@ -76,7 +76,7 @@ func (h *handler) failUnverified(w http.ResponseWriter, r *http.Request, words l
 	defer memory.Release()
 
 	body, _ := readPageBody(w, r, memory) // without it, the page asks for a reload, which sends the form again
-	retryView(words, status, linkpage.ParseForm(r, body)).write(w, words)
+	retryView(words, status, linkpage.NewForm(r, body)).write(w, words)
 }
 
 func (h *handler) catalogue() (catalogue *locale.Catalogue, defaultLocale string) {
@@ -95,7 +95,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, req *pageReq
 	var v view
 	var saved outcome
 	err := req.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) (err error) {
-		req.form = linkpage.ParseForm(r, body)
+		req.form = linkpage.NewForm(r, body)
 		if r.Method == http.MethodPost {
 			v, err = req.submit(ctx, &saved)
 		} else {
@@ -107,7 +107,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, req *pageReq
 		return req.chargeResponse(r, v.size())
 	})
 	if err != nil {
-		req.form = linkpage.ParseForm(r, body)
+		req.form = linkpage.NewForm(r, body)
 		v = h.failureView(r, req, &saved, err)
 	}
 

@@ -18,8 +18,8 @@ const (
 // Form is the body of a POST to a link. The zero value stands for a request with another method.
 type Form struct{ url.Values }
 
-// ParseForm accepts any body, because mail clients encode a one-click request in several ways.
-func ParseForm(r *http.Request, body []byte) Form {
+// NewForm accepts any body, because mail clients encode a one-click request in several ways.
+func NewForm(r *http.Request, body []byte) Form {
 	switch {
 	case r.Method != http.MethodPost:
 		return Form{}
