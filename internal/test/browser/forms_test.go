@@ -70,7 +70,7 @@ func TestTenantFormsSurviveReloadsDoubleClicksAndASecondTab(t *testing.T) {
 	require.Equal(t, notifyq.TenantLimits{Backlog: 50, Weight: 2}, limits())
 
 	setPaused(true)
-	do(t, tab, chromedp.Navigate(page), chromedp.Click(`.actions summary`))
+	do(t, tab, withScripts(true), chromedp.Navigate(page), chromedp.Click(`.actions summary`)) // the accessibility check needs them
 	setPaused(false)
 	setPaused(true)
 	do(t, tab, loads(chromedp.Click(`.actions button`)))
