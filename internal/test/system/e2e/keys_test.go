@@ -43,13 +43,14 @@ func TestSystemKeysAreCreatedRotatedAndRevokedLive(t *testing.T) {
 	second := s.keys("rotate", "ann", "-grace", "1h")
 	both(second, http.StatusOK)
 	both(first, http.StatusOK)
-	for _, key := range []string{first, second} {
-		s.as(key).post("/channels/SMS/pause", `{"reason":"`+key[len(key)-4:]+`"}`).want(http.StatusOK)
-	}
+	s.as(first).post("/channels/SMS/pause", `{}`).want(http.StatusOK)
+	s.as(second).post("/channels/SMS/resume", `{}`).want(http.StatusOK)
 	s.as(second).post("/notifications", notification("eve")).refused(http.StatusForbidden, "missing_scope")
-	var actors []string
-	require.NoError(t, s.db.Pool.QueryRow(t.Context(), "select array_agg(actor) from "+s.table("operations")).Scan(&actors))
-	require.Equal(t, []string{"ann", "ann"}, actors)
+
+	var entries []string
+	query := "select array_agg(what || ' by ' || replace(actor, session_user, 'OWNER') order by id) from " + s.table("operations")
+	require.NoError(t, s.db.Pool.QueryRow(t.Context(), query).Scan(&entries))
+	require.Equal(t, []string{"create_key by role OWNER", "rotate_key by role OWNER", "pause by ann", "resume by ann"}, entries)
 
 	s.keys("revoke", "ann")
 	both(second, http.StatusUnauthorized)
