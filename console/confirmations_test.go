@@ -178,7 +178,13 @@ func TestRunningRedriveIsNotedInsteadOfASecondOffer(t *testing.T) {
 		require.NotRegexp(t, `redrives/new\?like|<button>Redrive`, page)
 	}
 
+	// The worker that fails the next job would also advance a running redrive.
+	_, err = b.client.PauseRedrive(t.Context(), running.ID, notifyq.Operation{})
+	require.NoError(t, err)
 	b.deadLetters("", "later", 1)
+	_, err = b.client.ResumeRedrive(t.Context(), running.ID, notifyq.Operation{})
+	require.NoError(t, err)
+
 	page := b.previewRedrive()
 	require.Contains(t, page, "already covers 2 of these jobs")
 	b.formWith(page, "Redrive 3 jobs")
