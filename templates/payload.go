@@ -20,8 +20,7 @@ var (
 	validName   = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
 	validLocale = lazyregexp.New(`^[\w-]{0,64}$`)
 
-	zeroNumber    = regexp.MustCompile(`^-?0(\.0+)?([eE]|$)`)
-	smallExponent = regexp.MustCompile(`^-?\d{1,30}(\.\d{1,30})?[eE][-+]?0?[0-2]?\d$`)
+	zeroNumber = regexp.MustCompile(`^-?0(\.0+)?([eE]|$)`)
 )
 
 const (
@@ -190,22 +189,17 @@ func decodeVariables(value []byte) any {
 	}
 }
 
-// decodeNumber returns an int or a json.Number.
+// decodeNumber returns an int or a json.Number. It is the same whether or not the number has passed through jsonb.
 func decodeNumber(value []byte) any {
-	if n, err := strconv.Atoi(string(value)); err == nil {
+	if zeroNumber.Match(value) { // a condition would take 0.0 for true
+		return 0
+	}
+
+	plain := strictjson.PlainNumber(string(value)) // Java writes ten million as 1.0E7
+	if n, err := strconv.Atoi(plain); err == nil {
 		return n
 	}
-
-	switch {
-	case zeroNumber.Match(value): // a condition would take 0.0 for true
-		return 0
-	case smallExponent.Match(value): // Java writes ten million as 1.0E7
-		n := parseNumber(json.Number(value))
-		places, _ := n.FloatPrec()
-		return json.Number(n.FloatString(places))
-	}
-
-	return json.Number(value)
+	return json.Number(plain)
 }
 
 // members is a JSON object whose values are valid JSON.

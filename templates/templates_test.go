@@ -144,7 +144,8 @@ func TestNumbersOfOtherEncoders(t *testing.T) {
 	t.Parallel()
 	set := load(t, "t/sms.tmpl", `{{if .Data.v}}{{.Data.v}}{{else}}none{{end}}`)
 	for v, want := range map[string]string{
-		"0.0": "none", "-0.00": "none", "0E-10": "none", "0.01": "0.01", "1.0E7": "10000000", "-1.25e-07": "-0.000000125", "1e300": "1e300",
+		"0.0": "none", "-0.00": "none", "0E-10": "none", "0.01": "0.01", "1.0E7": "10000000", "-1.25e-07": "-0.000000125",
+		"1.50e1": "15.0", "1e300": "1" + strings.Repeat("0", 300), "1e-9999": "1e-9999",
 	} {
 		require.Equal(t, `{"text":"`+want+`"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "", `{"v":`+v+`}`)}))
 	}

@@ -22,10 +22,20 @@ func AppendCanonical(dst, b []byte) []byte {
 	return c.out
 }
 
+// AppendNormal is like AppendCanonical, but its result is the same before and after b has been stored as jsonb. So 1e2 equals
+// 100, and 1.0 still differs from 1.
+func AppendNormal(dst, b []byte) []byte {
+	c := canonizer{in: b, out: dst, normalNumbers: true}
+	c.copyValue()
+	return c.out
+}
+
 type canonizer struct {
 	in  []byte
 	pos int
 	out []byte
+
+	normalNumbers bool
 
 	// scratch holds the members of an object while they are put in order.
 	scratch []byte
@@ -58,7 +68,13 @@ func (c *canonizer) copyLiteral() {
 	for c.pos < len(c.in) && !endsLiteral(c.in[c.pos]) {
 		c.pos++
 	}
-	c.out = append(c.out, c.in[start:c.pos]...)
+
+	literal := c.in[start:c.pos]
+	if c.normalNumbers && literal[0] <= '9' { // a keyword starts with a letter
+		c.out = append(c.out, normalNumber(string(literal))...)
+		return
+	}
+	c.out = append(c.out, literal...)
 }
 
 func endsLiteral(b byte) bool { return isSpace(b) || b == ',' || b == ']' || b == '}' }
