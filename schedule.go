@@ -303,8 +303,8 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		job.TraceContext = trace
 		if notice := c.options.Notice; notice != nil {
 			job.WrittenAt = notice.WrittenAt
-			if job.DigestWindow == 0 { // a digest that a user has chosen keeps its hour
-				job.Transit = max(notice.Transit-ns[i].Delay, 0)
+			if notice.Transits != nil {
+				job.Transit = notice.Transits[i]
 			}
 			if notice.Tails != nil {
 				job.SetTails(notice.Tails[i].Job, notice.Tails[i].Fallback)

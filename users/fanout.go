@@ -35,9 +35,12 @@ type fanOut struct {
 	fullCaps  []store.Cap // the caps that refused earlier attempts
 	origin    origin
 
+	expiredMeanwhile bool // an earlier attempt ended with errJobsExpired
+
 	fingerprint        []byte
 	formerFingerprints [][]byte // see differsFrom
 	contentSum         []byte   // an unkeyed hash of sensitive contents, which must not be stored
+	formerContentSum   []byte   // see jsonForm
 
 	now        time.Time // by the database clock
 	category   Category
@@ -65,7 +68,7 @@ type fanOut struct {
 	seesRequests bool // the role may read the requests of notify_json
 	related      store.RelatedRequests
 	replayed     journal.RequestEvents // what had become of the notice before a restore
-	expired      bool                  // its restored request stores only inbox items, and is then refused
+	expired      bool                  // a job has expired while its request waited; see errJobsExpired
 
 	jobIDs          []uuid.UUID
 	fallbackIDs     []uuid.UUID
@@ -84,7 +87,8 @@ type addressee struct {
 	earlier          record // if replayed
 
 	noticeID  uuid.UUID
-	sendAt    time.Time
+	sendAt    time.Time // zero unless it is ahead
+	startsAt  time.Time // when the notice is due, or was due while its request waited
 	expiresAt time.Time
 	createdAt time.Time
 	dueAt     time.Time
@@ -519,16 +523,8 @@ func (f *fanOut) dropUnselectedContacts() error {
 func (f *fanOut) checkTimes() error {
 	n := f.notice
 
-	// Users may have had the inbox items of a restored request, and those outlast its expiry.
-	f.expired = !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now)
-	if f.expired && !f.origin.mayHaveBeenInTime(n.ExpiresAt) {
-		return errExpired()
-	}
-
-	// The jobs of a restored request expire one by one, as those in the backup do.
-	policyExpired := n.ExpiresAt.IsZero() && f.origin.expireAfter > 0 && f.transit() >= f.origin.expireAfter
-	if policyExpired && !f.origin.wasRestored() {
-		return invalid("Category", "has a policy whose expiry passed before a worker could apply the notice")
+	if !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.writtenAt()) {
+		return invalid("ExpiresAt", "must be in the future")
 	}
 
 	// A notice for the inbox may have no job that would refuse the time.
@@ -540,19 +536,12 @@ func (f *fanOut) checkTimes() error {
 	return nil
 }
 
-func errExpired() error { return invalid("ExpiresAt", "must be in the future") }
-
-// transit returns how long a request was due before a worker applied it, if that counts towards an expiry.
-func (f *fanOut) transit() time.Duration {
-	if f.origin.expireAfter == 0 {
-		return 0
+// writtenAt is when the application wrote the notice. A request's order, delays and expiry count from then, as with a call of Notify.
+func (f *fanOut) writtenAt() time.Time {
+	if at := f.origin.writtenAt; !at.IsZero() && at.Before(f.now) {
+		return at
 	}
-
-	due := f.notice.SendAt
-	if f.notice.Local && !due.IsZero() { // it may be due later in a user's zone
-		due = due.Add(maxZoneDifference)
-	}
-	return max(f.now.Sub(latestTime(f.origin.writtenAt, due)), 0)
+	return f.now
 }
 
 // planUser chooses a user's jobs and renders the inbox item.
@@ -563,6 +552,7 @@ func (f *fanOut) planUser(user *addressee) error {
 	user.channels = map[notifyq.Channel]skipReason{}
 
 	user.sendAt, user.expiresAt = f.notice.timesIn(user.TimeZone)
+	user.startsAt = latestTime(f.writtenAt(), user.sendAt)
 	if !user.sendAt.After(f.now) {
 		user.sendAt = time.Time{}
 	}
@@ -843,6 +833,12 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 func (f *fanOut) prepareRetry(err error) bool {
 	if errors.Is(err, errRaced) && !f.contended {
 		f.contended = true
+		return true
+	}
+
+	// The next attempt finds that the job has expired, and stores the rest.
+	if errors.Is(err, errJobsExpired) && !f.expiredMeanwhile {
+		f.expiredMeanwhile = true
 		return true
 	}
 

@@ -30,6 +30,9 @@ func TestMain(m *testing.M) {
 			"TestStreamsUseTheirOwnContextsUnderRowLevelSecurity",
 			"TestRelatedNoticesWaitInABulkTransaction",
 		},
+		"a distributed table cannot have a trigger": {
+			"TestRequestThatExpiresWhileItIsAppliedKeepsItsItem",
+		},
 		"a node takes its snapshot when the transaction first reaches it": {
 			"TestRetractAndNotifyTakeTurns",
 			"TestRetractForUserAndNotifyTakeTurns",

@@ -207,8 +207,9 @@ func (f *fanOut) chosenWindow(job *plannedJob, due time.Time) time.Duration {
 		return 0
 	}
 
+	start := latestTime(due, f.now)
 	zone := zoneOf(cmp.Or(user.TimeZone, f.policyZone))
-	local := due.Add(digests.advanced).In(zone)
+	local := start.Add(digests.advanced).In(zone)
 	end := at.next(frequency, local)
 
 	// A job that could expire before its digest is sent does not wait for it.
@@ -219,7 +220,7 @@ func (f *fanOut) chosenWindow(job *plannedJob, due time.Time) time.Duration {
 
 	if !expiry.IsZero() {
 		untilSent := digests.afterQuietHours(job, end).Sub(local) + sendingTime
-		if expiry.Sub(due) < untilSent {
+		if expiry.Sub(start) < untilSent {
 			return 0
 		}
 	}

@@ -51,6 +51,10 @@ func jobsFor(user *addressee, via *Via, contacts, fallbacks []*contact) []planne
 	return jobs
 }
 
+// errJobsExpired refuses a request after the rest of it has been stored. Notify would have left expired jobs for operators to see, but
+// a job cannot be stored after its ExpiresAt.
+var errJobsExpired = invalid("ExpiresAt", "passed while the request waited, so jobs were left out; any inbox items were stored")
+
 // planJobs returns why via.Channel is skipped, if it is. It notes the same for a fallback that may be needed.
 func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	if f.outdated != notSkipped {
@@ -59,11 +63,8 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	if f.origin.jobsReplaced {
 		return skipReplaced
 	}
-	if f.expired {
-		return skipExpired
-	}
 
-	due := cmp.Or(user.sendAt, f.now).Add(via.Delay)
+	due := user.startsAt.Add(via.Delay)
 
 	// One channel's delay or one user's zone must not make the whole notice invalid.
 	expiresFirst := !user.expiresAt.IsZero() && !user.expiresAt.After(due.Add(expiryMargin))
@@ -76,13 +77,20 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 
 	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
 	// needs consent now, because its default is lost if the category changes.
-	decided := (due.Equal(f.now) && via.Digest == 0) || via.OptIn
+	decided := (!due.After(f.now) && via.Digest == 0) || via.OptIn
 	if decided && !f.allowsChannel(user, via.Channel) {
 		return f.whyOff(user, via.Channel)
 	}
 
 	contacts := user.contactsOn(via.Channel)
 	fallbacks := user.contactsOn(via.Fallback)
+
+	tooLate := !user.expiresAt.IsZero() && !user.expiresAt.After(f.now)
+	if tooLate && len(contacts)+len(fallbacks) > 0 {
+		f.expired = f.expired || f.allowsChannel(user, via.Channel)
+		return skipExpired
+	}
+
 	if via.Fallback != "" {
 		switch {
 		case len(contacts) > 0:
@@ -105,7 +113,7 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 		user.jobs = append(user.jobs, job)
 
 		wait := max(via.Digest, job.window) + via.FallbackAfter
-		user.dueAt = latestTime(user.dueAt, due.Add(wait))
+		user.dueAt = latestTime(user.dueAt, latestTime(due, f.now).Add(wait))
 	}
 
 	return user.missingContactReason(via.Channel)
@@ -122,7 +130,6 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 		Renders:   f.payloads.canRender,
 		Warn:      f.payloads.noteMistake,
 		WrittenAt: f.origin.writtenAt,
-		Transit:   f.transit(),
 	}
 	if f.hasTails() { // a digest passes on the tail only of an item that has this time
 		notice.WrittenAt = cmp.Or(notice.WrittenAt, f.now)
@@ -147,6 +154,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 		}
 
 		notice.Tails = f.tailsOf(waiting[:len(batch)])
+		notice.Transits = f.transitsOf(waiting[:len(batch)])
 		results, err := queue.ScheduleManyTx(ctx, f.unit, batch)
 		if err != nil {
 			return err
@@ -164,6 +172,23 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	}
 
 	return f.linkSets(ctx)
+}
+
+// transitsOf returns how long each job was due while its request waited. That also shortens a digest's window, which could divide a
+// backlog among several digests, so it applies only to jobs that can expire. A digest that a user has chosen keeps its hour.
+func (f *fanOut) transitsOf(jobs []plannedJob) []time.Duration {
+	canExpire := f.origin.expireAfter > 0 || !f.notice.ExpiresAt.IsZero()
+	if !canExpire || f.origin.writtenAt.IsZero() {
+		return nil
+	}
+
+	transits := make([]time.Duration, len(jobs))
+	for i, job := range jobs {
+		if job.window == 0 {
+			transits[i] = max(f.now.Sub(job.user.startsAt)-job.via.Delay, 0)
+		}
+	}
+	return transits
 }
 
 func (f *fanOut) hasTails() bool {
@@ -263,15 +288,10 @@ func (f *fanOut) buildNotification(job *plannedJob) (notifyq.Notification, error
 		Group:          f.notice.Group,
 		Priority:       f.notice.Priority,
 		Sensitive:      f.notice.Sensitive,
-		Delay:          via.Delay,
 		ExpiresAt:      user.expiresAt, // no TimeZone, which would still apply after the user clears theirs
 	}
 
 	user.keyedJobs++
-	if !user.sendAt.IsZero() {
-		request.SendAt = user.sendAt.Add(via.Delay)
-		request.Delay = 0
-	}
 
 	// Chosen digests get a low priority, because they are all due at the same hour and must not delay other jobs.
 	if job.window > 0 {
@@ -279,6 +299,15 @@ func (f *fanOut) buildNotification(job *plannedJob) (notifyq.Notification, error
 		request.Priority = notifyq.PriorityLow
 	} else if via.Digest > 0 && !f.notice.Sensitive {
 		request.Digest = &notifyq.Digest{Key: f.notice.DigestKey, Window: via.Digest}
+	}
+
+	// A digest takes its items in the order of their times, so an item keeps a time that has passed.
+	due := user.startsAt.Add(via.Delay)
+	switch {
+	case user.startsAt.Equal(f.now):
+		request.Delay = via.Delay
+	case due.After(f.now) || request.Digest != nil:
+		request.SendAt = due
 	}
 
 	var err error
@@ -316,6 +345,10 @@ func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (nex
 	invalidErr, ok := errors.AsType[*notifyq.InvalidError](result.Err)
 	if !ok {
 		return nil, result.Err
+	}
+
+	if invalidErr.Field == "ExpiresAt" && !f.origin.writtenAt.IsZero() {
+		return nil, errJobsExpired
 	}
 
 	// The user's choice of a digest must not make the notice invalid, so try again with an ordinary job.

@@ -192,15 +192,16 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 	f := &fanOut{}
 	attempt := func(unit *store.Unit) error {
 		f = &fanOut{
-			client:       c,
-			unit:         unit,
-			notice:       notice,
-			given:        notice,
-			contended:    f.contended,
-			fullCaps:     f.fullCaps,
-			seesRequests: f.seesRequests,
-			origin:       from,
-			outdated:     from.outdated,
+			client:           c,
+			unit:             unit,
+			notice:           notice,
+			given:            notice,
+			contended:        f.contended,
+			fullCaps:         f.fullCaps,
+			expiredMeanwhile: f.expiredMeanwhile,
+			seesRequests:     f.seesRequests,
+			origin:           from,
+			outdated:         from.outdated,
 		}
 		return f.run(ctx)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 func TestLocalesShareOneCopyOfExtra(t *testing.T) {
@@ -30,5 +31,5 @@ func TestLocalesShareOneCopyOfExtra(t *testing.T) {
 func TestFingerprintDoesNotDependOnTheUnicodeVersion(t *testing.T) {
 	t.Parallel()
 	n := Notice{Category: "news", Template: "t", Group: "é\U0001fae9", Data: []byte(`{}`)} // new in Unicode 16
-	require.Equal(t, "f93a5df68c5998215ff6b8e83f2f27ab", hex.EncodeToString(n.fingerprint()))
+	require.Equal(t, "f93a5df68c5998215ff6b8e83f2f27ab", hex.EncodeToString(n.fingerprint(strictjson.AppendNormal)))
 }

@@ -105,7 +105,7 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	}
 
 	if f.expired {
-		return errExpired()
+		return errJobsExpired
 	}
 	if f.missedEverybody() {
 		return errUnreached

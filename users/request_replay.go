@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 func (o *origin) wasRestored() bool { return o.replayedEvents != nil }
@@ -110,7 +111,7 @@ func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(requ
 	// A request with any other channel has another notice.
 	known := slices.Concat(standardChannels, f.notice.Channels, slices.Collect(maps.Keys(f.notice.Extra)))
 	a := &application{client: f.client, known: known}
-	fingerprint := f.given.fingerprintIn(false)
+	fingerprint := f.given.fingerprintIn(false, strictjson.AppendNormal)
 
 	return f.client.store.ReadRequests(ctx, f.unit, ids, func(request *store.NoticeRequest) error {
 		a.request = request
@@ -138,7 +139,7 @@ func (a *application) hasNotice(ctx context.Context, category string, fingerprin
 		return false, err
 	}
 
-	return bytes.Equal(notice.fingerprintIn(false), fingerprint), nil
+	return bytes.Equal(notice.fingerprintIn(false, strictjson.AppendNormal), fingerprint), nil
 }
 
 // checkKeyReuse stands in for the records that the restore has lost. request has the key and another notice.
@@ -219,11 +220,6 @@ func (f *fanOut) addReplayed(request uuid.UUID, ids, texts []string) error {
 func (f *fanOut) wasShown(user *addressee) bool {
 	sendAt, _ := f.notice.timesIn(user.TimeZone)
 	return !user.unpausedAt.IsZero() && !sendAt.After(user.unpausedAt.Add(clockSkew))
-}
-
-// mayHaveBeenInTime reports whether a worker could have applied the request before its ExpiresAt, and before a restore.
-func (o *origin) mayHaveBeenInTime(expiresAt time.Time) bool {
-	return o.wasRestored() && expiresAt.After(o.writtenAt)
 }
 
 // checkRestoredUsers keeps a request if it has missed a user who had the notice before a restore, because a repeat needs its events.

@@ -583,9 +583,9 @@ func TestReplayedRequestKeepsItsItemsAfterItsExpiry(t *testing.T) {
 	a.request("never valid", "bob", inShop, `"expiresAt": "`+inHours(-1)+`"`)
 	replayTwice(t, root, events)
 
-	const refused = " refused expiresAt: must be in the future"
+	const refused = " refused expiresAt: passed while the request waited, so jobs were left out; any inbox items were stored"
 	require.Empty(t, a.run(0))
-	require.Equal(t, []string{"inbox" + refused, "mail" + refused, "never valid" + refused, "unsent" + refused}, a.requests())
+	require.Equal(t, []string{"mail" + refused, "never valid refused expiresAt: must be in the future", "unsent" + refused}, a.requests())
 	require.Equal(t, 5, a.count(shownItems+" and key <> 'never valid'"))
 	require.Equal(t, 5, a.count(shownItems))
 }
@@ -611,7 +611,7 @@ func TestJobsOfARestoredRequestExpireByThePolicyOneByOne(t *testing.T) {
 	require.Equal(t, 1, a.count(shownItems))
 	require.Equal(t, 1, a.count("notification_outcomes where reason = 'reported'"))
 	require.Equal(t, 1, a.count("notification_outcomes where reason = 'expired'"))
-	require.Equal(t, []string{annMail + " [hello]"}, a.run(24*time.Hour+time.Minute))
+	require.Equal(t, []string{annMail + " [hello]"}, a.run(22*time.Hour+time.Minute))
 }
 
 func TestJobOfAUserWhoSignsUpLaterShowsTheOthersItems(t *testing.T) {

@@ -388,8 +388,9 @@ func TestRequestExpiresByItsPolicy(t *testing.T) {
 	require.NoError(t, notifyqtest.Advance(t.Context(), a.db.Pool, a.db.Schema, 40*time.Minute))
 	a.request("late", "ann")
 	require.Equal(t, []string{"ann@example.com [late]"}, a.run(30*time.Minute))
-	require.Equal(t, []string{"stale refused category: has a policy whose expiry passed before a worker could apply the notice"}, a.requests())
-	require.Equal(t, 1, a.count("notifications where transit_us >= 30 * 60e6"), "the job has only the rest of the hour")
+	require.Empty(t, a.requests())
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'expired'"))
+	require.Equal(t, 1, a.count("notifications where transit_us between 30 * 60e6 and 60 * 60e6"), "the job has only the rest of the hour")
 }
 
 func TestRequestWaitsForRoomWithoutAFailure(t *testing.T) {
@@ -406,9 +407,8 @@ func TestRequestWaitsForRoomWithoutAFailure(t *testing.T) {
 	require.Equal(t, []string{"second tenant: has reached its backlog limit"}, a.requests())
 	require.Zero(t, a.count("notice_requests where failures > 0"))
 
-	require.Len(t, a.run(2*time.Hour), 2)
-	a.run(time.Hour)
 	a.run(2 * time.Hour)
+	a.run(10 * time.Minute) // the delay of the second request has passed while it waited
 	require.Len(t, a.provider.Deliveries(), 3)
 }
 

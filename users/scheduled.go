@@ -2,6 +2,7 @@ package users
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -25,10 +26,11 @@ const (
 	dueItemsSQL  = `
 select n.* from unnest($1::text[]::uuid[]) x (ref)
  cross join lateral (
-    (select n.tenant, n.ref, n.key, n.category, ` + store.ItemResumedSQL + `, false
+    (select n.id, n.tenant, n.ref, n.key, n.category, ` + store.ItemResumedSQL + `, false
        from @user_notices n where n.ref = x.ref and ` + isDueSQL + ` and ` + unexpiredSQL + ` order by n.created_at)
     union all
-    (select n.tenant, n.ref, n.key, n.category, null, true from @user_notices n where n.ref = x.ref and ` + isExpiredSQL + ` order by n.expires_at)
+    (select n.id, n.tenant, n.ref, n.key, n.category, null, true
+       from @user_notices n where n.ref = x.ref and ` + isExpiredSQL + ` order by n.expires_at)
     offset 0) n`
 
 	expireItemsSQL = `
@@ -58,6 +60,7 @@ update @user_notices n set content = case when due.allowed then due.scheduled_co
 )
 
 type dueItem struct {
+	id        uuid.UUID
 	ref       uuid.UUID
 	tenant    string
 	key       string
@@ -71,7 +74,7 @@ type dueItem struct {
 func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
 	var due []dueItem
 	var item dueItem
-	targets := []any{&item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt, &item.expired}
+	targets := []any{&item.id, &item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt, &item.expired}
 	err := c.query(ctx, q, dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		due = append(due, item)
 		return nil
@@ -100,6 +103,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 	byCategory := map[string]*fanOut{}
 
 	// A user's resumed items get IDs that are a microsecond apart, to keep their order.
+	slices.SortFunc(due, func(a, b dueItem) int { return newestFirst(b.id, a.id) })
 	resumed := map[uuid.UUID]time.Duration{}
 	for _, item := range due {
 		if item.expired {
@@ -177,7 +181,7 @@ func (f *fanOut) setExpireAfter(seconds int64) {
 func (f *fanOut) itemExpiry(user *addressee) string {
 	at := user.expiresAt
 	if f.expireAfter > 0 {
-		at = latestTime(f.now, user.sendAt).Add(f.expireAfter - f.transit())
+		at = user.startsAt.Add(f.expireAfter)
 	}
 
 	if user.item == nil || at.IsZero() || !f.category.viaFor(Inbox).Expire {
@@ -191,16 +195,15 @@ func (f *fanOut) itemExpiry(user *addressee) string {
 // needs consent now.
 func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	scheduled := user.sendAt.After(f.now.Add(clockSkew))
-	pastExpiry := !user.expiresAt.IsZero() && !user.expiresAt.After(f.now)
+	pastExpiry := !user.expiresAt.IsZero() && !user.expiresAt.After(f.writtenAt())
 	waited := (f.endedBeforeDue(user) || f.paused || f.origin.heldItems) && !f.wasShown(user)
 	needsConsentNow := !scheduled || via.OptIn
-	missedTime := !f.notice.SendAt.IsZero() && !f.origin.mayHaveBeenInTime(user.expiresAt)
-	expired := pastExpiry && f.notice.Local && (via.Expire || missedTime)
+	expired := pastExpiry && f.notice.Local && (via.Expire || !f.notice.SendAt.IsZero())
 
 	switch {
 	case f.notice.Sensitive:
 		return skipSensitive, nil
-	case expired, f.expired && via.Expire:
+	case expired:
 		return skipExpired, nil
 	case (scheduled || waited) && f.outdated != notSkipped:
 		return f.outdated, nil
@@ -220,13 +223,24 @@ func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
 	}
 
 	// A record without an item keeps the present time, so that a replay finds it older than a retraction.
-	if scheduled {
-		user.noticeID = noticeID(user.sendAt)
-		user.createdAt = user.sendAt
-		user.dueAt = latestTime(user.dueAt, user.sendAt)
+	f.placeItem(user)
+	return notSkipped, nil
+}
+
+// placeItem gives an item its time and its place in the inbox, which do not depend on when a request is applied.
+func (f *fanOut) placeItem(user *addressee) {
+	at := f.writtenAt()
+	if user.startsAt.After(at.Add(clockSkew)) {
+		at = user.startsAt
 	}
 
-	return notSkipped, nil
+	user.noticeID = noticeID(at)
+	user.createdAt = at
+	user.dueAt = latestTime(user.dueAt, at)
+
+	if f.paused { // a pause holds only the items that are due after its start
+		user.createdAt = latestTime(at, f.now)
+	}
 }
 
 // endedBeforeDue reports whether a request's group was cancelled or replaced while the user's item was scheduled.

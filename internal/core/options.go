@@ -76,9 +76,8 @@ type Notice struct {
 	// WrittenAt is when the application wrote the notice, if it has Tails.
 	WrittenAt time.Time
 
-	// Transit is how long the notice was due before it was applied. What exceeds a job's Delay counts towards the
-	// expiry of its category's policy.
-	Transit time.Duration
+	// Transits is nil, or has for each job of the batch how long it was due before its request was applied.
+	Transits []time.Duration
 
 	// Tails has an entry for each job of the batch, if the notice comes from a request or repeats one.
 	Tails []Tails

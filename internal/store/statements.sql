@@ -11871,10 +11871,11 @@ returning c.channel, c.canonical;
 -- name: users.dueItemsSQL
 select n.* from unnest($1::text[]::uuid[]) x (ref)
  cross join lateral (
-    (select n.tenant, n.ref, n.key, n.category, (select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_until > n.created_at and g.held_from <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)), false
+    (select n.id, n.tenant, n.ref, n.key, n.category, (select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_until > n.created_at and g.held_from <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)), false
        from "notifyq".user_notices n where n.ref = x.ref and n.scheduled_content is not null and n.created_at <= statement_timestamp() and not exists (select from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.paused_at <= coalesce((select max(g.held_until) from "notifyq".groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at) offset 0) and coalesce(n.expires_at, 'infinity') > statement_timestamp() order by n.created_at)
     union all
-    (select n.tenant, n.ref, n.key, n.category, null, true from "notifyq".user_notices n where n.ref = x.ref and n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null order by n.expires_at)
+    (select n.id, n.tenant, n.ref, n.key, n.category, null, true
+       from "notifyq".user_notices n where n.ref = x.ref and n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null order by n.expires_at)
     offset 0) n;
 
 -- name: users.earlierNoticesSQL
