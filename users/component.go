@@ -38,9 +38,10 @@ var componentModule = sync.OnceValue(func() scriptModule {
 		source.Write(text)
 	}
 
-	// No string in the script spans lines or has " // ", so its indentation and comments can go.
+	// No string in the script spans lines or has " // ", so its indentation, comments and most line breaks can go.
 	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?| // .*`).ReplaceAllString(source.String(), "")
-	css := strings.NewReplacer("\t", "", ": ", ":", "; ", ";").Replace(componentCSS)
+	script = strings.NewReplacer("{\n", "{", ";\n", ";", ",\n", ",").Replace(script)
+	css := regexp.MustCompile(`\s*([{};])\s*|([:,]) `).ReplaceAllString(componentCSS, "$1$2")
 	plain := []byte(strings.Replace(script, "/* component.css */", css, 1))
 
 	var compressed bytes.Buffer
@@ -104,18 +105,14 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, sess ses
 			return v, nil
 		}
 
-		list, err := sess.client.Preferences(ctx, sess.id)
+		state, err := sess.readState(ctx, subject{})
 		if err != nil {
 			return componentView{}, err
 		}
 
-		offered, err := sess.client.offeredTimingOf(ctx, sess.id)
-		if err != nil {
-			return componentView{}, err
-		}
-
-		v.Groups = viewGroups(words, list, &offered)
-		v.Timing = timingView(words, list, &offered)
+		writeOptOut(w, state.consent.latestOptOut())
+		v.Groups = viewGroups(words, state.list, &state.timing)
+		v.Timing = timingView(words, state.list, &state.timing)
 		return v, nil
 	})
 }

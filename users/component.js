@@ -34,6 +34,7 @@ function combine(changes) {
 class Session extends AbortController {
 	saved = Promise.resolve(); // when all calls of save have ended
 	finishInput; // saves what the user is typing
+	shown = {optOut: 0}; // the time of the latest known opt-out, with which the server refuses an opt-in that arrives late
 	#unanswered = new Set(); // the changes of save, oldest first
 
 	constructor(token, renew, restart) {
@@ -88,6 +89,7 @@ class Session extends AbortController {
 			cache: 'no-store', ...options,
 			headers: {Authorization: `Bearer ${this.token}`, 'Content-Type': 'application/json', ...options.headers},
 		});
+		this.shown.optOut = Math.max(this.shown.optOut, response.headers.get('Notifyq-Opt-Out'));
 		if (response.ok) return response;
 		this.signal.throwIfAborted();
 		const error = new Error(`the server returned status ${response.status}`);

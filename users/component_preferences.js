@@ -55,7 +55,8 @@ class Preferences {
 		const input = element('input', {part: 'switch', type: 'checkbox', role: 'switch', value});
 		input.onchange = async () => {
 			const enabled = input.checked;
-			if (await this.view.save('preferences', {preferences: [{category, channel, enabled}]})) stored = enabled;
+			const change = {preferences: [{category, channel, enabled}], was: this.view.session.shown};
+			if (await this.view.save('preferences', change)) stored = enabled;
 			else input.checked = stored;
 		};
 		const often = frequency && this.frequency(category, channel, frequency);

@@ -3,8 +3,10 @@ package users
 import (
 	"compress/gzip"
 	"context"
+	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -126,6 +128,34 @@ func TestAChannelThatWaitsIsNotLabelledImmediately(t *testing.T) {
 		require.Contains(t, s.do("GET "+s.link(), "").Body.String(), `immediately" selected>`+c.label+"<")
 		require.Contains(t, s.call(s.token("ann"), "GET /me/inbox/view?preferences=true", "").Body.String(), `"label":"`+c.label+`"`)
 	}
+}
+
+func TestADelayedOptInKeepsALaterOptOut(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email, OptIn: true})
+	bearer := "Bearer " + s.token("ann")
+	send := func(category string, enabled bool, shown string) *httptest.ResponseRecorder {
+		body := fmt.Sprintf(`{"preferences":[{"category":%q,"channel":"EMAIL","enabled":%t}]}`, category, enabled)
+		return s.do("PATCH /me/preferences", body,
+			"Authorization", bearer, "Content-Type", "application/json", wasHeader, `{"optOut":`+shown+`}`)
+	}
+
+	for _, category := range []string{"news", AllCategories} {
+		shown := s.do("GET /me/inbox/view?preferences=true", "", "Authorization", bearer).Header().Get(optOutHeader)
+		answered := send(category, false, shown).Header().Get(optOutHeader)
+		for _, stale := range []string{shown, `"text"`} {
+			require.Equal(t, http.StatusBadRequest, send("news", true, stale).Code)
+			require.False(t, s.preference(email).Enabled)
+		}
+
+		require.Equal(t, http.StatusBadRequest, send("unknown", true, answered).Code)
+		require.Equal(t, http.StatusOK, send("news", true, answered).Code)
+		require.True(t, s.preference(email).Enabled)
+	}
+
+	// A client that has seen only an older server does not know the time.
+	s.choose(email, false)
+	require.Equal(t, http.StatusOK, send("news", true, "0").Code)
 }
 
 func TestQuietHoursChangeOnlyWhereTheyDifferFromWhatWasShown(t *testing.T) {

@@ -291,7 +291,7 @@ func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 	}
 
 	w.Header().Set("Access-Control-Allow-Origin", origin)
-	w.Header().Set("Access-Control-Expose-Headers", "Retry-After")
+	w.Header().Set("Access-Control-Expose-Headers", "Retry-After, "+optOutHeader)
 	return true
 }
 
@@ -622,12 +622,48 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, sess se
 			return preferenceList{}, err
 		}
 
-		list, err := sess.client.setPreferences(ctx, sess.id, fromToken, changes)
+		shown, err := shownOptOut(r)
 		if err != nil {
 			return preferenceList{}, err
 		}
+
+		list, latestOptOut, err := sess.client.setOwnPreferences(ctx, sess.id, changes, shown)
+		if err != nil {
+			return preferenceList{}, err
+		}
+
+		writeOptOut(w, latestOptOut)
 		return preferenceList{Preferences: list}, nil
 	})
+}
+
+// optOutHeader has the time of the user's latest opt-out, in Unix microseconds. The web component returns the latest one in
+// wasHeader, so that an opt-in which a proxy has delayed cannot reverse a later opt-out.
+const optOutHeader = "Notifyq-Opt-Out"
+
+func writeOptOut(w http.ResponseWriter, at time.Time) {
+	w.Header().Set(optOutHeader, strconv.FormatInt(at.UnixMicro(), 10))
+}
+
+// shownOptOut returns zero if the client does not know the time.
+func shownOptOut(r *http.Request) (time.Time, error) {
+	object, err := wasObject(r)
+	if err != nil {
+		return time.Time{}, err
+	}
+	if object == nil {
+		return time.Time{}, nil
+	}
+
+	var micros int64
+	err = decodeObject(wasHeader+".", *object, []jsonMember{{name: "optOut", into: &micros, rule: "must be an integer"}})
+	if err != nil {
+		return time.Time{}, err
+	}
+	if micros == 0 {
+		return time.Time{}, nil
+	}
+	return time.UnixMicro(micros), nil
 }
 
 func decodeChanges(body []byte) ([]Preference, error) {
@@ -683,7 +719,12 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, sess session
 			return Timing{}, err
 		}
 
-		was, err := shownQuietHours(r)
+		object, err := wasObject(r)
+		if err != nil {
+			return Timing{}, err
+		}
+
+		was, err := decodeQuietHours(wasHeader+".", object)
 		if err != nil {
 			return Timing{}, err
 		}
@@ -691,11 +732,11 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, sess session
 	})
 }
 
-// wasHeader has the quiet hours that the web component showed, as JSON. Like /me/inbox/view, it is only for the component.
+// wasHeader has what the web component showed, as JSON. Like /me/inbox/view, it is only for the component.
 const wasHeader = "Notifyq-Was"
 
-// shownQuietHours returns nil if the request has no wasHeader.
-func shownQuietHours(r *http.Request) (*QuietHours, error) {
+// wasObject returns nil if the request has no wasHeader.
+func wasObject(r *http.Request) (*json.RawMessage, error) {
 	object := json.RawMessage(r.Header.Get(wasHeader))
 	if len(object) == 0 {
 		return nil, nil
@@ -703,8 +744,7 @@ func shownQuietHours(r *http.Request) (*QuietHours, error) {
 	if strictjson.Check(object, strictjson.Limits{}) != nil {
 		return nil, invalid(wasHeader, "must be a JSON object")
 	}
-
-	return decodeQuietHours(wasHeader+".", &object)
+	return &object, nil
 }
 
 func decodeTiming(body []byte) (Timing, error) {

@@ -135,7 +135,7 @@ func (h *handler) failureView(r *http.Request, req *pageRequest, saved *outcome,
 
 	var v view
 	err := req.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) error {
-		state, err := req.readState(ctx)
+		state, err := req.readState(ctx, req.linked)
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (h *handler) failureView(r *http.Request, req *pageRequest, saved *outcome,
 }
 
 func (req *pageRequest) show(ctx context.Context, result form.Result, isAfterSave bool) (view, error) {
-	state, err := req.readState(ctx)
+	state, err := req.readState(ctx, req.linked)
 	if err != nil {
 		return view{}, err
 	}
@@ -185,7 +185,7 @@ func (req *pageRequest) submit(ctx context.Context, saved *outcome) (view, error
 		return req.unsubscribe(ctx)
 	}
 
-	state, err := req.readState(ctx)
+	state, err := req.readState(ctx, req.linked)
 	if err != nil {
 		return view{}, err
 	}

@@ -10,10 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
 	"github.com/notifyq/notifyq/internal/store"
@@ -124,56 +121,10 @@ func (req *pageRequest) save(ctx context.Context, saved *outcome) error {
 	return nil
 }
 
-// Both statements lock in the order of checkChanges.
-const (
-	// Only an insert waits for a row that another transaction has just inserted.
-	probeBoxesSQL = `
-insert into @user_preferences (tenant, ref, category, channel, enabled, changed_at)
-select $1::text, $2::uuid, x.category, x.channel, false, statement_timestamp()
-  from unnest($3::text[], $4::text[]) x (category, channel)
- order by x.category collate "C", x.channel collate "C"
-on conflict do nothing
-returning 1`
-
-	lockBoxesSQL = `
-select from @user_preferences p
- where p.tenant = $1 and p.ref = $2::uuid and (p.category, p.channel) in (select * from unnest($3::text[], $4::text[]))
- order by p.category collate "C", p.channel collate "C" for update`
-)
-
-// lockBoxes waits for the application's open opt-outs of the boxes and of their whole channels. An opt-in would otherwise
-// overrule them without having seen them.
-func (c *Client) lockBoxes(ctx context.Context, q store.Querier, ref uuid.UUID, changes []Preference) error {
-	var rows columns
-	for _, change := range changes {
-		channel := string(change.Channel)
-		rows.add(strings.ToLower(strings.TrimPrefix(change.Category, AllCategories)), channel)
-		if !change.Enabled {
-			continue
-		}
-
-		rows.add("", channel)
-		for i, char := range channel {
-			if char == '.' {
-				rows.add("", channel[:i]) // a parent channel
-			}
-		}
-	}
-
-	args := rows.args(c.tenant, ref)
-	if err := c.probe(ctx, q, probeBoxesSQL, args...).Scan(nil); err != nil {
-		return err
-	}
-	return c.exec(ctx, q, lockBoxesSQL, args...)
-}
-
 func (c *Client) saveBoxes(ctx context.Context, id, source string, linked subject, entries boxEntries) (saved outcome, err error) {
 	err = c.atomically(ctx, "set preferences", func(q store.Querier) error {
-		ref, err := c.lockUser(ctx, q, id)
+		ref, err := c.lockForOwnChange(ctx, q, id, len(entries.on) > 0)
 		if err != nil {
-			return err
-		}
-		if err := c.lockOwnChanges(ctx, q, ref); err != nil {
 			return err
 		}
 
@@ -182,13 +133,15 @@ func (c *Client) saveBoxes(ctx context.Context, id, source string, linked subjec
 			return err
 		}
 
+		by := chooser{id: id, ref: ref, source: source, defaults: defaults}
 		changes, outdated := entries.changes(defaults)
-		changes, stale, err := c.withoutStale(ctx, q, ref, defaults, changes, entries.optOuts)
+		shown := func(s subject) time.Time { return entries.optOuts[s.boxValue()] }
+		changes, stale, err := c.withoutStale(ctx, q, &by, changes, shown)
 		if err != nil {
 			return err
 		}
 
-		after, err := c.storeBoxes(ctx, q, id, ref, source, defaults, changes)
+		after, err := c.storeBoxes(ctx, q, &by, changes)
 		if err != nil {
 			return err
 		}
@@ -235,74 +188,8 @@ func findBox(defaults []Preference, s subject) (subject, bool) {
 	return pref.subject(), true
 }
 
-// withoutStale removes the opt-ins that would reverse a later opt-out than the form showed.
-func (c *Client) withoutStale(
-	ctx context.Context, q store.Querier, ref uuid.UUID, defaults, changes []Preference, shown map[string]time.Time,
-) (current []Preference, stale []subject, err error) {
-	if !slices.ContainsFunc(changes, func(change Preference) bool { return change.Enabled }) {
-		return changes, nil, nil
-	}
-	if err := c.lockBoxes(ctx, q, ref, changes); err != nil {
-		return nil, nil, err
-	}
-
-	stored, err := c.loadConsent(ctx, q, ref)
-	if err != nil {
-		return nil, nil, err
-	}
-	list := c.applyConsent(defaults, stored)
-
-	for _, change := range changes {
-		s := change.subject()
-		if change.Enabled && !isTicked(list, s) && stored.optedOutAt(c.tenant, s).After(shown[s.boxValue()]) {
-			stale = append(stale, s)
-		} else {
-			current = append(current, change)
-		}
-	}
-	return current, stale, nil
-}
-
-func isTicked(list []Preference, s subject) bool {
-	return wasEnabled(list, &Preference{Category: strings.TrimPrefix(s.category, AllCategories), Channel: s.channel})
-}
-
-// optedOutAt returns the time of the latest opt-out that concerns a checkbox, or zero.
-func (stored consent) optedOutAt(tenant string, s subject) time.Time {
-	category := strings.TrimPrefix(s.category, AllCategories)
-
-	var latest time.Time
-	for _, ch := range stored.chosen {
-		inCategory := ch.category == "" || strings.EqualFold(ch.category, category)
-		onChannel := ch.channel == AllChannels || covers(ch.channel, s.channel) || covers(s.channel, ch.channel)
-		if inCategory && onChannel && !ch.enabled && !ch.reset && ch.at.After(latest) {
-			latest = ch.at
-		}
-	}
-
-	for _, contact := range stored.contacts {
-		if !covers(s.channel, contact.channel) {
-			continue
-		}
-
-		var job store.Claimed
-		job.Tenant = tenant
-		job.Channel = string(contact.channel)
-		job.Category = category
-
-		for _, entry := range contact.entries {
-			if suppression.Blocks(&entry, &job, false) && entry.ChosenAt().After(latest) {
-				latest = entry.ChosenAt()
-			}
-		}
-	}
-	return latest
-}
-
 // storeBoxes turns whole channels off first. A topic that the user ticked in the same form is then an exception, as she saw it.
-func (c *Client) storeBoxes(
-	ctx context.Context, q store.Querier, id string, ref uuid.UUID, source string, defaults, changes []Preference,
-) ([]Preference, error) {
+func (c *Client) storeBoxes(ctx context.Context, q store.Querier, by *chooser, changes []Preference) ([]Preference, error) {
 	var channelsOff, others []Preference
 	for _, change := range changes {
 		if change.Category == AllCategories && !change.Enabled {
@@ -318,7 +205,7 @@ func (c *Client) storeBoxes(
 			continue
 		}
 
-		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, step)
+		before, after, err := c.changePreferences(ctx, q, by, step)
 		if err != nil {
 			return nil, err
 		}
@@ -328,7 +215,7 @@ func (c *Client) storeBoxes(
 		last = after
 	}
 
-	return c.turnOffEmptied(ctx, q, id, ref, source, defaults, first, last, changes)
+	return c.turnOffEmptied(ctx, q, by, first, last, changes)
 }
 
 func hasBlockedOptIn(list, changes []Preference) bool {

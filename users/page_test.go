@@ -1,10 +1,13 @@
 package users
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -237,6 +240,102 @@ func TestAnOptInKeepsAnOpenOptOut(t *testing.T) {
 	check("the address again", address, func(open *caller) {
 		require.NoError(t, errorOf(open.queue.Suppressions().AddTx(s.ctx, open.tx, entry, byTest)))
 	})
+}
+
+// batchHook is a tracer that calls its function before each statement of a batch.
+type batchHook func(conn *pgx.Conn, sql string)
+
+func (hook batchHook) TraceBatchStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
+	for _, query := range data.Batch.QueuedQueries {
+		hook(conn, query.SQL)
+	}
+	return ctx
+}
+
+func (batchHook) TraceBatchQuery(context.Context, *pgx.Conn, pgx.TraceBatchQueryData) {}
+func (batchHook) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData)     {}
+func (batchHook) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData)     {}
+
+func (batchHook) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
+	return ctx
+}
+
+// withHook returns a site whose handler has a pool with the hook.
+func (s *site) withHook(hook batchHook) *site {
+	s.t.Helper()
+	cfg := s.db.Pool.Config()
+	cfg.ConnConfig.Tracer = hook
+	pool, err := pgxpool.NewWithConfig(s.ctx, cfg)
+	require.NoError(s.t, err)
+	s.t.Cleanup(pool.Close)
+
+	client := *s.all
+	client.pool = pool
+	hooked := *s
+	hooked.handler = client.Handler()
+	return &hooked
+}
+
+func TestAnOptInKeepsAnOptOutThatBeginsAfterItsCheck(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newBusySite(t)
+	set := func(category string, channel notifyq.Channel) func() error {
+		return func() error {
+			return errorOf(s.SetPreferences(s.ctx, "ann", Preference{Category: category, Channel: channel}))
+		}
+	}
+	topic := set("news", email)
+	channel := set(AllCategories, email)
+	imported := func() error {
+		return s.Put(s.ctx, User{
+			ID:          "ann",
+			Addresses:   map[notifyq.Channel]string{email: annsEmail, sms: annsPhone},
+			Preferences: []Preference{{Category: "news", Channel: email}},
+		})
+	}
+	address := func() error {
+		entry := notifyq.Suppression{Channel: email, Address: annsEmail, Category: "news", Reason: notifyq.SuppressionUnsubscribe}
+		return errorOf(s.queue.Suppressions().Add(s.ctx, entry, byTest))
+	}
+
+	var onRead func(conn *pgx.Conn)
+	hooked := s.withHook(func(conn *pgx.Conn, sql string) {
+		if onRead != nil && sql == s.qualify(choicesSQL) {
+			onRead(conn)
+		}
+	})
+
+	check := func(name string, shown, later func() error) {
+		_, err := s.db.Pool.Exec(s.ctx, s.qualify(`delete from @user_preferences`))
+		require.NoError(t, err)
+		require.NoError(t, shown())
+		onRead = nil
+		page := hooked.openPage()
+
+		// The check reads the choices first, and the write reads them again.
+		var done <-chan error
+		reads := 0
+		onRead = func(conn *pgx.Conn) {
+			reads++
+			if reads == 2 {
+				form := caller{site: s, pid: conn.PgConn().PID()}
+				done, _ = form.blocks(later)
+			}
+		}
+
+		page.Press("Subscribe")
+		require.NotNil(t, done, name)
+		require.NoError(t, <-done, name)
+		assert.False(t, s.preference(email).Enabled, name)
+	}
+
+	check("the whole channel", topic, channel)
+	check("a topic without a row", channel, topic)
+	check("a category without a row", channel, set("news", AllChannels))
+	check("an import", channel, imported)
+	check("the address", topic, address)
+	check("the address again", address, address)
 }
 
 func TestChangingOnesMindIsNoConflict(t *testing.T) {

@@ -79,11 +79,11 @@ type pageState struct {
 	timing  offeredTiming
 }
 
-func (req *pageRequest) readState(ctx context.Context) (pageState, error) {
-	c := req.client
-	state := pageState{tenant: req.tenant}
-	err := c.readUser(ctx, "get preferences", req.id, func(q store.Querier, user signer) error {
-		defaults, err := c.defaultPreferences(ctx, q, req.linked)
+func (s session) readState(ctx context.Context, linked subject) (pageState, error) {
+	c := s.client
+	state := pageState{tenant: s.tenant}
+	err := c.readUser(ctx, "get preferences", s.id, func(q store.Querier, user signer) error {
+		defaults, err := c.defaultPreferences(ctx, q, linked)
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -24,15 +25,8 @@ import (
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
 // keeps the address unsubscribed.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
-	return c.setPreferences(ctx, id, fromAPI, changes)
-}
-
-func (c *Client) setPreferences(ctx context.Context, id, source string, changes []Preference) ([]Preference, error) {
-	if err := c.checkID("ID", id); err != nil {
+	if err := c.checkPreferenceCall(id, changes); err != nil {
 		return nil, err
-	}
-	if len(changes) == 0 || len(changes) > maxPreferences {
-		return nil, invalid("Preferences", fmt.Sprintf("must have 1 to %d entries", maxPreferences))
 	}
 
 	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
@@ -42,11 +36,8 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, changes 
 		if err != nil {
 			return err
 		}
-
-		if source != fromAPI {
-			if err := c.lockOwnChanges(ctx, q, ref); err != nil {
-				return err
-			}
+		if err := c.lockChoices(ctx, q, ref.String()); err != nil {
+			return err
 		}
 
 		defaults, err := c.defaultPreferences(ctx, q, subject{})
@@ -54,17 +45,8 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, changes 
 			return err
 		}
 
-		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
-		if err != nil {
-			return err
-		}
-
-		list = after
-		if source == fromAPI {
-			return nil
-		}
-
-		list, err = c.turnOffEmptied(ctx, q, id, ref, source, defaults, before, after, changes)
+		by := chooser{id: id, ref: ref, source: fromAPI, defaults: defaults}
+		_, list, err = c.changePreferences(ctx, q, &by, changes)
 		return err
 	})
 	if err != nil {
@@ -74,16 +56,76 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, changes 
 	return list, nil
 }
 
-// lockOwnChanges serializes a user's own changes. If two tabs each turn off one of a category's last two channels, the second
-// must see that the category is now empty.
-func (c *Client) lockOwnChanges(ctx context.Context, q store.Querier, ref uuid.UUID) error {
-	return c.lock(ctx, q, "preferences "+ref.String())
+func (c *Client) checkPreferenceCall(id string, changes []Preference) error {
+	if err := c.checkID("ID", id); err != nil {
+		return err
+	}
+	if len(changes) == 0 || len(changes) > maxPreferences {
+		return invalid("Preferences", fmt.Sprintf("must have 1 to %d entries", maxPreferences))
+	}
+	return nil
+}
+
+// setOwnPreferences is SetPreferences for a user with a token, and also returns the time of her latest opt-out. shown is that
+// time as her client last knew it. Unless it is zero, an opt-in must not reverse a later opt-out.
+func (c *Client) setOwnPreferences(
+	ctx context.Context, id string, changes []Preference, shown time.Time,
+) (list []Preference, latestOptOut time.Time, err error) {
+	if err := c.checkPreferenceCall(id, changes); err != nil {
+		return nil, time.Time{}, err
+	}
+
+	needsCheck := !shown.IsZero() && hasOptIn(changes)
+	err = c.atomically(ctx, "set preferences", func(q store.Querier) error {
+		ref, err := c.lockForOwnChange(ctx, q, id, needsCheck)
+		if err != nil {
+			return err
+		}
+
+		defaults, err := c.defaultPreferences(ctx, q, subject{})
+		if err != nil {
+			return err
+		}
+
+		by := chooser{id: id, ref: ref, source: fromToken, defaults: defaults}
+		if needsCheck {
+			if err := c.refuseStale(ctx, q, &by, changes, shown); err != nil {
+				return err
+			}
+		}
+
+		before, after, err := c.changePreferences(ctx, q, &by, changes)
+		if err != nil {
+			return err
+		}
+
+		list, err = c.turnOffEmptied(ctx, q, &by, before, after, changes)
+		if err != nil {
+			return err
+		}
+
+		stored, err := c.loadConsent(ctx, q, ref)
+		latestOptOut = stored.latestOptOut()
+		return err
+	})
+	return list, latestOptOut, err
+}
+
+// A chooser is a locked user whose preferences are being changed.
+type chooser struct {
+	id       string
+	ref      uuid.UUID
+	source   string
+	defaults []Preference
+
+	// seenOptOut, if set, keeps the suppressions that are newer. Their writers know only an address, and so take no lock of a user.
+	seenOptOut time.Time
 }
 
 // turnOffEmptied follows a user's own changes, and returns the resulting preferences. A user who turns off a category's last
 // channel means the whole category.
 func (c *Client) turnOffEmptied(
-	ctx context.Context, q store.Querier, id string, ref uuid.UUID, source string, defaults, before, after, changes []Preference,
+	ctx context.Context, q store.Querier, by *chooser, before, after, changes []Preference,
 ) ([]Preference, error) {
 	emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
 	if err != nil {
@@ -93,20 +135,22 @@ func (c *Client) turnOffEmptied(
 		return after, nil
 	}
 
-	_, list, err := c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
+	_, list, err := c.changePreferences(ctx, q, by, emptied)
 	return list, err
 }
 
-// changePreferences stores the changes of a locked user.
 func (c *Client) changePreferences(
-	ctx context.Context, q store.Querier, id string, ref uuid.UUID, source string, defaults, changes []Preference,
+	ctx context.Context, q store.Querier, by *chooser, changes []Preference,
 ) (before, after []Preference, err error) {
-	before, contacts, err := c.applyChoices(ctx, q, ref, defaults)
+	before, contacts, err := c.applyChoices(ctx, q, by.ref, by.defaults)
 	if err != nil {
 		return nil, nil, err
 	}
+	for i := range contacts {
+		contacts[i].keepAfter = by.seenOptOut
+	}
 
-	wanted, err := checkChanges("", defaults, before, changes)
+	wanted, err := checkChanges("", by.defaults, before, changes)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -114,20 +158,20 @@ func (c *Client) changePreferences(
 		return before, before, nil
 	}
 
-	if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
+	if err := c.shareOptOuts(ctx, q, by.ref, wanted, contacts); err != nil {
 		return nil, nil, err
 	}
-	if err := c.writePreferenceEvents(ctx, q, id, ref, before, wanted); err != nil {
+	if err := c.writePreferenceEvents(ctx, q, by.id, by.ref, before, wanted); err != nil {
 		return nil, nil, err
 	}
-	if err := c.storePreferences(ctx, q, ref, source, wanted); err != nil {
+	if err := c.storePreferences(ctx, q, by.ref, by.source, wanted); err != nil {
 		return nil, nil, err
 	}
 	if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
 		return nil, nil, err
 	}
 
-	after, _, err = c.applyChoices(ctx, q, ref, defaults)
+	after, _, err = c.applyChoices(ctx, q, by.ref, by.defaults)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -23,6 +23,7 @@ type contactSuppressions struct {
 	past      bool
 	entries   []store.Suppression
 	others    []store.Suppression // the opt-outs of the address's other users
+	keepAfter time.Time           // if set, an opt-in keeps the entries that were made or repeated later
 }
 
 // Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
@@ -123,6 +124,10 @@ func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressi
 
 // liftsSuppression reports whether pref removes an entry of contact.
 func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions, entry *store.Suppression) bool {
+	if !contact.keepAfter.IsZero() && entry.ChosenAt().After(contact.keepAfter) {
+		return false
+	}
+
 	return pref.Enabled &&
 		covers(pref.Channel, contact.channel) &&
 		entry.CoversChannel(string(contact.channel)) &&

@@ -463,6 +463,9 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 
 // importPreferences stores the choices of rows[i] for the locked user refs[i].
 func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
+	if err := c.lockImportedOptOuts(ctx, q, rows, refs); err != nil {
+		return err
+	}
 	if err := c.writeImportEvents(ctx, q, rows, refs); err != nil {
 		return err
 	}

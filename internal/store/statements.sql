@@ -12194,10 +12194,8 @@ select false, n.id, n.state, '', null, '', '', '', '', '', ''
 -- name: users.locateSQL
 select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 
--- name: users.lockBoxesSQL
-select from "notifyq".user_preferences p
- where p.tenant = $1 and p.ref = $2::uuid and (p.category, p.channel) in (select * from unnest($3::text[], $4::text[]))
- order by p.category collate "C", p.channel collate "C" for update;
+-- name: users.lockChoicesSQL
+select "notifyq".lock_notices($1::text[], false)::text;
 
 -- name: users.lockForErasureSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 for update;
@@ -12318,14 +12316,6 @@ select j.id, j.fallback_for is not null
 
 -- name: users.oneUserSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id = $2;
-
--- name: users.probeBoxesSQL
-insert into "notifyq".user_preferences (tenant, ref, category, channel, enabled, changed_at)
-select $1::text, $2::uuid, x.category, x.channel, false, statement_timestamp()
-  from unnest($3::text[], $4::text[]) x (category, channel)
- order by x.category collate "C", x.channel collate "C"
-on conflict do nothing
-returning 1;
 
 -- name: users.probeSavepointSQL
 savepoint notifyq_marks;

@@ -2,13 +2,13 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -106,7 +106,8 @@ func TestInboxWaitsForTheRestOfATime(t *testing.T) {
 	p.await(`root.activeElement.name`, "back")
 }
 
-// overtakeNextChange delays the next PATCH request. finish serves it, and waits until that has ended.
+// overtakeNextChange delays the next PATCH request, like a proxy that hides a disconnect. finish serves it, and waits
+// until that has ended.
 func (s *inboxSite) overtakeNextChange() (arrived <-chan struct{}, finish func()) {
 	held := make(chan struct{})
 	release := make(chan struct{})
@@ -118,18 +119,14 @@ func (s *inboxSite) overtakeNextChange() (arrived <-chan struct{}, finish func()
 		s.before.Store(nil)
 		defer close(served)
 
-		body, _ := io.ReadAll(r.Body) // the server notices a disconnect only after the body
+		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		close(held)
 		select {
 		case <-release:
 		case <-s.t.Context().Done():
 		}
-		select {
-		case <-r.Context().Done():
-		case <-time.After(20 * time.Second): // reached only by failing tests
-		}
-		s.handler.ServeHTTP(httptest.NewRecorder(), r)
+		s.handler.ServeHTTP(httptest.NewRecorder(), r.WithContext(context.WithoutCancel(r.Context())))
 	})))
 	return held, func() {
 		close(release)
@@ -164,6 +161,21 @@ func TestInboxSendsTheLastChoicesBeforeThePageGoes(t *testing.T) {
 	finish()
 	require.False(t, s.enabled("activity", "PUSH"), "the slow opt-in must not reverse the opt-out")
 	s.awaitTiming("weekly{23:30 09:00}")
+}
+
+func TestInboxReversesItsOwnOptOutBeforeAReload(t *testing.T) {
+	tab := openTab(t)
+	s := serveInbox(t)
+	p := visit(t, tab, s.url)
+	p.openPreferences()
+
+	p.run(`window.gate = new Promise(open => window.release = open)`)
+	p.click(`[value="activity EMAIL"]`)
+	p.click(`[value="activity EMAIL"]`)
+	p.run(`release()`)
+	p.settle()
+	p.await(`[$('[part=error]').hidden, $('[value="activity EMAIL"]').checked]`, "true,true")
+	require.True(t, s.enabled("activity", "EMAIL"))
 }
 
 func TestInboxRepeatsAChangeThatTheBrowserCancels(t *testing.T) {

@@ -1,0 +1,165 @@
+package users
+
+// This file keeps a user's opt-in from reversing an opt-out that she has not seen.
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const lockChoicesSQL = `select ` + sharedLockSQL
+
+// lockChoices is shared among the application's changes, so that its transactions do not wait for each other. A user's own opt-in
+// takes it exclusively, from its check until it commits. Row locks would not cover an opt-out that adds a row.
+func (c *Client) lockChoices(ctx context.Context, q store.Querier, refs ...string) error {
+	names := make([]string, len(refs))
+	for i, ref := range refs {
+		names[i] = c.choicesLockName(ref)
+	}
+	return c.exec(ctx, q, lockChoicesSQL, names)
+}
+
+// lockImportedOptOuts calls lockChoices for each user refs[i] whose rows[i] has an opt-out.
+func (c *Client) lockImportedOptOuts(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
+	var optingOut []string
+	for i, row := range rows {
+		if slices.ContainsFunc(row.choices, func(pref Preference) bool { return !pref.Enabled }) {
+			optingOut = append(optingOut, refs[i])
+		}
+	}
+
+	if optingOut == nil {
+		return nil
+	}
+	return c.lockChoices(ctx, q, optingOut...)
+}
+
+func (c *Client) choicesLockName(ref string) string {
+	return "notifyq choices\n" + c.schemaPrefix + "\n" + ref
+}
+
+// lockForOwnChange serializes a user's own changes. If two tabs each turn off one of a category's last two channels, the second
+// must see that the category is now empty. An opt-in first waits for the application, so that it holds up no opt-out meanwhile.
+func (c *Client) lockForOwnChange(ctx context.Context, q store.Querier, id string, optsIn bool) (uuid.UUID, error) {
+	ref, err := c.lockUser(ctx, q, id)
+	if err != nil {
+		return uuid.Nil, err
+	}
+
+	if optsIn {
+		if err := c.exec(ctx, q, exclusiveLockSQL, c.choicesLockName(ref.String())); err != nil {
+			return uuid.Nil, err
+		}
+	}
+	return ref, c.lock(ctx, q, "preferences "+ref.String())
+}
+
+func hasOptIn(changes []Preference) bool {
+	return slices.ContainsFunc(changes, func(change Preference) bool { return change.Enabled })
+}
+
+// withoutStale removes the opt-ins that would reverse a later opt-out than the user was shown, and sets by.seenOptOut.
+// The caller must have called lockForOwnChange.
+func (c *Client) withoutStale(
+	ctx context.Context, q store.Querier, by *chooser, changes []Preference, shown func(subject) time.Time,
+) (current []Preference, stale []subject, err error) {
+	if !hasOptIn(changes) {
+		return changes, nil, nil
+	}
+
+	stored, err := c.loadConsent(ctx, q, by.ref)
+	if err != nil {
+		return nil, nil, err
+	}
+	list := c.applyConsent(by.defaults, stored)
+	by.seenOptOut = stored.latestOptOut()
+
+	for _, change := range changes {
+		s := change.subject()
+		if change.Enabled && !isTicked(list, s) && stored.optedOutAt(c.tenant, s).After(shown(s)) {
+			stale = append(stale, s)
+		} else {
+			current = append(current, change)
+		}
+	}
+	return current, stale, nil
+}
+
+// refuseStale is like withoutStale for a request that stores all of its changes or none.
+func (c *Client) refuseStale(ctx context.Context, q store.Querier, by *chooser, changes []Preference, shown time.Time) error {
+	_, stale, err := c.withoutStale(ctx, q, by, changes, func(subject) time.Time { return shown })
+	if err != nil {
+		return err
+	}
+	if len(stale) > 0 {
+		return invalid("Preferences", "must not turn on what was turned off after it was shown")
+	}
+	return nil
+}
+
+func isTicked(list []Preference, s subject) bool {
+	if s.category == AllCategories {
+		return wasEnabled(list, &Preference{Channel: s.channel})
+	}
+
+	pref := findPreference(list, s)
+	return pref != nil && pref.Enabled
+}
+
+// optedOutAt returns the time of the latest opt-out that concerns a checkbox, or zero.
+func (stored consent) optedOutAt(tenant string, s subject) time.Time {
+	category := strings.TrimPrefix(s.category, AllCategories)
+
+	var latest time.Time
+	for _, ch := range stored.chosen {
+		inCategory := ch.category == "" || strings.EqualFold(ch.category, category)
+		onChannel := ch.channel == AllChannels || covers(ch.channel, s.channel) || covers(s.channel, ch.channel)
+		if inCategory && onChannel && !ch.enabled && !ch.reset && ch.at.After(latest) {
+			latest = ch.at
+		}
+	}
+
+	for _, contact := range stored.contacts {
+		if !covers(s.channel, contact.channel) {
+			continue
+		}
+
+		var job store.Claimed
+		job.Tenant = tenant
+		job.Channel = string(contact.channel)
+		job.Category = category
+
+		for _, entry := range contact.entries {
+			if suppression.Blocks(&entry, &job, false) && entry.ChosenAt().After(latest) {
+				latest = entry.ChosenAt()
+			}
+		}
+	}
+	return latest
+}
+
+// latestOptOut is like optedOutAt for all checkboxes. It is after 1970 even without an opt-out, because zero turns checks off.
+func (stored consent) latestOptOut() time.Time {
+	latest := time.UnixMicro(1)
+	for _, ch := range stored.chosen {
+		if !ch.enabled && ch.at.After(latest) {
+			latest = ch.at
+		}
+	}
+
+	for _, contact := range stored.contacts {
+		for _, entry := range contact.entries {
+			if entry.ChosenAt().After(latest) {
+				latest = entry.ChosenAt()
+			}
+		}
+	}
+	return latest
+}
