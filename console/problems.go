@@ -89,7 +89,8 @@ func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 }
 
 func problemLink(p *notifyq.Problem, viewer Viewer) string {
-	if p.Code == notifyq.ProblemSecretUnreadable || viewer.Tenant != nil && p.Endpoint != "" {
+	isOwnEndpoint := viewer.Tenant != nil && p.Endpoint != ""
+	if p.Code == notifyq.ProblemSecretUnreadable || isOwnEndpoint {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
 	if p.Topic != "" {
