@@ -127,7 +127,7 @@ func (c *Client) declareCategory(
 	cat Category,
 	history []string,
 ) (string, error) {
-	if cat.Via == nil { // a file may declare only a policy
+	if cat.Via == nil { // it declares only a policy
 		return "", nil
 	}
 

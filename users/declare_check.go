@@ -20,13 +20,7 @@ type coreDeclarer struct{}
 var _ core.Declarer[*notifyq.Client, Declaration, notifyq.Channel] = coreDeclarer{}
 
 func (coreDeclarer) Check(name string, declaration Declaration, channels []notifyq.Channel, d core.Deployment) []error {
-	check := declarationCheck{Deployment: d, channels: channels}
-	if declaration.Via != nil {
-		return check.errors(name, declaration)
-	}
-
-	errs := append([]error{checkCategoryName("Name", name)}, check.policyErrors(declaration.Policy)...)
-	return withoutNil(errs)
+	return declarationCheck{Deployment: d, channels: channels}.errors(name, declaration)
 }
 
 func (coreDeclarer) Declare(ctx context.Context, queue *notifyq.Client, all map[string]Declaration) error {
@@ -50,6 +44,10 @@ type declarationCheck struct {
 
 // errors returns the mistakes in a declaration. It may repeat one.
 func (c declarationCheck) errors(name string, declaration Declaration) []error {
+	if declaration.Via == nil {
+		return c.policyOnlyErrors(name, declaration)
+	}
+
 	errs := categoryErrors(name, new(declaration.category()))
 
 	var used []notifyq.Channel
@@ -66,6 +64,27 @@ func (c declarationCheck) errors(name string, declaration Declaration) []error {
 	errs = append(errs, c.policyErrors(declaration.Policy)...)
 	errs = append(errs, c.fileErrors(name, declaration.Templates, used)...)
 	return withoutNil(errs)
+}
+
+// policyOnlyErrors also refuses the fields that only a category's notices would use.
+func (c declarationCheck) policyOnlyErrors(name string, declaration Declaration) []error {
+	errs := []error{checkCategoryName("Name", name)}
+	if declaration.Title != "" || declaration.Description != "" || len(declaration.Templates) > 0 {
+		errs = append(errs, invalid("Via", "is required with title, description or templates"))
+	}
+	if declaration.Priority != 0 || declaration.Sensitive {
+		errs = append(errs, invalid("Via", "is required with priority or sensitive, because they apply only to notices"))
+	}
+
+	return withoutNil(append(errs, c.policyErrors(declaration.Policy)...))
+}
+
+// checkCase compares a declaration's name with the earlier ones. Unsubscribes ignore the case, so they could not tell them apart.
+func checkCase(name string, earlier []string) error {
+	if slices.ContainsFunc(earlier, func(other string) bool { return strings.EqualFold(other, name) }) {
+		return invalid("Name", "must differ from other entries in more than case")
+	}
+	return nil
 }
 
 func withoutNil(errs []error) []error {

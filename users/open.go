@@ -46,7 +46,8 @@ type Setup struct {
 	KeepRefusedMailboxes bool
 }
 
-// Declaration is a [Category] with its policy and templates.
+// Declaration is a [Category] with its policy and templates. If Via is nil, it declares only the policy, for jobs that are
+// scheduled without a notice. Its other fields must then be empty.
 type Declaration struct {
 	Title       string
 	Description string
@@ -126,9 +127,11 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
 		errs = append(errs, checkChannel("Remote", string(channel)))
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
+
+	names := slices.Sorted(maps.Keys(s.Categories))
+	for i, name := range names {
 		prefix := fmt.Sprintf("Categories[%s].", name)
-		err := cmp.Or(check.errors(name, s.Categories[name])...)
+		err := cmp.Or(append(check.errors(name, s.Categories[name]), checkCase(name, names[:i]))...)
 		errs = append(errs, withFieldPrefix(prefix, err))
 	}
 	if err := errors.Join(errs...); err != nil {

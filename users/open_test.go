@@ -103,6 +103,12 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 		`Client.Payloads.*did you mean "EMAIL"`: func(s *setup, _ *declaration) { s.Client.Payloads = validatorsByChannel{"email": smtp.Check} },
 		`Worker.Providers\[SMS\].Provider`:      func(s *setup, _ *declaration) { s.Worker.Providers[sms] = notifyq.ProviderConfig{} },
 		`Worker.Client.*same schema`:            func(s *setup, _ *declaration) { s.Worker.Schema = "other" },
+		`Via.*must have 1 to 8`:                 func(_ *setup, d *declaration) { d.Via = []users.Via{} },
+		`Via.*is required with title`:           func(_ *setup, d *declaration) { d.Via, d.Title = nil, "News" },
+		`Via.*is required with priority`:        func(_ *setup, d *declaration) { d.Via, d.Sensitive = nil, true },
+		`news\].Name.*other entries in more than case`: func(s *setup, _ *declaration) {
+			s.Categories["NEWS"] = declaration{Policy: &notifyq.Policy{}}
+		},
 		`news\].Name.*more than case`: func(s *setup, d *declaration) {
 			d.Templates = []string{"news"}
 			s.Categories["News"] = *d
@@ -553,4 +559,20 @@ func TestMountWorksBesideTheApplicationsRoutes(t *testing.T) {
 	require.Equal(t, respond(alone, "DELETE /me/other"), respond(muxWith("/"), "DELETE /me/other"))
 	require.Panics(t, func() { muxWith("/unsubscribe/") }, "the application's own links must not be taken over")
 	require.Panics(t, func() { muxWith("GET /", "POST /unsubscribe/") })
+}
+
+func TestOpenDeclaresAPolicyAlone(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	app := openApp(t, db, func(s *users.Setup, _ *users.Declaration) {
+		s.Categories["receipt"] = users.Declaration{Policy: &notifyq.Policy{Essential: true}}
+	})
+
+	policy, err := app.Queue.Policies().Get(t.Context(), "receipt")
+	require.NoError(t, err)
+	require.True(t, policy.Essential)
+
+	categories, err := app.Users.Categories(t.Context())
+	require.NoError(t, err)
+	require.NotContains(t, categories, "receipt")
 }

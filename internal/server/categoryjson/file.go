@@ -90,14 +90,6 @@ func (e *entry) errors(name string, server Server) []error {
 	if e.Via != nil && !server.HasUsers {
 		refuse("via", "requires USERS=true")
 	}
-
-	describesNotices := e.Title != "" || e.Description != "" || len(e.Templates) > 0
-	if e.Via == nil && describesNotices {
-		refuse("via", "is required with title, description or templates")
-	}
-	if e.Via == nil && (e.Priority != "" || e.Sensitive) {
-		refuse("via", "is required with priority or sensitive, because they apply only to notices")
-	}
 	return errs
 }
 
