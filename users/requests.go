@@ -10,6 +10,8 @@ package users
 //   - Tenants take turns within a priority. The lower priorities get some turns too, because the higher ones may be another
 //     tenant's backlog.
 //   - A request that cannot be applied is postponed, and the others pass it. Claims do not read it until it is resumed.
+//   - A tenant's requests that wait for the same cause have random waits of up to five minutes. One of them is always due within
+//     15 s, as a probe. Each one that stops waiting resumes two others, so they all follow once the cause is gone.
 
 import (
 	"context"
@@ -264,9 +266,10 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 		return store.NoticeResult{Outcome: store.NoticeRefused, Error: text}
 	}
 
-	// The wait grows with the request's age, so that a long hold-up costs few attempts.
+	// The wait grows with the request's age, so that a long hold-up costs few attempts. Full jitter spreads those of a batch.
 	wait := func(text string) store.NoticeResult {
-		return store.NoticeResult{Error: text, Retry: min(max(r.Now.Sub(r.CreatedAt)/4, minRequestWait), maxRequestWait)}
+		longest := min(max(r.Now.Sub(r.CreatedAt)/2, minRequestWait), maxRequestWait)
+		return store.NoticeResult{Error: text, Retry: max(rand.N(longest), minRequestWait)}
 	}
 
 	if refusal, ok := errors.AsType[*notifyq.InvalidError](err); ok {

@@ -51,6 +51,8 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
+	LastError string // why an earlier attempt has left it
+
 	InheritsPriority bool // it names none, so Priority is its category's
 
 	ReplayedEvents []string // see journal.ParseRequestEvents; see also MarkRestoredRequests
@@ -101,7 +103,7 @@ const noticeRequestSQL = `n.id, n.tenant, n.idempotency_key, n.category, n.templ
        n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
        coalesce(` + expireAfterSQL + `, 0),
        exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
-       n.inherits_priority is true, ` + RequestIsSensitiveSQL
+       n.inherits_priority is true, coalesce(n.last_error, ''), ` + RequestIsSensitiveSQL
 
 // The nested loop stops at its first row, so the later ranges lock nothing.
 var claimNoticeSQL = register(`
@@ -135,7 +137,7 @@ const (
 type NoticeResult struct {
 	Outcome string        // NoticeRefused or NoticeUnreached, or else empty
 	Error   string        // why the request stays
-	Retry   time.Duration // when a request without an outcome is due again; zero keeps its due time
+	Retry   time.Duration // the longest wait of a request without an outcome; zero keeps its due time
 	Failed  bool          // the attempt counts as a failure
 	Held    bool          // its new users are stored, and its notice waits for the decision about a copy
 
@@ -145,17 +147,40 @@ type NoticeResult struct {
 var deleteNoticeSQL = register(`delete from @notice_requests where id = $1`)
 
 // After a lost transaction, another worker may have taken the request. $2 and the lock leave it to that one.
+//
+// The request becomes the probe of its tenant and error, unless they have one. It also does not if 2,000 requests are due before
+// it would be, which limits both that search and the probes of many tenants. A failure is no probe, because its attempts count.
 var keepNoticeSQL = register(`
 update @notice_requests r
    set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
-       options = case when $8::boolean then ` + ErasedOptionsSQL + ` else r.options end
+       options = case when $8::boolean then `+ErasedOptionsSQL+` else r.options end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
-               case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
+               case when $5::bigint = 0 then r.next_attempt_at
+                    when not $6::boolean and $5::bigint * interval '1 microsecond' > {probeWait} and not exists (
+                        select from (select p.tenant, p.last_error, row_number() over (order by p.next_attempt_at) as n from @notice_requests p
+                                      where p.ended_at is null and p.postponed and p.next_attempt_at <= statement_timestamp() + {probeWait}) p
+                         where p.tenant = r.tenant and p.last_error = $4 or p.n = 2000)
+                    then statement_timestamp() + {probeWait}
+                    else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
           from @notice_requests r
          where r.id = $1 and r.next_attempt_at + interval '0' = $2 and r.outcome is null
            for update skip locked) k
- where r.id = any(array[k.id])`)
+ where r.id = any(array[k.id])`,
+	"{probeWait}", `interval '15 seconds'`,
+)
+
+// Resuming two makes their number grow while they pass, and wastes at most two attempts for each one that has passed. No index
+// has the tenant of a postponed request, so the search ends after 20,000.
+var resumeSimilarNoticesSQL = register(`
+update @notice_requests r set postponed = false, next_attempt_at = alike.now
+  from (select r.id, statement_timestamp() as now
+          from (select p.id, p.tenant, p.last_error, p.failures from @notice_requests p where p.ended_at is null and p.postponed
+                 order by p.next_attempt_at limit 20000) p
+         cross join lateral (select r.id from @notice_requests r
+                              where r.id = p.id and r.postponed is not distinct from true for update skip locked) r
+         where p.tenant = $1 and p.last_error = $2 and p.failures = 0 limit 2) alike
+ where r.id = any(array[alike.id])`)
 
 func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result NoticeResult) {
 	switch {
@@ -167,6 +192,12 @@ func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result N
 		erase := request.Sensitive && result.Outcome != ""
 		b.Queue(s.sql(keepNoticeSQL),
 			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored, erase)
+	}
+
+	// This also follows a refusal, or the others would lose their probe.
+	stopsWaiting := result.Error == "" || result.Outcome != ""
+	if stopsWaiting && request.LastError != "" {
+		b.Queue(s.sql(resumeSimilarNoticesSQL), request.Tenant, request.LastError)
 	}
 }
 
@@ -296,6 +327,7 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 		&expireSeconds,
 		&r.Purged,
 		&r.InheritsPriority,
+		&r.LastError,
 		&r.Sensitive,
 	)
 	r.ExpireAfter = time.Duration(expireSeconds) * time.Second
