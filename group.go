@@ -305,6 +305,9 @@ type GroupProgress struct {
 	// InboxItems counts the inbox items that wait for their time or for the end of a pause. Total excludes them.
 	InboxItems int
 
+	// WaitingRequests counts the requests of the SQL function notify_json that have no jobs yet. Total excludes them.
+	WaitingRequests int
+
 	PausedAt   time.Time // zero unless the group is paused
 	Cancelling bool      // workers are still marking the jobs of a large group as cancelled
 
@@ -320,8 +323,8 @@ type GroupProgress struct {
 	Warning            string // as in [GroupPause]; also set with ErrNotFound
 }
 
-// Progress returns the group's progress, or [ErrNotFound] if the group has no jobs or waiting inbox items, and is not
-// paused. It reads every job of the group, which takes a second or more for a million jobs.
+// Progress returns the group's progress, or [ErrNotFound] if the group has no jobs, waiting inbox items or requests, and is
+// not paused. It reads every job of the group, which takes a second or more for a million jobs.
 func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err := g.check(); err != nil {
 		return GroupProgress{}, err
@@ -341,8 +344,17 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
-	if row.Total()+items == 0 && match.PausedAt.IsZero() {
-		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
+
+	requests := g.client.waitingRequests(ctx, store.RequestFilter{GroupKey: g.target.GroupKey})
+	if requests.Count > 0 {
+		if err := match.FindRequests(ctx, g.client.store, g.client.pool); err != nil {
+			return GroupProgress{}, databaseError("group progress", err)
+		}
+	}
+
+	warning := strings.TrimSpace(match.Warning("") + " " + requests.Warning("A waiting request can add jobs until the group is cancelled."))
+	if row.Total()+items+requests.Count == 0 && match.PausedAt.IsZero() {
+		return GroupProgress{Warning: warning}, ErrNotFound
 	}
 
 	byStatus := row.ByStatus
@@ -356,11 +368,12 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		Cancelled:          byStatus[store.StatusCancelled],
 		Digested:           row.Digested,
 		InboxItems:         items,
+		WaitingRequests:    requests.Count,
 		PausedAt:           utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)),
 		Cancelling:         row.Cancelling,
 		PausedInAllTenants: !match.PausedInAllTenantsAt.IsZero(),
 		Tenants:            match.Tenants,
-		Warning:            match.Warning(""),
+		Warning:            warning,
 	}
 
 	if row.Left == 0 || !progress.PausedAt.IsZero() || progress.Cancelling {

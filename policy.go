@@ -518,6 +518,15 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	if count == 0 && cursor == "" {
 		c.warn(ctx, "count expired jobs", diagnose.Target{Unmatched: filter})
 	}
+
+	if p.ExpireAfter > 0 {
+		requests := c.waitingRequests(ctx, store.RequestFilter{
+			GroupKey:  store.GroupKey{Tenant: tenantOrAll(c.tenant)},
+			Category:  name,
+			DueBefore: filter.ScheduledUntil.Add(-p.ExpireAfter),
+		})
+		core.Warn(ctx, c.log, "count expired jobs", requests.Warning("The count omits such requests, which can expire too."))
+	}
 	return count, "", nil
 }
 

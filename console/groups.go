@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -239,6 +240,9 @@ func (s *site) cancelGroup(req *request) error {
 	}
 
 	failures := req.groupRedrivable(page)
+	reader := diagnose.Reader{Store: req.core.Store(), Pool: req.core.Pool()}
+	requests := reader.CountRequests(req.ctx(), store.RequestFilter{GroupKey: page.key()}, req.core.Margins().Warning)
+
 	done, err := group.Cancel(req.ctx(), op)
 	if errors.Is(err, store.ErrNoEffect) {
 		return req.unchanged("groups"+page.Query(), "Nothing was changed, because the group was cancelled after you loaded its page.")
@@ -247,7 +251,7 @@ func (s *site) cancelGroup(req *request) error {
 		return err
 	}
 
-	stopped := stoppedByCancel(done, failures)
+	stopped := stoppedByCancel(done, failures, requests.Count)
 	if len(stopped) == 0 && !done.More {
 		return req.unchanged("groups"+page.Query(), "The group was cancelled, but it had nothing left to send.")
 	}
@@ -260,7 +264,7 @@ func (s *site) cancelGroup(req *request) error {
 }
 
 // stoppedByCancel lists what the cancellation of a group has affected.
-func stoppedByCancel(done notifyq.GroupCancellation, failures part[int]) []string {
+func stoppedByCancel(done notifyq.GroupCancellation, failures part[int], requests int) []string {
 	var stopped []string
 	add := func(n int, noun, note string) {
 		if n > 0 {
@@ -271,6 +275,7 @@ func stoppedByCancel(done notifyq.GroupCancellation, failures part[int]) []strin
 	add(done.Cancelled, "pending job", "")
 	add(done.InFlight, "processing job", " (a started attempt will finish)")
 	add(done.InboxItems, "scheduled inbox item", "")
+	add(requests, "waiting request", "")
 	add(failures.Value, "failed or dead-lettered job", "")
 	if failures.Unavailable {
 		stopped = append(stopped, "any failed or dead-lettered jobs")
@@ -299,7 +304,12 @@ func (p *groupPage) key() store.GroupKey {
 // Cancellable reports whether any of the group's jobs or inbox items may still be sent.
 func (p *groupPage) Cancellable() bool {
 	failuresUnknown := p.Redrivable.Unavailable || (p.Failed+p.DeadLettered > 0 && p.Total > store.GroupSample)
-	return p.Unavailable || p.Finished() < p.Total || p.InboxItems > 0 || p.Redrivable.Value > 0 || failuresUnknown
+	return p.Unavailable || p.Unfinished() || p.Redrivable.Value > 0 || failuresUnknown
+}
+
+// Unfinished reports whether the group has anything left to send.
+func (p *groupPage) Unfinished() bool {
+	return p.Finished() < p.Total || p.InboxItems > 0 || p.WaitingRequests > 0
 }
 
 // Query identifies the page's group.

@@ -41,3 +41,22 @@ func TestWarningsNameTheConsolesOwnControls(t *testing.T) {
 	check(page, "“Backlog reserve”")
 	assert.Regexp(t, `(?s)Reminders.*“Backlog reserve”`, b.get(""))
 }
+
+func TestCancellationsNameTheRequestsThatWait(t *testing.T) {
+	t.Parallel()
+	b, _, _ := openWithUsers(t)
+	b.exec(`select @notify_json('{"tenant": "acme", "idempotencyKey": "k", "category": "news", "to": ["u42"], "group": "sale"}')`)
+
+	const action, want = "activity/cancel?status=PENDING&category=news", "1 request of notify_json still waits."
+	preview := b.get(action)
+	require.Contains(t, preview, want)
+	_, page := b.post(action, hiddenFields(preview))
+	require.Contains(t, page, "1 job cancelled")
+	require.Contains(t, page, want)
+
+	page = b.get("groups?name=sale&tenant=acme")
+	require.Contains(t, page, "In progress")
+	_, page = b.post(b.target(page, "groups/cancel"), nil)
+	require.Contains(t, page, "Group cancelled: 1 waiting request.")
+	require.NotContains(t, b.get(action), "notify_json")
+}

@@ -154,6 +154,7 @@ func getGroup(ctx context.Context, call *route.Call) (route.Reply, error) {
 		PausedInAllTenants: progress.PausedInAllTenants,
 		Tenants:            progress.Tenants,
 		InboxItems:         progress.InboxItems,
+		WaitingRequests:    progress.WaitingRequests,
 		Warning:            progress.Warning,
 	}}, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -345,13 +346,14 @@ func (c *Client) checkUnscoped() error {
 
 // DeleteCategory removes a category for all tenants, or returns [notifyq.ErrNotFound]. It leaves the preference page, and new
 // notices are refused. Its policy, inbox items and users' choices stay. Waiting jobs are still sent, even if their item is read.
-// If it is sensitive, its requests from SQL lose their content.
+// Workers refuse its waiting requests from SQL, which a warning counts. If it is sensitive, its requests lose their content.
 func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 	if err := cmp.Or(c.checkUnscoped(), checkCategoryName("Name", name)); err != nil {
 		return err
 	}
 
-	return c.write(ctx, "delete category", func(q store.Querier) error {
+	requests := c.waitingRequests(ctx, "delete category", name)
+	err := c.write(ctx, "delete category", func(q store.Querier) error {
 		if err := c.lock(ctx, q, "categories"); err != nil {
 			return err
 		}
@@ -373,6 +375,26 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 		by := store.By{Actor: core.ActorOf(ctx)}
 		return c.store.Audit(ctx, q, store.AuditRecord{What: "delete_category", By: by, Category: name, Affected: 1})
 	})
+	if err != nil {
+		return err
+	}
+
+	if text := requests.Warning("Workers refuse a request whose category is deleted, so its notice is not sent."); text != "" {
+		c.warnAlways(ctx, "delete category", text)
+	}
+	return nil
+}
+
+// waitingRequests counts a category's requests. The savepoint keeps a failure from ending the caller's transaction.
+func (c *Client) waitingRequests(ctx context.Context, action, category string) diagnose.WaitingRequests {
+	filter := store.RequestFilter{GroupKey: store.GroupKey{Tenant: store.AllTenants}, Category: category}
+
+	var count int
+	err := c.atomically(ctx, action, func(q store.Querier) (err error) {
+		count, err = c.store.CountWaitingRequests(ctx, q, filter)
+		return err
+	})
+	return diagnose.WaitingRequests{Count: count, Unknown: err != nil}
 }
 
 // Categories returns all categories by name.

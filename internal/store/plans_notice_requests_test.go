@@ -37,16 +37,25 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 			reads: []string{due, policyByKey, policyExpiry, "tenant_purges_pkey", "user_categories_pkey"},
 			pages: 20,
 		},
-		"delete":        {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
-		"keep":          {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true, true}, reads: []string{byID}, pages: 10},
-		"add events":    {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
-		"replayed":      {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
-		"related":       {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_lists", replayed}, pages: 20},
-		"read":          {sql: sql(readRequestsSQL), args: []any{[]string{anID.String()}}, reads: []string{byID, policyByKey, policyExpiry, "tenant_purges_pkey", "user_categories_pkey"}, pages: 10},
-		"erase user":    {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{byKey, byID}, most: 100},
-		"addresses":     {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
-		"erase address": {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
+		"delete":         {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
+		"keep":           {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true, true}, reads: []string{byID, postponed}, pages: 10},
+		"resume similar": {sql: sql(resumeSimilarNoticesSQL), args: []any{"t0", "x"}, reads: []string{postponed, byID}, pages: 100},
+		"add events":     {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
+		"replayed":       {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
+		"related":        {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_lists", replayed}, pages: 20},
+		"read":           {sql: sql(readRequestsSQL), args: []any{[]string{anID.String()}}, reads: []string{byID, policyByKey, policyExpiry, "tenant_purges_pkey", "user_categories_pkey"}, pages: 10},
+		"erase user":     {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil}, reads: []string{byKey, byID}, most: 100},
+		"addresses":      {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
+		"erase address":  {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
 	}
+
+	counted := []string{"user_contacts_address", "users_ref", "user_categories_pkey", "groups_pkey"}
+	count := func(st statement, group GroupKey, most int, reads ...string) planned {
+		return planned{sql: sql(st), args: RequestFilter{GroupKey: group}.args(), reads: append(reads, counted...), most: most}
+	}
+	plans["count in group"] = count(countGroupRequestsSQL, GroupKey{Tenant: "t5", Name: "g"}, 100, "notice_requests_group")
+	plans["count in tenant"] = count(countTenantRequestsSQL, GroupKey{Tenant: "t5"}, 100, byKey)
+	plans["count all"] = count(countAllRequestsSQL, GroupKey{Tenant: AllTenants}, 1_000_000, due, postponed)
 	p.check(t, "analyzed empty", plans)
 
 	p.analyze(t)

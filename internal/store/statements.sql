@@ -1740,7 +1740,7 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
        exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
-       n.inherits_priority is true, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
+       n.inherits_priority is true, coalesce(n.last_error, ''), exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
          cross join lateral (
              select * from "notifyq".notice_requests r
@@ -2352,6 +2352,36 @@ select q.id from "notifyq".notification_queue q where q.id > $1::uuid and q.id <
 -- name: store.copyNeedsSweepSQL
 select (select true from "notifyq".database_origins o where o.sweep_after is not null order by o.database_oid, o.table_oid limit 1) is not null;
 
+-- name: store.countAllRequestsSQL
+with owners as materialized (
+    select u.tenant, u.id from unnest($6::text[]) x (canonical)
+     cross join lateral (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
+     cross join lateral (select u.tenant, u.id from "notifyq".users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
+)
+select count(*) from (
+        (select * from "notifyq".notice_requests r where r.ended_at is null and not r.postponed order by r.priority, r.tenant, r.next_attempt_at offset 0)
+        union all
+        (select * from "notifyq".notice_requests r where r.ended_at is null and r.postponed order by r.next_attempt_at offset 0)) r
+ cross join lateral (select c.definition from "notifyq".user_categories c where c.name = r.category offset 0) c
+ where r.ended_at is null and cardinality(r.user_ids) > 0
+   and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category)
+   and ($4::text = '' or $4::text = any(r.user_ids))
+   and ($5::text = '' or exists (
+           select from jsonb_array_elements(c.definition -> 'Via') v (via), unnest(array[v.via ->> 'Channel', v.via ->> 'Fallback']) n (name)
+            where starts_with($5::text || '.', n.name || '.'))
+        and (jsonb_typeof(r.options -> 'channels') is distinct from 'array' or exists (
+           select from jsonb_array_elements_text(r.options -> 'channels') n (name)
+            where starts_with(upper($5::text collate "C") || '.', upper(btrim(n.name) collate "C") || '.'))))
+   and (cardinality($6::text[]) = 0 or exists (select from owners o where o.tenant = r.tenant and o.id = any(r.user_ids))
+        or exists (select from jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+                    where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
+   and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
+   and coalesce(r.created_at < $8::timestamptz, true)
+   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and (r.group_name is null or not exists (
+           select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
+
 -- name: store.countAnyItemsSQL
 select count(*) from (
     select from "notifyq".user_notices n
@@ -2399,6 +2429,33 @@ select count(*) from (
        and $5::text in ('', n.category) and $6::text in ('', n.key) and $7::text is not null
      order by n.group_name limit $8::bigint) n;
 
+-- name: store.countGroupRequestsSQL
+with owners as materialized (
+    select u.tenant, u.id from unnest($6::text[]) x (canonical)
+     cross join lateral (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
+     cross join lateral (select u.tenant, u.id from "notifyq".users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
+)
+select count(*) from (select * from "notifyq".notice_requests r where r.group_name = $2::text order by r.group_name, r.tenant, r.created_at offset 0) r
+ cross join lateral (select c.definition from "notifyq".user_categories c where c.name = r.category offset 0) c
+ where r.ended_at is null and cardinality(r.user_ids) > 0
+   and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category)
+   and ($4::text = '' or $4::text = any(r.user_ids))
+   and ($5::text = '' or exists (
+           select from jsonb_array_elements(c.definition -> 'Via') v (via), unnest(array[v.via ->> 'Channel', v.via ->> 'Fallback']) n (name)
+            where starts_with($5::text || '.', n.name || '.'))
+        and (jsonb_typeof(r.options -> 'channels') is distinct from 'array' or exists (
+           select from jsonb_array_elements_text(r.options -> 'channels') n (name)
+            where starts_with(upper($5::text collate "C") || '.', upper(btrim(n.name) collate "C") || '.'))))
+   and (cardinality($6::text[]) = 0 or exists (select from owners o where o.tenant = r.tenant and o.id = any(r.user_ids))
+        or exists (select from jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+                    where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
+   and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
+   and coalesce(r.created_at < $8::timestamptz, true)
+   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and (r.group_name is null or not exists (
+           select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
+
 -- name: store.countReportsSQL
 insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as account_delivered, unnest($8::integer[]) as account_bounced, unnest($9::integer[]) as account_complained
 on conflict (channel, hour, shard) do update
@@ -2407,6 +2464,33 @@ on conflict (channel, hour, shard) do update
        account_delivered = c.account_delivered + excluded.account_delivered,
        account_bounced = c.account_bounced + excluded.account_bounced,
        account_complained = c.account_complained + excluded.account_complained;
+
+-- name: store.countTenantRequestsSQL
+with owners as materialized (
+    select u.tenant, u.id from unnest($6::text[]) x (canonical)
+     cross join lateral (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
+     cross join lateral (select u.tenant, u.id from "notifyq".users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
+)
+select count(*) from (select * from "notifyq".notice_requests r where r.tenant = $1::text order by r.tenant, r.idempotency_key offset 0) r
+ cross join lateral (select c.definition from "notifyq".user_categories c where c.name = r.category offset 0) c
+ where r.ended_at is null and cardinality(r.user_ids) > 0
+   and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category)
+   and ($4::text = '' or $4::text = any(r.user_ids))
+   and ($5::text = '' or exists (
+           select from jsonb_array_elements(c.definition -> 'Via') v (via), unnest(array[v.via ->> 'Channel', v.via ->> 'Fallback']) n (name)
+            where starts_with($5::text || '.', n.name || '.'))
+        and (jsonb_typeof(r.options -> 'channels') is distinct from 'array' or exists (
+           select from jsonb_array_elements_text(r.options -> 'channels') n (name)
+            where starts_with(upper($5::text collate "C") || '.', upper(btrim(n.name) collate "C") || '.'))))
+   and (cardinality($6::text[]) = 0 or exists (select from owners o where o.tenant = r.tenant and o.id = any(r.user_ids))
+        or exists (select from jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
+                    where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
+   and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
+   and coalesce(r.created_at < $8::timestamptz, true)
+   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and (r.group_name is null or not exists (
+           select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
 
 -- name: store.countUserItemsSQL
 select count(*) from (
@@ -6162,7 +6246,13 @@ update "notifyq".notice_requests r
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
        options = case when $8::boolean then jsonb_build_object('erased', true) else r.options end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
-               case when $5::bigint = 0 then r.next_attempt_at else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
+               case when $5::bigint = 0 then r.next_attempt_at
+                    when not $6::boolean and $5::bigint * interval '1 microsecond' > interval '15 seconds' and not exists (
+                        select from (select p.tenant, p.last_error, row_number() over (order by p.next_attempt_at) as n from "notifyq".notice_requests p
+                                      where p.ended_at is null and p.postponed and p.next_attempt_at <= statement_timestamp() + interval '15 seconds') p
+                         where p.tenant = r.tenant and p.last_error = $4 or p.n = 2000)
+                    then statement_timestamp() + interval '15 seconds'
+                    else statement_timestamp() + $5::bigint * interval '1 microsecond' end as next_attempt_at
           from "notifyq".notice_requests r
          where r.id = $1 and r.next_attempt_at + interval '0' = $2 and r.outcome is null
            for update skip locked) k
@@ -8193,7 +8283,7 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
        exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
-       n.inherits_priority is true, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
+       n.inherits_priority is true, coalesce(n.last_error, ''), exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
   from unnest($1::text[]) x (id) cross join lateral (select * from "notifyq".notice_requests r where r.id = x.id::uuid offset 0) n;
 
 -- name: store.readRulesSQL
@@ -9672,6 +9762,10 @@ select r.id, u.value ->> 'id', a.key, a.value
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
 
+-- name: store.requestsInUseSQL
+select coalesce(pg_relation_size(to_regclass('"notifyq".notice_requests')) > 0, false)
+       or exists (select from pg_extension where extname = 'citus'), coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
+
 -- name: store.requestsSQL
 select r.id, r.ended, r.outcome, r.decided_by, r.reason, r.private_reason, r.finished_at, x.id from unnest($1::uuid[]) x (id)
  cross join lateral (
@@ -10058,6 +10152,16 @@ update "notifyq".webhook_deliveries e set deferred_for = null, next_attempt_at =
 
 -- name: store.resumeSQL
 update "notifyq".channel_states set paused_at = null, resumed_at = statement_timestamp() where channel = $1 and paused_at is not null;
+
+-- name: store.resumeSimilarNoticesSQL
+update "notifyq".notice_requests r set postponed = false, next_attempt_at = alike.now
+  from (select r.id, statement_timestamp() as now
+          from (select p.id, p.tenant, p.last_error, p.failures from "notifyq".notice_requests p where p.ended_at is null and p.postponed
+                 order by p.next_attempt_at limit 20000) p
+         cross join lateral (select r.id from "notifyq".notice_requests r
+                              where r.id = p.id and r.postponed is not distinct from true for update skip locked) r
+         where p.tenant = $1 and p.last_error = $2 and p.failures = 0 limit 2) alike
+ where r.id = any(array[alike.id]);
 
 -- name: store.resumeTenantsSQL
 insert into "notifyq".groups as g (tenant, name, resumed_at, sweep_after) select unnest($1::text[]), $2::text, statement_timestamp(), '00000000-0000-0000-0000-000000000000'::uuid

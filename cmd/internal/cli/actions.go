@@ -240,6 +240,8 @@ type cancelTotal struct {
 	Count      int          `json:"count"`
 	InboxItems int          `json:"inboxItems,omitempty"`
 	Until      api.TimeText `json:"until"` // the first response's, kept as text to send it back unchanged
+
+	WaitingRequests int `json:"waitingRequests,omitempty"` // the largest count, because workers apply them between the responses
 }
 
 func (t cancelTotal) describe(job string) string {
@@ -263,6 +265,7 @@ func (s *session) cancelPages(ctx context.Context, req cancelRequest) (cancelTot
 
 		total.Count += page.Count
 		total.InboxItems += page.InboxItems
+		total.WaitingRequests = max(total.WaitingRequests, page.WaitingRequests)
 		total.Until = cmp.Or(total.Until, page.Until)
 
 		if page.NextCursor == "" {

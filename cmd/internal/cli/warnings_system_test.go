@@ -115,3 +115,22 @@ func TestSystemCancellingAMisspelledChannelSparesTheCorrectOne(t *testing.T) {
 	l.ok(t, "cancel", "-key", "email", "-reason", "r")
 	require.Contains(t, l.ok(t, "cancel", "-channel", "email", "-yes", "-reason", "r"), "1 job cancelled")
 }
+
+func TestSystemCancellationNamesTheRequestsThatWait(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t)
+	_, err := l.db.Pool.Exec(t.Context(), strings.ReplaceAll(`
+		insert into @user_categories (name, definition) values ('news', '{"Via": [{"Channel": "EMAIL"}]}');
+		select @notify_json('{"idempotencyKey": "k", "category": "news", "to": ["ann"], "group": "sale"}')`, "@", l.db.Schema+"."))
+	require.NoError(t, err)
+
+	for _, line := range []string{"cancel -category news -dry-run", "cancel -group sale -no-tenant -reason r", "group show sale"} {
+		got := l.run(t, append(strings.Fields(line), "-o", "json")...)
+		require.Regexp(t, `"waitingRequests": ?1`, got.out, "%s: %s", line, got.err)
+		require.Contains(t, got.err, "1 request of notify_json still waits.", line)
+	}
+
+	require.Equal(t, exitDone, l.run(t, "group", "cancel", "sale", "-yes", "-reason", "r").code)
+	require.NotContains(t, l.run(t, "cancel", "-category", "news", "-dry-run").err, "notify_json")
+}
