@@ -38,7 +38,7 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 			pages: 20,
 		},
 		"delete":         {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
-		"keep":           {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 1, true, true, true}, reads: []string{byID, postponed}, pages: 10},
+		"keep":           {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 60_000_000, false, true, true}, reads: []string{byID, postponed}, pages: 10},
 		"resume similar": {sql: sql(resumeSimilarNoticesSQL), args: []any{"t0", "x"}, reads: []string{postponed, byID}, pages: 100},
 		"add events":     {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
 		"replayed":       {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
