@@ -96,6 +96,33 @@ func deployForSignUps(t *testing.T, databaseURL, smtpURL string) {
 	until(t, "the deployment is ready", func() bool { return strings.Contains(log.String(), "deployed.\n") })
 }
 
+func TestSystemSignUpGuideChecksTheRequestsData(t *testing.T) {
+	begin(t)
+	blocks := signUpBlocks(t, "sh")
+	require.Len(t, blocks, 2)
+	install, _, _ := strings.Cut(blocks[0], "\n\n")
+
+	check := func(commands string) (string, error) {
+		home := t.TempDir()
+		require.NoError(t, os.MkdirAll(filepath.Join(home, "go", "bin"), 0o700))
+
+		shell := exec.CommandContext(t.Context(), "bash", "-c", guideShell+"trap - EXIT\n"+install+"\n"+commands)
+		shell.Env = append(cloudtest.Environ(), "HOME="+home, "PATH="+home+"/go/bin:/usr/bin:/bin", "BUILT="+binaries.Dir(t),
+			"GORACE=atexit_sleep_ms=0")
+		shell.Dir = home
+		out, err := shell.CombinedOutput()
+		return string(out), err
+	}
+
+	out, err := check(blocks[1])
+	require.NoError(t, err, out)
+	require.Contains(t, out, "has 0 errors")
+
+	out, err = check(strings.Replace(blocks[1], `"url"`, `"link"`, 1))
+	require.Error(t, err, out)
+	require.Regexp(t, `ERROR +welcome/email.tmpl.*url`, out)
+}
+
 func TestSystemSignUpGuideWorksAsWritten(t *testing.T) {
 	begin(t)
 	for _, tool := range []string{"bash", "curl", "openssl"} {

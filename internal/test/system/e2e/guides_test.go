@@ -69,7 +69,8 @@ func followGuides(t *testing.T, smtpURL string, log, mail *output) (base, key st
 	t.Helper()
 	home, ports := t.TempDir(), unusedPorts(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(home, "go", "bin"), 0o700))
-	service := strings.Replace(commandsOf(t, "run-service.md", "## Start the API and a worker"), signUpBlocks(t, "sh")[0], "", 1)
+	signUp := strings.Join(signUpBlocks(t, "sh"), "") // it has its own tests
+	service := strings.Replace(commandsOf(t, "run-service.md", "## Start the API and a worker"), signUp, "", 1)
 	commands := strings.NewReplacer(
 		"postgres://notifyq:password@db.example.com/notifyq", "'"+dbtest.NewDatabase(t)+"'", "smtp://user:password@mail.example.com:587", smtpURL,
 		" notifyq-api &", " CATEGORIES_FILE=templates/categories.json notifyq-api &",
