@@ -219,7 +219,7 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 // applyTarget copies the hook's result to resolved, and returns the name of an invalid field or "".
 func (w *Worker) applyTarget(resolved *resolve.Target, target *Target) string {
 	resolved.TimeZone = target.TimeZone
-	resolved.QuietHours = *core.Of(&target.usersQuietHours)
+	resolved.UserFacts = *core.Of(&target.userFacts)
 	resolved.Unreachable = target.Unreachable
 	resolved.UnsubscribeURL = target.UnsubscribeURL
 

@@ -469,7 +469,7 @@ type Target struct {
 	// [UnreachableAddressChanged]. Any other code cancels it too.
 	Unreachable string
 
-	usersQuietHours
+	userFacts
 }
 
 // Codes for [Target].Unreachable. An application may also use its own.

@@ -271,10 +271,10 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 
 // The values that core.Of returns.
 type (
-	clientStages    = core.Hidden[core.ClientStages[Notification]]
-	deliveryFacts   = core.Hidden[core.DeliveryFacts]
-	usersQuietHours = core.Hidden[presend.QuietHours]
-	workerStages    = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
+	clientStages  = core.Hidden[core.ClientStages[Notification]]
+	deliveryFacts = core.Hidden[core.DeliveryFacts]
+	userFacts     = core.Hidden[presend.UserFacts]
+	workerStages  = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
 )
 
 type corePort = core.Port[coreClient]

@@ -80,8 +80,8 @@ type Config struct {
 
 // Client manages users and notifies them. It is safe for concurrent use, unless it came from [Client.In] or [Client.InSQL].
 //
-// Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound]. A user is not found
-// until [Client.Put] has stored it in the client's tenant, so call Put first.
+// Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound]. A user exists in the
+// client's tenant once [Client.Put] has stored her, or a request of the SQL function notify_json has committed with her in newUsers.
 type Client struct {
 	corePort
 	callerAccess
@@ -262,6 +262,14 @@ func checkTx(tx reflect.Value) error {
 
 // inCallerTx reports whether the client uses the caller's transaction.
 func (c *Client) inCallerTx() bool { return c.tx != nil || c.sqlTx != nil }
+
+// outsideTx returns a client that uses the pool.
+func (c *Client) outsideTx() *Client {
+	outside := *c
+	outside.tx = nil
+	outside.sqlTx = nil
+	return &outside
+}
 
 // read runs do in the caller's transaction, or else on the pool, where it cannot write. what prefixes database errors.
 func (c *Client) read(ctx context.Context, what string, do func(q store.Querier) error) error {

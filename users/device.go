@@ -216,7 +216,7 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 	}
 
 	c.warnOfChannels(ctx, "add device", "Device", d.Channel)
-	return c.write(ctx, "add device", func(q store.Querier) error {
+	return c.forUser(ctx, id, c.write, "add device", func(q store.Querier) error {
 		locked, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
@@ -404,7 +404,7 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 		return err
 	}
 
-	return c.write(ctx, "remove device", func(q store.Querier) error {
+	return c.forUser(ctx, id, c.write, "remove device", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err

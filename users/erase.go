@@ -58,6 +58,9 @@ with contacts as (
 delete from @users u where u.ref = $2::uuid`
 )
 
+// allowBitmapsSQL lets a unit use a GIN index.
+const allowBitmapsSQL = `select set_config('enable_bitmapscan', 'on', true)`
+
 const (
 	maxOperationBytes = 255 // of an operation's actor and reason
 	jobPageSize       = 500 // when searching a user's jobs
@@ -383,50 +386,41 @@ func (c *Client) findRequested(ctx context.Context, id, address string) (use req
 	}
 
 	for _, r := range slices.DeleteFunc(found, func(r store.RequestedAddress) bool { return r.User == id }) {
-		rows, err := c.waitingUsers(ctx, r.Request, id)
+		signUp, err := c.waitingSignUp(ctx, r)
 		switch {
 		case errors.Is(err, notifyq.ErrTenantPurging), errors.Is(err, notifyq.ErrTenantMoved):
 			// The purge deletes the request.
-		case errors.Is(err, notifyq.ErrInvalid):
-			use.undecided = r.Request // a worker with other settings may accept it
 		case err != nil:
 			return requestedUse{}, err
-		case slices.ContainsFunc(rows, func(row *userRow) bool { return row.ID == r.User && !row.stored }):
-			return requestedUse{forAnother: true, undecided: r.Request}, nil
-		default:
+		case signUp == nil || signUp.row.stored:
 			use.unused = append(use.unused, r)
+		case signUp.err() != nil:
+			use.undecided = r.Request // a worker with other settings may accept it
+		default:
+			return requestedUse{forAnother: true, undecided: r.Request}, nil
 		}
 	}
 	return use, nil
 }
 
-const waitingUsersSQL = `select r.new_users::text from @notice_requests r where r.id = $1::uuid and r.outcome is null and num_nulls(r.new_users) = 0`
+const waitingSignUpSQL = `
+select jsonb_build_array(u.value)::text from @notice_requests r, jsonb_array_elements(r.new_users) u
+ where r.id = $1::uuid and r.outcome is null and u.value ->> 'id' = $2::text`
 
-// waitingUsers validates the new users of a request that still waits, as a worker would.
-func (c *Client) waitingUsers(ctx context.Context, request uuid.UUID, except string) ([]*userRow, error) {
+// waitingSignUp validates the entry that has an address, as a worker would. It returns nil unless the request still waits.
+func (c *Client) waitingSignUp(ctx context.Context, address store.RequestedAddress) (*signUp, error) {
 	var list string
 	err := c.read(ctx, "erase user", func(q store.Querier) error {
-		return c.queryRow(ctx, q, waitingUsersSQL, request.String()).Scan(&list)
+		return c.queryRow(ctx, q, waitingSignUpSQL, address.Request.String(), address.User).Scan(&list)
 	})
-	if err != nil {
-		return nil, err
-	}
-	if list == "" {
-		return nil, nil
-	}
-
-	a := &application{client: c}
-	all, err := a.decodeUsers(ctx, []byte(list))
-	if err != nil {
+	if err != nil || list == "" {
 		return nil, err
 	}
 
-	all = slices.DeleteFunc(all, func(user User) bool { return user.ID == except })
-	rows, err := c.checkUsers(all, func(int) string { return "" })
+	r := &requestReader{client: c}
+	signUps, err := r.readSignUps(ctx, []byte(list))
 	if err != nil {
 		return nil, err
 	}
-
-	err = c.read(ctx, "erase user", func(q store.Querier) error { return c.compareUsers(ctx, q, rows) })
-	return rows, cmp.Or(err, rowErrors(rows))
+	return signUps[0], nil
 }

@@ -172,7 +172,7 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (Profi
 
 	var profile Profile
 	var rows []*historyRow
-	err := c.read(ctx, "explain user", func(q store.Querier) (err error) {
+	err := c.forUser(ctx, id, c.read, "explain user", func(q store.Querier) (err error) {
 		profile.User, err = c.readSummary(ctx, q, id, false)
 		if err != nil {
 			return err

@@ -70,7 +70,7 @@ func (c *Client) auditAndReadUser(ctx context.Context, action, id string, op not
 	}
 
 	var user UserSummary
-	err = c.atomically(ctx, "export user", func(q store.Querier) (err error) {
+	err = c.forUser(ctx, id, c.atomically, "export user", func(q store.Querier) (err error) {
 		user, err = c.readSummary(ctx, q, id, true)
 		if err != nil {
 			return err

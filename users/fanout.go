@@ -35,6 +35,9 @@ type fanOut struct {
 	fullCaps  []store.Cap // the caps that refused earlier attempts
 	origin    origin
 
+	signUpsStored bool  // an earlier attempt ended with errSignUps
+	signUpErr     error // some of those users are above the cap
+
 	expiredMeanwhile bool // an earlier attempt ended with errJobsExpired
 
 	fingerprint        []byte
@@ -148,6 +151,10 @@ func (f *fanOut) run(ctx context.Context) error {
 	}
 	if f.retracted {
 		return nil
+	}
+
+	if err := f.checkSignUps(ctx); err != nil {
+		return err
 	}
 
 	if f.unit.OldSnapshot {

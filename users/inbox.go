@@ -521,7 +521,7 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 		return 0, err
 	}
 
-	err = c.atomically(ctx, "mark items", func(q store.Querier) error {
+	err = c.forUser(ctx, id, c.atomically, "mark items", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err

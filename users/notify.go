@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -200,6 +201,8 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 			fullCaps:         f.fullCaps,
 			expiredMeanwhile: f.expiredMeanwhile,
 			seesRequests:     f.seesRequests,
+			signUpsStored:    f.signUpsStored,
+			signUpErr:        f.signUpErr,
 			origin:           from,
 			outdated:         from.outdated,
 		}
@@ -208,6 +211,12 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 
 	for {
 		err := c.inUnit(ctx, "notify", c.sharedLock(notice), attempt)
+		if errors.Is(err, errSignUps) {
+			if err := f.storeSignUps(ctx); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if f.prepareRetry(err) {
 			continue
 		}

@@ -31,7 +31,7 @@ func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Prefe
 
 	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
 	var list []Preference
-	err := c.atomically(ctx, "set preferences", func(q store.Querier) error {
+	err := c.forUser(ctx, id, c.atomically, "set preferences", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
@@ -245,10 +245,12 @@ func checkChanges(prefix string, defaults, list, changes []Preference) ([]Prefer
 	wanted = dropOverruledOptIns(wanted)
 	wanted = append(wanted, restoredCategories(list, wanted)...)
 
-	slices.SortFunc(wanted, func(a, b Preference) int {
-		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
-	})
+	slices.SortFunc(wanted, comparePreferences)
 	return wanted, nil
+}
+
+func comparePreferences(a, b Preference) int {
+	return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
 }
 
 // changeTarget returns the entry of list that change names, or a new one for a whole channel or category.
@@ -377,9 +379,11 @@ update @user_preferences p set category_off_at = null, category_off_source = nul
    and (p.category_off_at < $4::text::timestamptz) is true
 returning true`
 
-	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs.
+	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs. The row becomes a reset that
+	// is dated 1970 instead. That affects no notice, but keeps a sign-up from importing the opt-out again.
 	turnChannelOnSQL = `
-delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`
+update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`
 )
 
 func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, source string, wanted []Preference) error {

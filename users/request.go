@@ -3,7 +3,7 @@ package users
 // This file applies one request; see requests.go.
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -36,13 +35,12 @@ var errHeld = errors.New("the request came with a copy of the database")
 
 // An application is one attempt to apply a request.
 type application struct {
-	client   *Client // for the request's tenant and transaction
-	request  *store.NoticeRequest
-	channels []string // of the worker's providers
+	requestReader // its client is for the request's tenant and transaction
 
-	known       []notifyq.Channel // see channel
-	erased      []string          // from requestOptions
+	request     *store.NoticeRequest
+	erased      []string // from requestOptions
 	usersStored bool
+	usersErr    error // some of its users are invalid, or above the cap
 	hasJobs     bool
 	err         error
 }
@@ -54,12 +52,20 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	}
 
 	if a.request.NewUsers != nil {
-		if err := a.addUsers(ctx, a.request.NewUsers); err != nil {
+		if err := a.storeNewUsers(ctx); err != nil {
 			return err
 		}
-		a.usersStored = true
 	}
 
+	// The notice serves the other users, and the request then stays for those who could not be stored.
+	err := a.applyNotice(ctx, tx)
+	if err == nil || errors.Is(err, errUnreached) {
+		return cmp.Or(a.usersErr, err)
+	}
+	return err
+}
+
+func (a *application) applyNotice(ctx context.Context, tx *store.Unit) error {
 	// A copy of the database stores the users in any case, or its own notices would miss them.
 	if a.request.Cancelled {
 		return nil
@@ -84,17 +90,13 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 		return err
 	}
 
-	// One user's events can decide about another's inbox item, so all users must be known at once.
-	if len(a.request.ReplayedEvents) > 0 {
-		if err := a.addRequestedUsers(ctx, distinct(notice.To)); err != nil {
-			return err
-		}
-	}
-
 	f, err := a.store(ctx, tx, notice)
 	if err != nil {
 		return err
 	}
+
+	a.hasJobs = len(f.jobIDs) > 0
+	a.usersErr = cmp.Or(f.signUpErr, a.usersErr)
 
 	result := a.client.resultOf(ctx, f)
 	if len(a.erased) > 0 {
@@ -122,7 +124,7 @@ func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice)
 	}
 
 	if notice.Group == "" {
-		return a.notify(ctx, notice, from)
+		return a.client.storeNotice(ctx, notice, from)
 	}
 	return a.notifyInGroup(ctx, tx, notice, from)
 }
@@ -146,113 +148,6 @@ func (f *fanOut) lacksFile(err error) bool {
 
 	missing := f.payloads.missingChannels
 	return slices.Contains(missing, Inbox) || (len(missing) > 0 && !f.payloads.lenient)
-}
-
-// notify stores the notice. A sign-up and the user's next notice can be applied in either order, so an unknown user is looked up
-// in the other requests.
-func (a *application) notify(ctx context.Context, notice *Notice, from origin) (*fanOut, error) {
-	c := a.client
-	f, err := c.storeNotice(ctx, notice, from)
-	if err != nil {
-		return nil, err
-	}
-	a.hasJobs = len(f.jobIDs) > 0
-
-	unknown := f.unknownUsers()
-	if len(unknown) == 0 || f.retracted {
-		return f, nil
-	}
-
-	if err := a.addRequestedUsers(ctx, unknown); err != nil {
-		return nil, err
-	}
-
-	// Another worker may have stored them just before the lookup, so this follows even if that has found nobody.
-	var stored bool
-	err = c.read(ctx, "notify", func(q store.Querier) error {
-		return c.queryRow(ctx, q, anyUserSQL, c.tenant, unknown).Scan(&stored)
-	})
-	if err != nil {
-		return nil, err
-	}
-	if !stored {
-		return f, nil
-	}
-
-	f, err = c.storeNotice(ctx, notice, from)
-	if err != nil {
-		return nil, err
-	}
-	a.hasJobs = a.hasJobs || len(f.jobIDs) > 0
-	return f, nil
-}
-
-const (
-	// A GIN index needs a bitmap scan.
-	allowBitmapsSQL  = `select set_config('enable_bitmapscan', 'on', true)`
-	forbidBitmapsSQL = `select set_config('enable_bitmapscan', 'off', true)`
-
-	// It returns an array for each user, from the latest request. The lock makes an erasure of the user wait.
-	requestedUsersSQL = `
-with found as materialized (
-    select r.id, r.new_users from @notice_requests r
-     where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and r.id <> $3::uuid
-       for share
-)
-select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text from found r, jsonb_array_elements(r.new_users) u
- where u.value ->> 'id' = any($2::text[]) order by u.value ->> 'id', r.id desc`
-
-	anyUserSQL = `
-select true from unnest($2::text[]) x (id)
- cross join lateral (select from @users u where u.tenant = $1 and u.id = x.id and not u.erasing offset 0) u limit 1`
-)
-
-// addRequestedUsers stores those of the users that other requests bring. It leaves an invalid one for its own request to report.
-func (a *application) addRequestedUsers(ctx context.Context, ids []string) error {
-	lists, err := a.client.requestedUsers(ctx, ids, a.request.ID)
-	if err != nil {
-		return err
-	}
-
-	for _, list := range lists {
-		if err := a.addUsers(ctx, []byte(list)); err != nil && !errors.Is(err, notifyq.ErrInvalid) {
-			return err
-		}
-	}
-	return nil
-}
-
-// addRequestedUser stores a user whom only a request brings so far. One transaction keeps that request locked against an erasure.
-func (c *Client) addRequestedUser(ctx context.Context, id string) error {
-	if c.inCallerTx() {
-		a := &application{client: c, request: &store.NoticeRequest{}}
-		return a.addRequestedUsers(ctx, []string{id})
-	}
-
-	tx, err := c.pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted})
-	if err != nil {
-		return c.mapError("add users", err)
-	}
-	defer func() { _ = tx.Rollback(ctx) }()
-
-	if err := c.In(tx).addRequestedUser(ctx, id); err != nil {
-		return err
-	}
-	return c.mapError("add users", tx.Commit(ctx))
-}
-
-func (c *Client) requestedUsers(ctx context.Context, ids []string, except uuid.UUID) (lists []string, err error) {
-	err = c.inUnit(ctx, "add users", nil, func(unit *store.Unit) error {
-		unit.Defer(allowBitmapsSQL, nil, nil)
-		defer unit.Defer(forbidBitmapsSQL, nil, nil) // the units of a request share their settings
-
-		var list string
-		return c.query(ctx, unit, requestedUsersSQL, []any{c.tenant, ids, except.String()}, []any{&list}, func() error {
-			lists = append(lists, list)
-			return nil
-		})
-	})
-	return lists, err
 }
 
 // groupChanges says what has happened to a notice's group since its request was written.
@@ -312,7 +207,7 @@ const (
 
 var errGroupChanged = errors.New("the group was cancelled or replaced meanwhile")
 
-// notifyInGroup is notify for a notice whose group can be cancelled or replaced while the request waits. The result is as if the
+// notifyInGroup is storeNotice for a notice whose group can be cancelled or replaced while the request waits. The result is as if the
 // notice had been stored first. The group is locked last, so that the requests of one campaign can be applied side by side.
 func (a *application) notifyInGroup(ctx context.Context, tx *store.Unit, notice *Notice, from origin) (*fanOut, error) {
 	for {
@@ -349,7 +244,7 @@ func endSavepoint(ctx context.Context, tx *store.Unit, undo bool) error {
 }
 
 func (a *application) tryInGroup(ctx context.Context, tx *store.Unit, notice *Notice, from origin) (*fanOut, error) {
-	f, err := a.notify(ctx, notice, from)
+	f, err := a.client.storeNotice(ctx, notice, from)
 	if err != nil {
 		return nil, err
 	}
@@ -405,35 +300,6 @@ type requestOptions struct {
 	Erased       bool     `json:"erased"`       // see store.ErasedOptionsSQL
 }
 
-// requestedUser is an element of the column new_users.
-type requestedUser struct {
-	ID          string             `json:"id"`
-	Name        string             `json:"name"`
-	Locale      string             `json:"locale"`
-	TimeZone    string             `json:"timeZone"`
-	Addresses   map[string]*string `json:"addresses"`
-	Preferences []struct {
-		Category string `json:"category"`
-		Channel  string `json:"channel"`
-		Enabled  bool   `json:"enabled"`
-	} `json:"preferences"`
-}
-
-// decodeColumn refuses unknown members, because a newer release may have stored them. It removes the blanks that jsonb adds.
-func decodeColumn[T requestOptions | []requestedUser](field string, column []byte) (value T, err error) {
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, column); err != nil {
-		return value, invalid(field, "must be valid JSON")
-	}
-
-	decoder := json.NewDecoder(&compact)
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&value); err != nil {
-		return value, invalid(field, "must have only the members and types that this release's notify_json accepts")
-	}
-	return value, nil
-}
-
 func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 	r := a.request
 	options, err := decodeColumn[requestOptions]("Request", r.Options)
@@ -479,7 +345,7 @@ func (a *application) decodeNotice(ctx context.Context) (*Notice, error) {
 	}
 
 	maps.DeleteFunc(options.Extra, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
-	notice.Extra, err = byChannel(ctx, a, "Extra", options.Extra)
+	notice.Extra, err = byChannel(ctx, &a.requestReader, "Extra", options.Extra)
 	return notice, err
 }
 
@@ -493,125 +359,4 @@ func requestedTime(field, text string) (time.Time, error) {
 		return time.Time{}, invalid(field, spelling.TimeRule)
 	}
 	return t, nil
-}
-
-// addUsers stores those users of a JSON array that do not exist.
-func (a *application) addUsers(ctx context.Context, list []byte) error {
-	all, err := a.decodeUsers(ctx, list)
-	if err != nil {
-		return err
-	}
-	return a.client.addUsers(ctx, all)
-}
-
-func (a *application) decodeUsers(ctx context.Context, list []byte) ([]User, error) {
-	requested, err := decodeColumn[[]requestedUser]("NewUsers", list)
-	if err != nil {
-		return nil, err
-	}
-
-	all := make([]User, len(requested))
-	for i := range requested {
-		all[i], err = a.decodeUser(ctx, fmt.Sprintf("NewUsers[%d].", i), &requested[i])
-		if err != nil {
-			return nil, err
-		}
-	}
-	return all, nil
-}
-
-func (a *application) decodeUser(ctx context.Context, prefix string, requested *requestedUser) (user User, err error) {
-	user = User{ID: requested.ID, Name: requested.Name, Locale: requested.Locale, TimeZone: requested.TimeZone}
-
-	addresses := map[string]string{}
-	for name, address := range requested.Addresses {
-		if address != nil {
-			addresses[name] = *address
-		}
-	}
-
-	user.Addresses, err = byChannel(ctx, a, prefix+"Addresses", addresses)
-	if err != nil {
-		return User{}, err
-	}
-
-	for i, choice := range requested.Preferences {
-		channel := AllChannels
-		if choice.Channel != string(AllChannels) {
-			channel, err = a.channel(ctx, fmt.Sprintf("%sPreferences[%d].Channel", prefix, i), choice.Channel)
-			if err != nil {
-				return User{}, err
-			}
-		}
-		user.Preferences = append(user.Preferences, Preference{Category: choice.Category, Channel: channel, Enabled: choice.Enabled})
-	}
-	return user, nil
-}
-
-// byChannel replaces a map's names with their channels.
-func byChannel[V string | json.RawMessage](
-	ctx context.Context, a *application, field string, given map[string]V,
-) (map[notifyq.Channel]V, error) {
-	all := make(map[notifyq.Channel]V, len(given))
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		channel, err := a.channel(ctx, field, name)
-		if err != nil {
-			return nil, err
-		}
-		if _, repeated := all[channel]; repeated {
-			return nil, invalid(fmt.Sprintf("%s[%s]", field, channel), "must not be repeated in another spelling")
-		}
-		all[channel] = given[name]
-	}
-	return all, nil
-}
-
-// channel reads a channel's name as the HTTP API does. It refuses an unknown one, because that would silently reach nobody.
-func (a *application) channel(ctx context.Context, field, name string) (notifyq.Channel, error) {
-	if slices.Contains(standardChannels, notifyq.Channel(name)) {
-		return notifyq.Channel(name), nil
-	}
-
-	if a.known == nil {
-		if err := a.loadChannels(ctx); err != nil {
-			return "", err
-		}
-	}
-
-	channel := spelling.Word(name, a.known)
-	if len(coveredChannels(channel, a.known)) == 0 {
-		return "", invalid(field, fmt.Sprintf("must name only the channels of workers and categories: %v", a.known))
-	}
-	return channel, nil
-}
-
-// loadChannels includes the categories' channels, because their workers may be restarting.
-func (a *application) loadChannels(ctx context.Context) error {
-	c := a.client
-
-	var categories map[string]Category
-	var served []string
-	err := c.read(ctx, "read channels", func(q store.Querier) (err error) {
-		categories, err = c.loadCategories(ctx, q)
-		if err != nil {
-			return err
-		}
-
-		served, err = c.store.ServedChannels(ctx, q)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-
-	known := slices.Concat(standardChannels, c.channels)
-	for _, name := range slices.Concat(served, a.channels) {
-		known = append(known, notifyq.Channel(name))
-	}
-	for _, category := range categories {
-		known = append(known, category.channelNames()...)
-	}
-
-	a.known = distinct(known)
-	return nil
 }

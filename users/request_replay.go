@@ -110,7 +110,7 @@ func (f *fanOut) readRequests(ctx context.Context, ids []string, visit func(requ
 
 	// A request with any other channel has another notice.
 	known := slices.Concat(standardChannels, f.notice.Channels, slices.Collect(maps.Keys(f.notice.Extra)))
-	a := &application{client: f.client, known: known}
+	a := &application{requestReader: requestReader{client: f.client, known: known}}
 	fingerprint := f.given.fingerprintIn(false, strictjson.AppendNormal)
 
 	return f.client.store.ReadRequests(ctx, f.unit, ids, func(request *store.NoticeRequest) error {

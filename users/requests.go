@@ -172,7 +172,8 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 	request, err := l.client.store.ApplyNotice(applyCtx, l.worker.Pool, l.nextClaim(), func(tx *store.Unit, r *store.NoticeRequest) store.NoticeResult {
 		l.worker.Taken()
 		l.noteTurn(r)
-		applied = &application{client: l.client.ForTenant(r.Tenant).In(tx), request: r, channels: l.worker.Channels}
+		reader := requestReader{client: l.client.ForTenant(r.Tenant).In(tx), channels: l.worker.Channels}
+		applied = &application{requestReader: reader, request: r}
 		applied.err = guard.Call(l.worker.Logger, "notice request", func() error { return applied.run(applyCtx, tx) })
 
 		result = l.resultOf(r, applied.err)
@@ -272,8 +273,8 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 		return store.NoticeResult{Error: text, Retry: max(rand.N(longest), minRequestWait)}
 	}
 
-	if refusal, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		return refuse(refusalText(r, refusal))
+	if text := refusalsText(r, err); text != "" {
+		return refuse(text)
 	}
 
 	switch {
@@ -312,7 +313,24 @@ func (l *requestLoop) resultOf(r *store.NoticeRequest, err error) store.NoticeRe
 // envelopeFields start the names of the fields whose rules never quote a notice's content.
 var envelopeFields = []string{"Request", "Category", "To", "NewUsers", "Channels", "SendAt", "ExpiresAt"}
 
-// refusalText returns what is stored with a refused request.
+// refusalsText returns what is stored with a refused request, or "" if err is no refusal. It names the first ten invalid users.
+func refusalsText(r *store.NoticeRequest, err error) string {
+	const maxNamed = 10
+
+	errs := []error{err}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // only storeNewUsers joins errors, and none wraps them
+		errs = joined.Unwrap()
+	}
+
+	var texts []string
+	for _, err := range errs[:min(len(errs), maxNamed)] {
+		if refusal, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+			texts = append(texts, refusalText(r, refusal))
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
 func refusalText(r *store.NoticeRequest, refusal *notifyq.InvalidError) string {
 	rule := refusal.Rule
 	inEnvelope := slices.ContainsFunc(envelopeFields, func(name string) bool { return strings.HasPrefix(refusal.Field, name) })

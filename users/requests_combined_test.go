@@ -117,7 +117,7 @@ func TestErasureSparesASignUpWithTheSameAddress(t *testing.T) {
 
 	_, err = a.Erase(t.Context(), "former", op)
 	require.NoError(t, err)
-	require.Equal(t, []string{"ann@example.com [welcome]", "ann@example.com code"}, a.run(0))
+	require.Equal(t, []string{"ann@example.com [invalid]", "ann@example.com [welcome]", "ann@example.com code"}, a.run(0))
 }
 
 func TestErasureSparesNoAddressForAUserWhoWillNotGetIt(t *testing.T) {

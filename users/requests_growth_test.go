@@ -3,7 +3,6 @@ package users
 import (
 	"testing"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -21,7 +20,7 @@ select gen_random_uuid(), now() - interval '1 h', now() + i % 3 * interval '1 h'
        case when i % 3 = 2 then 'refused' end, case when i % 3 = 2 then now() end, 2, true,
        case when i % 2 = 0 then 'acme' else 't' || i % 20000 end, name, 'news', 'news', name, array[name],
        jsonb_build_array(jsonb_build_object('id', name)), '{}'
-  from generate_series(1, $1::int) i, concat(case when i % 2 = 0 then i::text else 'ann' end) name`
+  from generate_series(1, $1::int) i, concat(case when i % 2 = 0 then i::text when i % 4 = 1 then 'ann' else 'bob' end) name`
 
 func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 	level.Slow(t)
@@ -33,7 +32,7 @@ func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 	}
 
 	exec(`select @notify_json('{"tenant": "acme", "idempotencyKey": "ann", "category": "news", "to": ["ann"], "group": "ann",
-		"replace": true, "newUsers": [{"id": "ann"}]}')`)
+		"replace": true, "newUsers": [{"id": "ann"}, {"id": "bob"}]}')`)
 
 	retract := func(r Retraction, user string) func(*Client) {
 		return func(c *Client) {
@@ -55,9 +54,10 @@ func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 		"retract key for user":   retract(Retraction{Key: "ann"}, "ann"),
 		"retract group for user": retract(Retraction{Group: "ann"}, "ann"),
 		"requested users": func(c *Client) {
-			lists, err := c.requestedUsers(s.ctx, []string{"ann", "nobody"}, uuid.Nil)
+			r := &requestReader{client: c}
+			signUps, err := r.findSignUps(s.ctx, []string{"bob", "nobody"}, withLocks)
 			require.NoError(t, err)
-			require.Len(t, lists, 1)
+			require.Len(t, signUps, 1)
 		},
 		"notify": func(c *Client) {
 			_, err := c.Notify(s.ctx, headlineFor("unrequested", "ann"))

@@ -33,12 +33,11 @@ const unknownUser = "unknown_user"
 // Call it once for a worker, before NewWorker. The application's hooks may be set before or after. Its Resolve hook runs after this
 // package's, and its Prepare hook runs before rendering.
 func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
-	worker := *c
-	worker.tx = nil
-	worker.sqlTx = nil
+	worker := c.outsideTx()
+	worker.scoped = false
 	worker.setupErr = nil
 
-	h := &hooks{client: &worker, inbox: newInboxReads(&worker)}
+	h := &hooks{client: worker, inbox: newInboxReads(worker)}
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
 		Queue:            c.root,
@@ -268,6 +267,8 @@ type resolution struct {
 	mayHaveChosen bool
 }
 
+func (r resolution) isUnknown() bool { return r.ref == uuid.Nil }
+
 // resolve applies what is stored about the targets' users.
 func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	if len(targets) == 0 {
@@ -282,7 +283,7 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			}
 		}
 
-		found, categories, err := h.readResolutions(ctx, q, targets)
+		found, categories, err := h.findUsers(ctx, q, targets)
 		if err != nil {
 			return err
 		}
@@ -314,6 +315,27 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	})
 }
 
+// findUsers is readResolutions, and first stores the users who have only signed up.
+func (h *hooks) findUsers(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
+	found, categories, err := h.readResolutions(ctx, q, targets)
+	if err != nil || !slices.ContainsFunc(found, resolution.isUnknown) {
+		return found, categories, err
+	}
+
+	turn, err := h.client.storeSignUpsOf(ctx, targets, found)
+	if err != nil || !turn.found {
+		return found, categories, err
+	}
+
+	found, categories, err = h.readResolutions(ctx, q, targets)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	turn.markPostponed(targets, found)
+	return found, categories, nil
+}
+
 // applyQuietHours reads nothing unless a target's category offers them.
 func (c *Client) applyQuietHours(
 	ctx context.Context,
@@ -342,7 +364,7 @@ func (c *Client) applyQuietHours(
 	}
 
 	for _, i := range offered {
-		*core.Of(targets[i]) = timings[found[i].ref].quiet
+		core.Of(targets[i]).QuietHours = timings[found[i].ref].quiet
 	}
 	return nil
 }
@@ -407,7 +429,7 @@ func (c *Client) applyResolution(target *notifyq.Target, resolved *resolution, a
 	// Set the zone even for an unreachable target, because a digest item ignores Unreachable.
 	target.TimeZone = cmp.Or(resolved.zone, target.TimeZone)
 	switch {
-	case resolved.ref == uuid.Nil:
+	case resolved.isUnknown():
 		target.Unreachable = unknownUser
 	case resolved.erasing:
 		target.Unreachable = notifyq.UnreachableErased

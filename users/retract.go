@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"errors"
 	"slices"
 	"time"
 
@@ -74,9 +73,17 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (Retracted, error) {
 		return Retracted{}, err
 	}
 
-	return c.writeRetraction(ctx, "retract", func(q store.Querier) (Retracted, error) {
-		return c.retract(ctx, q, r)
+	var done Retracted
+	err := c.write(ctx, "retract", func(q store.Querier) (err error) {
+		done, err = c.retract(ctx, q, r)
+		return err
 	})
+	if err != nil {
+		return Retracted{}, err
+	}
+
+	c.afterRetraction(ctx, "retract", done)
+	return done, nil
 }
 
 // RetractForUser is like [Client.Retract], but takes the notices back from only one user, such as one who has lost access to a
@@ -100,35 +107,24 @@ func (c *Client) RetractForUser(ctx context.Context, id string, r Retraction, op
 		return Retracted{}, err
 	}
 
-	retract := func(q store.Querier) (Retracted, error) { return c.retractForUser(ctx, q, id, r, op) }
-	done, err := c.writeRetraction(ctx, "retract for user", retract)
-	if !errors.Is(err, notifyq.ErrNotFound) {
-		return done, err
-	}
-
-	// The user's sign-up may still wait as a request of notify_json.
-	if err := c.addRequestedUser(ctx, id); err != nil {
-		return Retracted{}, err
-	}
-	return c.writeRetraction(ctx, "retract for user", retract)
-}
-
-// writeRetraction runs retract atomically, and logs its warning.
-func (c *Client) writeRetraction(ctx context.Context, action string, retract func(store.Querier) (Retracted, error)) (Retracted, error) {
 	var done Retracted
-	err := c.write(ctx, action, func(q store.Querier) (err error) {
-		done, err = retract(q)
+	err = c.forUser(ctx, id, c.write, "retract for user", func(q store.Querier) (err error) {
+		done, err = c.retractForUser(ctx, q, id, r, op)
 		return err
 	})
 	if err != nil {
 		return Retracted{}, err
 	}
 
+	c.afterRetraction(ctx, "retract for user", done)
+	return done, nil
+}
+
+func (c *Client) afterRetraction(ctx context.Context, action string, done Retracted) {
 	c.inboxCaps.endRefusal(c.tenant)
 	if done.Warning != "" {
 		c.log.WarnContext(ctx, "operation.warning", "action", action, "warning", done.Warning)
 	}
-	return done, nil
 }
 
 // The ORDER BY clauses keep the planner from choosing an index that starts with the tenant.

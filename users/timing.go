@@ -272,7 +272,7 @@ func (c *Client) setTiming(ctx context.Context, id string, change Timing, was *Q
 	}
 
 	var after offeredTiming
-	err := c.write(ctx, "set timing", func(q store.Querier) (err error) {
+	err := c.forUser(ctx, id, c.write, "set timing", func(q store.Querier) (err error) {
 		merged := change
 		if was != nil && change.QuietHours != nil {
 			merged.QuietHours, err = c.mergeQuietHours(ctx, q, id, *was, *change.QuietHours)

@@ -170,7 +170,7 @@ func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.
 		return err
 	}
 
-	return c.read(ctx, what, func(q store.Querier) error {
+	return c.forUser(ctx, id, c.read, what, func(q store.Querier) error {
 		user, err := c.findSigner(ctx, q, signerByIDSQL, c.tenant, id)
 		if err != nil {
 			return err
@@ -248,7 +248,7 @@ func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (
 		return "", err
 	}
 
-	err = c.read(ctx, "create token", func(q store.Querier) error {
+	err = c.forUser(ctx, id, c.read, "create token", func(q store.Querier) error {
 		user, err := c.findTokenSigner(ctx, q, signerByIDSQL, c.tenant, id)
 		if err != nil {
 			return err

@@ -10,8 +10,8 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -140,24 +140,22 @@ returning u.id, u.ref`
 // If several users are invalid, the error joins one [notifyq.InvalidError] for each, in their order; see [errors.Join].
 // It returns [notifyq.ErrCapReached] if new users do not fit into the tenant's cap.
 func (c *Client) Put(ctx context.Context, users ...User) error {
-	rows, err := c.checkUsers(users, func(i int) string {
-		if len(users) == 1 {
-			return ""
-		}
-		return fmt.Sprintf("Users[%d].", i)
-	})
+	rows, err := c.preparePut(ctx, users)
 	if err != nil {
-		return cmp.Or(c.setupErr, err)
+		return err
 	}
 
-	err = c.read(ctx, "put users", func(q store.Querier) error {
-		return c.compareUsers(ctx, q, rows)
-	})
+	hasSignUps, err := c.hasSignUps(ctx, missingIDs(rows))
 	if err != nil {
 		return err
 	}
-	if err := rowErrors(rows); err != nil {
-		return err
+	if hasSignUps {
+		if _, err := c.storeMissed(ctx, missingIDs(rows)); err != nil {
+			return err
+		}
+		if rows, err = c.preparePut(ctx, users); err != nil {
+			return err
+		}
 	}
 
 	c.warnOfAddresses(ctx, users)
@@ -167,11 +165,11 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		return nil
 	}
 
-	// Concurrent calls must lock the users in the same order.
-	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) })
-	err = c.write(ctx, "put users", func(q store.Querier) error {
-		return c.storeUsers(ctx, q, rows, true)
-	})
+	if hasSignUps {
+		err = c.putOverSignUps(ctx, rows)
+	} else {
+		err = c.write(ctx, "put users", func(q store.Querier) error { return c.storeUsers(ctx, q, rows, true) })
+	}
 	if err != nil {
 		return err
 	}
@@ -180,36 +178,30 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 	return nil
 }
 
-// addUsers is like Put, but never changes a stored user. Errors call the users NewUsers.
-func (c *Client) addUsers(ctx context.Context, users []User) error {
-	rows, err := c.checkUsers(users, func(i int) string { return fmt.Sprintf("NewUsers[%d].", i) })
+// preparePut validates users, and compares them with the stored ones.
+func (c *Client) preparePut(ctx context.Context, users []User) ([]*userRow, error) {
+	rows, err := c.checkUsers(users)
 	if err != nil {
-		return err
+		return nil, cmp.Or(c.setupErr, err)
 	}
 
-	var differs bool
-	err = c.atomically(ctx, "add users", func(q store.Querier) error {
-		if err := c.compareUsers(ctx, q, rows); err != nil {
-			return err
-		}
-		if err := rowErrors(rows); err != nil {
-			return err
-		}
-
-		differs = slices.ContainsFunc(rows, func(row *userRow) bool { return row.stored && !row.hasAddresses })
-		rows = slices.DeleteFunc(rows, func(row *userRow) bool { return row.stored })
-		slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) })
-		return c.storeUsers(ctx, q, rows, false)
+	err = c.read(ctx, "put users", func(q store.Querier) error {
+		return c.compareUsers(ctx, q, rows)
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
+	return rows, rowErrors(rows)
+}
 
-	if differs {
-		c.warn(ctx, "add users", "A request of notify_json has a new user who is already stored with other addresses. "+
-			"The stored addresses were used, because a request never changes a user. Change them with PUT /users or Put.")
+func missingIDs(rows []*userRow) []string {
+	var ids []string
+	for _, row := range rows {
+		if !row.stored {
+			ids = append(ids, row.ID)
+		}
 	}
-	return nil
+	return ids
 }
 
 // rowErrors joins the errors of the invalid users. A single one is not wrapped.
@@ -233,6 +225,7 @@ type userRow struct {
 	field     string // prefixes the names in errors
 	addresses []contact
 	choices   []Preference // those that change something
+	before    time.Time    // unless it is zero, the opt-outs among choices are dated earlier
 	removed   []string     // the names of the stored fields that it omits
 	unchanged bool
 	err       error
@@ -299,8 +292,8 @@ func (r *userRow) isAmong(addresses []contact) bool {
 	return true
 }
 
-// checkUsers returns an error only for the whole call. Each row has its own, whose field starts with the row's prefix.
-func (c *Client) checkUsers(users []User, prefix func(i int) string) ([]*userRow, error) {
+// checkUsers returns an error only for the whole call. Each row has its own.
+func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	if len(users) > maxUsers {
 		return nil, tooMany("Users", maxUsers)
 	}
@@ -309,7 +302,11 @@ func (c *Client) checkUsers(users []User, prefix func(i int) string) ([]*userRow
 	seen := make(map[string]bool, len(users))
 	imported := 0
 	for i := range users {
-		row := &userRow{User: &users[i], field: prefix(i)}
+		row := &userRow{User: &users[i]}
+		if len(users) > 1 {
+			row.field = fmt.Sprintf("Users[%d].", i)
+		}
+
 		row.addresses, row.err = c.checkUser(row.field, row.User)
 		if row.err == nil && seen[row.ID] {
 			row.err = invalid(row.field+"ID", "must not occur twice")
@@ -358,11 +355,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	ids := make([]string, len(rows))
 	for i, row := range rows {
 		ids[i] = row.ID
-		row.choices, row.err = checkChanges(row.field, declared, declared, row.Preferences)
-		row.choices = slices.DeleteFunc(row.choices, func(pref Preference) bool {
-			whole := pref.Category == "" || pref.Channel == AllChannels
-			return whole && pref.Enabled // an import must not reverse an opt-out
-		})
+		row.choices, row.err = checkImports(row.field, declared, row.Preferences)
 	}
 
 	var position int
@@ -388,25 +381,14 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	})
 }
 
-// An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
-// Opt-outs get distinct times, by which the suppression list is paged.
-const importPreferencesSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
-select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else x.now end,
-       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now
-          from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[]) x (ref, category, channel, enabled, whole) offset 0) x
-on conflict (tenant, ref, category, channel) do update
-   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
-       ` + keepCategoryOffSQL + `
- where not excluded.enabled and (p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null)
-returning 1`
-
 // storeUsers writes rows. Without replace, it skips those that a concurrent transaction has stored.
 func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow, replace bool) error {
 	if len(rows) == 0 {
 		return nil
 	}
+
+	// Concurrent calls must lock the users in the same order.
+	rows = slices.SortedFunc(slices.Values(rows), func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) })
 
 	sql := addUsersSQL
 	if replace {
@@ -436,7 +418,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	}
 
 	if !replace {
-		rows = slices.DeleteFunc(slices.Clone(rows), func(row *userRow) bool { return refByID[row.ID] == "" })
+		rows = slices.DeleteFunc(rows, func(row *userRow) bool { return refByID[row.ID] == "" })
 	}
 
 	refs := make([]string, len(rows))
@@ -451,52 +433,13 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	if err := c.setAddresses(ctx, q, rows, refs, newRefs); err != nil {
 		return err
 	}
-	if err := c.importPreferences(ctx, q, rows, refs); err != nil {
+	if err := c.importPreferences(ctx, q, rows, refs, true); err != nil {
 		return err
 	}
 
 	if created {
 		return c.store.CheckCap(ctx, q, store.CapUsers, c.tenant)
 	}
-	return nil
-}
-
-// importPreferences stores the choices of rows[i] for the locked user refs[i].
-func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
-	if err := c.lockImportedOptOuts(ctx, q, rows, refs); err != nil {
-		return err
-	}
-	if err := c.writeImportEvents(ctx, q, rows, refs); err != nil {
-		return err
-	}
-
-	var choices columns
-	for i, row := range rows {
-		for _, pref := range row.choices {
-			category := strings.ToLower(pref.Category)
-			choices.add(refs[i], category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff))
-		}
-	}
-	if choices == nil {
-		return nil
-	}
-
-	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
-}
-
-// writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
-func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
-	for i, row := range rows {
-		optOuts := slices.DeleteFunc(slices.Clone(row.choices), func(pref Preference) bool { return pref.Enabled })
-		if len(optOuts) == 0 {
-			continue
-		}
-
-		if err := c.writePreferenceEvents(ctx, q, row.ID, uuid.MustParse(refs[i]), nil, optOuts); err != nil {
-			return err
-		}
-	}
-
 	return nil
 }
 
@@ -553,12 +496,14 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, rows []*user
 	targets := []any{&position, &row.channel, &row.address, &row.canonical}
 
 	current := make([][]contact, len(refs))
-	err := c.query(ctx, q, addressesSQL, []any{c.tenant, refs}, targets, func() error {
-		current[position-1] = append(current[position-1], row)
-		return nil
-	})
-	if err != nil {
-		return err
+	if slices.ContainsFunc(refs, func(ref string) bool { return !isNew[ref] }) {
+		err := c.query(ctx, q, addressesSQL, []any{c.tenant, refs}, targets, func() error {
+			current[position-1] = append(current[position-1], row)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
 	}
 
 	var added, removed columns
@@ -641,7 +586,7 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 }
 
 const userSQL = `
-select u.name, u.locale, u.time_zone, ` + contactsSQL + ` from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`
+select u.id, u.name, u.locale, u.time_zone, ` + contactsSQL + ` from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`
 
 // contactsSQL lists the current contacts of the user u, newest first, for parseContacts.
 const contactsSQL = `array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
@@ -691,19 +636,17 @@ func (c *Client) getWithContacts(ctx context.Context, id string) (User, []contac
 
 	var u User
 	var lines []string
-	err := c.read(ctx, "get user", func(q store.Querier) error {
-		args := []any{c.tenant, id}
-		targets := []any{&u.Name, &u.Locale, &u.TimeZone, &lines}
-		return c.query(ctx, q, userSQL, args, targets, func() error {
-			u.ID = id
-			return nil
-		})
+	err := c.forUser(ctx, id, c.read, "get user", func(q store.Querier) error {
+		if err := c.queryRow(ctx, q, userSQL, c.tenant, id).Scan(&u.ID, &u.Name, &u.Locale, &u.TimeZone, &lines); err != nil {
+			return err
+		}
+		if u.ID == "" {
+			return notifyq.ErrNotFound
+		}
+		return nil
 	})
 	if err != nil {
 		return User{}, nil, err
-	}
-	if u.ID == "" {
-		return User{}, nil, notifyq.ErrNotFound
 	}
 
 	return u, parseContacts(lines), nil

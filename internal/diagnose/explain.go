@@ -353,7 +353,7 @@ func (s *jobState) pendingCauses() []Cause {
 	if hook := s.hookCode(); hook != "" {
 		causes = append(causes, s.cause(hook))
 
-		deferredByHook := s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForTemplate
+		deferredByHook := s.waitsForUser() || s.Job.WaitsFor == store.WaitsForTemplate
 		if s.isDue() || deferredByHook {
 			return causes
 		}

@@ -43,7 +43,7 @@ func (s *jobState) missingHook() store.Hooks {
 func (s *jobState) hookCode() CauseCode {
 	missing := s.missingHook()
 	switch {
-	case missing == store.HookResolve, missing == 0 && s.Job.WaitsFor == store.WaitsForResolve:
+	case missing == store.HookResolve, missing == 0 && s.waitsForUser():
 		return CauseUnresolved
 	case missing == store.HookPrepare, s.Job.WaitsFor == store.WaitsForTemplate:
 		return CauseUnrendered
@@ -51,7 +51,12 @@ func (s *jobState) hookCode() CauseCode {
 	return ""
 }
 
+func (s *jobState) waitsForUser() bool {
+	return s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForSignUp
+}
+
 var (
+	checkSignUp  = Advice{Do: "Raise the tenant's cap on users, or end the open transaction that has locked her."}
 	checkResolve = Advice{Do: "Look for worker.resolve_failed and job.resolve_invalid in the workers' logs."}
 	checkPrepare = Advice{Do: "Give every worker of the channel the same templates. Look for job.unrendered in their logs."}
 )
@@ -82,6 +87,9 @@ func (s *jobState) describeHook(failure string, advice Advice) Cause {
 }
 
 func describeUnresolved(state *jobState) Cause {
+	if state.Job.WaitsFor == store.WaitsForSignUp {
+		return state.describeHook("The job's user has signed up with notify_json, but could not be stored yet.", checkSignUp)
+	}
 	return state.describeHook("The Resolve hook failed, returned an invalid result, "+
 		"or changed the job's address twice within seconds.", checkResolve)
 }

@@ -221,7 +221,7 @@ const copyHoldsSQL = `exists (
 const heldUntilSQL = `case when ` + copyHoldsSQL + ` then 'infinity' else statement_timestamp() + interval '1 second' end`
 
 var holdNoticeSQL = register(`
-update @notice_requests r set postponed = true, next_attempt_at = t.due, new_users = null
+update @notice_requests r set postponed = true, next_attempt_at = t.due, new_users = case when not $2::boolean then r.new_users end
   from (select ` + heldUntilSQL + ` as due offset 0) t where r.id = $1`)
 
 var holdDeliveriesSQL = register(`

@@ -85,6 +85,8 @@ func (f Partition) Hooks() Hooks {
 const (
 	// WaitsForResolve marks a job for which the Resolve hook gave no usable result.
 	WaitsForResolve = "resolve"
+	// WaitsForSignUp marks a job whose user has a sign-up that is locked, or above her tenant's cap.
+	WaitsForSignUp = "sign_up"
 	// WaitsForTemplate marks a job that the Prepare hook did not render.
 	WaitsForTemplate = "template"
 	// ReasonUnreachable is the reason of a job that Resolve cancelled.

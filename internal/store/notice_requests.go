@@ -139,7 +139,7 @@ type NoticeResult struct {
 	Error   string        // why the request stays
 	Retry   time.Duration // the longest wait of a request without an outcome; zero keeps its due time
 	Failed  bool          // the attempt counts as a failure
-	Held    bool          // its new users are stored, and its notice waits for the decision about a copy
+	Held    bool          // its notice waits for the decision about a copy
 
 	UsersStored bool // its new users are no longer needed
 }
@@ -185,7 +185,7 @@ update @notice_requests r set postponed = false, next_attempt_at = alike.now
 func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result NoticeResult) {
 	switch {
 	case result.Held:
-		b.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID))
+		b.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID), result.UsersStored)
 	case result.Error == "":
 		b.Queue(s.sql(deleteNoticeSQL), pgUUID(request.ID))
 	default:

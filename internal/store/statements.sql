@@ -5227,7 +5227,7 @@ select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::
  where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null;
 
 -- name: store.holdNoticeSQL
-update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due, new_users = null
+update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due, new_users = case when not $2::boolean then r.new_users end
   from (select case when exists (
                select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
                 order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '1 second' end as due offset 0) t where r.id = $1;
@@ -11892,9 +11892,8 @@ select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "not
 -- name: users.allowBitmapsSQL
 select set_config('enable_bitmapscan', 'on', true);
 
--- name: users.anyUserSQL
-select true from unnest($2::text[]) x (id)
- cross join lateral (select from "notifyq".users u where u.tenant = $1 and u.id = x.id and not u.erasing offset 0) u limit 1;
+-- name: users.anySignUpSQL
+select exists (select from "notifyq".find_sign_ups($1::text, $2::text[], false));
 
 -- name: users.audienceSQL
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
@@ -12035,6 +12034,9 @@ select n.id from unnest($2::smallint[]) s (state) cross join lateral (select n.*
 -- name: users.findKeySQL
 select n.id from unnest($2::smallint[]) s (state) cross join lateral (select n.* from (select * from "notifyq".user_notices n where n.tenant = $5 and n.ref = $1::uuid and n.key = $6 offset 0) n where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null and coalesce(n.expires_at, 'infinity') > statement_timestamp() limit $4) n;
 
+-- name: users.findSignUpsSQL
+select f.entry from "notifyq".find_sign_ups($1::text, $2::text[], $3::boolean) f where f.entry is not null;
+
 -- name: users.finishErasureSQL
 with contacts as (
     delete from "notifyq".user_contacts c where c.tenant = $1 and c.ref = $2::uuid
@@ -12047,9 +12049,6 @@ select r.id, r.created_at
  where r.group_name = $3::text and r.replaces and r.outcome is null
    and not exists (select from "notifyq".user_notices n where n.tenant = $1 and n.ref = $4::uuid and n.key = $5::text)
  order by r.created_at limit 1;
-
--- name: users.forbidBitmapsSQL
-select set_config('enable_bitmapscan', 'off', true);
 
 -- name: users.forgetContactsSQL
 with old as materialized (
@@ -12147,15 +12146,18 @@ select q.id
 
 -- name: users.importPreferencesSQL
 insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
-select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else x.now end,
+select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
+       case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
        'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now
-          from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[]) x (ref, category, channel, enabled, whole) offset 0) x
+  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
+          from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[])
+               with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
  where not excluded.enabled and (p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null)
+   and ($2::boolean or p.source = 'import')
 returning 1;
 
 -- name: users.inFlightSQL
@@ -12301,11 +12303,20 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 -- name: users.lockChoicesSQL
 select "notifyq".lock_notices($1::text[], false)::text;
 
+-- name: users.lockChosenSQL
+select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
+                              round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
+               from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) from unnest($2::text[]) x (id)
+ cross join lateral (select * from "notifyq".users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u;
+
 -- name: users.lockForErasureSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 for update;
 
 -- name: users.lockNameSQL
 select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text;
+
+-- name: users.lockTimeoutSQL
+select set_config('lock_timeout', $1::text, true);
 
 -- name: users.lockUserSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing for key share;
@@ -12403,6 +12414,9 @@ select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[]
  cross join lateral (select u.tenant, u.ref from "notifyq".users u where u.tenant = x.tenant and u.id = x.id offset 0) u
  cross join lateral (select * from "notifyq".user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = x.key offset 0) n
  where n.retracted_at is not null or n.read_at is not null;
+
+-- name: users.oldSnapshotSQL
+select current_setting('transaction_isolation') in ('repeatable read', 'serializable');
 
 -- name: users.olderJobsOfKeySQL
 select j.id, j.fallback_for is not null
@@ -12575,7 +12589,8 @@ on conflict (tenant, ref, category, channel) do update set category_off_at = coa
 returning true;
 
 -- name: users.replayChannelOnSQL
-delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.') and p.changed_at < $4::text::timestamptz returning true;
+update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.') and p.changed_at < $4::text::timestamptz returning true;
 
 -- name: users.replayChoiceSQL
 insert into "notifyq".user_preferences as p (tenant, ref, category, channel, changed_at, enabled, source, source_at)
@@ -12634,15 +12649,6 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
 select a.value from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
    and u.value ->> 'id' = $2::text and a.value <> '' and coalesce(r.created_at < $3::timestamptz, true);
-
--- name: users.requestedUsersSQL
-with found as materialized (
-    select r.id, r.new_users from "notifyq".notice_requests r
-     where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and r.id <> $3::uuid
-       for share
-)
-select distinct on (u.value ->> 'id') jsonb_build_array(u.value)::text from found r, jsonb_array_elements(r.new_users) u
- where u.value ->> 'id' = any($2::text[]) order by u.value ->> 'id', r.id desc;
 
 -- name: users.resolveSQL
 select case when t.declared <> '' then (select c.definition::text from "notifyq".user_categories c where c.name = t.declared) end,
@@ -12911,7 +12917,8 @@ update "notifyq".user_preferences p set category_off_at = null, category_off_sou
 returning true;
 
 -- name: users.turnChannelOnSQL
-delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.');
+update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.');
 
 -- name: users.undoProbeSavepointSQL
 rollback to savepoint notifyq_marks;
@@ -12946,7 +12953,7 @@ select r.idempotency_key, 1 from "notifyq".notice_requests r where r.group_name 
 select r.idempotency_key, 1 from "notifyq".notice_requests r where r.tenant = $1 and r.idempotency_key = $2::text and $3::text = any(r.user_ids) order by r.tenant, r.idempotency_key;
 
 -- name: users.userSQL
-select u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
+select u.id, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel) from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing;
@@ -12985,5 +12992,6 @@ select w.id::text, lower(w.category), w.channel, coalesce(w.waits_for, ''),
                             and w.primaries && array(select p.id from waiting p where p.for_quiet) as follows offset 0) f
  where w.for_digest or w.for_quiet or f.follows;
 
--- name: users.waitingUsersSQL
-select r.new_users::text from "notifyq".notice_requests r where r.id = $1::uuid and r.outcome is null and num_nulls(r.new_users) = 0;
+-- name: users.waitingSignUpSQL
+select jsonb_build_array(u.value)::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
+ where r.id = $1::uuid and r.outcome is null and u.value ->> 'id' = $2::text;

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/google/uuid"
@@ -204,6 +205,20 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 		return err
 	}
 	return refusal
+}
+
+// CapRoom locks a tenant's cap, and returns how many more items fit.
+func (s *Store) CapRoom(ctx context.Context, tx Querier, name Cap, tenant string) (int, error) {
+	rooms, err := s.capRooms(ctx, tx, name, []string{tenant})
+	if err != nil {
+		return 0, err
+	}
+
+	room, capped := rooms[tenant]
+	if !capped {
+		return math.MaxInt, nil
+	}
+	return int(max(room, 0)), nil
 }
 
 // CheckCap returns a *CapError if a tenant is above a cap. Call it after a write that has added items, and undo that on an error.

@@ -52,9 +52,15 @@ type Resolution struct {
 	Recipient      string // set only if the job must move
 	RecipientKey   string // the key of the new Recipient
 	TimeZone       string
-	QuietHours     QuietHours // the user's own, if they apply to the job
 	UnsubscribeURL string
 	CallFailed     bool // the hook's call failed as a whole
+	UserFacts
+}
+
+// UserFacts is what only package users can add to the result of the Resolve hook.
+type UserFacts struct {
+	QuietHours   QuietHours // the user's own, if they apply to the job
+	AwaitsSignUp bool       // the user's sign-up could not be stored yet, so the rest of the result does not count
 }
 
 // QuietHours is a daily period, in minutes after midnight. The zero value is none.

@@ -376,7 +376,7 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 
 // cancelsFallback reports whether the hook refused a primary for a reason other than its address.
 func (t *Target) cancelsFallback() bool {
-	if t.Invalid != "" || t.Unreachable == "" {
+	if t.Invalid != "" || t.Unreachable == "" || t.AwaitsSignUp {
 		return false
 	}
 	return t.Unreachable != store.CodeNoContact && t.Unreachable != store.CodeAddressChanged
@@ -465,8 +465,10 @@ func (c *Check) resultOf(target *Target) presend.Resolution {
 	}
 
 	switch {
+	case resolution.AwaitsSignUp:
+		return presend.Resolution{Verdict: awaitSignUp(j)}
 	case j.DigestWindow > 0:
-		return presend.Resolution{TimeZone: resolution.TimeZone, QuietHours: resolution.QuietHours}
+		return presend.Resolution{TimeZone: resolution.TimeZone, UserFacts: resolution.UserFacts}
 	case target.Invalid != "":
 		return presend.Resolution{Verdict: presend.Verdict{
 			Action: presend.Wait,
@@ -485,6 +487,16 @@ func (c *Check) resultOf(target *Target) presend.Resolution {
 
 	return resolution
 }
+
+// awaitSignUp returns a short wait for a new job, which a lock usually causes. It grows with the job's age, because a cap can last.
+func awaitSignUp(j *store.Claimed) presend.Verdict {
+	const shortest, longest = 100 * time.Millisecond, 30 * time.Second
+
+	delay := min(max(ageOf(j)/8, shortest), longest)
+	return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForSignUp, Delay: delay + rand.N(delay)}
+}
+
+func ageOf(j *store.Claimed) time.Duration { return time.Since(time.Unix(j.ID.Time().UnixTime())) }
 
 // canMove keeps a code from verifying another address, and a delivery key from naming two recipients. A fallback that has not
 // started has had no call, even if its claim was lost.
@@ -505,8 +517,7 @@ func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) presend.Verdic
 	}
 
 	v := c.failureVerdict(ctx, store.WaitsForTemplate)
-	age := time.Since(time.Unix(j.ID.Time().UnixTime()))
-	v.Delay *= min(max(age/time.Minute, 1), maxSlowdown)
+	v.Delay *= min(max(ageOf(j)/time.Minute, 1), maxSlowdown)
 	return v
 }
 

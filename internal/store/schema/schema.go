@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 76
+	Version = 77
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -140,6 +140,7 @@ func ServiceFunctions() []string {
 		"send_webhook(text, text, text, uuid)",
 		"notify_json(jsonb)",
 		"check_new_users(jsonb)",
+		"find_sign_ups(text, text[], boolean)",
 		"text_rule(text, integer, boolean)",
 	}
 }

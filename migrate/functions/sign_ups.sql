@@ -1,0 +1,48 @@
+-- Sign-ups
+
+
+-- Finds users who were just missed. It returns each one's distinct entries in the requests of notify_json(), oldest first. It then
+-- returns a null entry for each one who is stored by now. In that order, a user whom a worker stores meanwhile cannot be missed twice.
+--
+-- With locking, an erasure of those users waits until the transaction ends. A session that could not store them gets no entries.
+create or replace function {{.Schema}}.find_sign_ups(of_tenant text, ids text[], locking boolean) returns table (user_id text, entry text)
+    language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_sort = on set plan_cache_mode = force_generic_plan
+as $$
+declare
+    may_store constant boolean := has_table_privilege('{{.Schema}}.notice_requests', 'select')
+        and has_table_privilege('{{.Schema}}.notice_requests', 'update') and has_table_privilege('{{.Schema}}.users', 'insert')
+        and not pg_is_in_recovery() and not (locking and current_setting('transaction_read_only')::boolean);
+    requests uuid[];
+    user_ids text[];
+    entries text[];
+begin
+    if may_store then
+        select array_agg(e.request), array_agg(e.id order by e.created_at, e.id, e.entry), array_agg(e.entry order by e.created_at, e.id, e.entry)
+          into requests, user_ids, entries
+          from (select distinct on (u.value::text collate "C") r.id as request, r.created_at, u.value ->> 'id' as id, u.value::text as entry
+                  from (select r.id, r.created_at, r.new_users from {{.Schema}}.notice_requests r
+                         where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids
+                           and r.new_users is not null offset 0) r,
+                       jsonb_array_elements(r.new_users) u
+                 where u.value ->> 'id' = any(ids)
+                 order by u.value::text collate "C", r.created_at) e
+         where not exists (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = e.id offset 0)
+           and not exists (select from {{.Schema}}.tenant_purges p where p.tenant = of_tenant and p.started_at >= e.created_at offset 0);
+    end if;
+
+    if requests is not null and locking then
+        perform 1 from (select distinct x.id from unnest(requests) x (id) order by x.id) x
+         cross join lateral (select from {{.Schema}}.notice_requests r where r.id = x.id for share) r;
+
+        -- An erasure may have removed an entry before we got its lock. Those that were added since then have no lock.
+        return query
+        select f.user_id, f.entry from {{.Schema}}.find_sign_ups(of_tenant, ids, false) f where f.entry is null or f.entry = any(entries);
+        return;
+    end if;
+
+    return query select * from unnest(user_ids, entries);
+    return query
+    select x.id, null::text from unnest(ids) x (id)
+     where exists (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = x.id and not u.erasing offset 0);
+end $$;
