@@ -177,7 +177,9 @@ func TestActionsRespectPermissionsAndTenants(t *testing.T) {
 	for _, viewer := range []func(*http.Request) (console.Viewer, error){readOnly, of("acme")} {
 		b := open(t, console.Options{Viewer: viewer})
 		job := b.schedule(notifyq.Notification{IdempotencyKey: "k", Tenant: "shop", Delay: time.Hour})
-		at, form := "jobs/"+job.ID.String(), url.Values{"confirmed": {"yes"}, "Recipient": {job.Recipient}, "asOf": {"2100-01-01T00:00:00Z"}}
+		at := "jobs/" + job.ID.String()
+		asOf := job.CreatedAt.Add(time.Second).Format(time.RFC3339Nano)
+		form := url.Values{"confirmed": {"yes"}, "Recipient": {job.Recipient}, "asOf": {asOf}}
 		for _, action := range []string{at + "/send-now", at + "/erase", "erase", "activity/cancel", "activity/cancel?tenant=shop"} {
 			b.post(action, form)
 			after, err := b.client.Get(t.Context(), job.ID)

@@ -52,7 +52,7 @@ func (s *site) previewCancel(req *request) error {
 	page := cancelPage{filter: jobFilter}
 	if earlier := req.r.Form.Get(asOfField); earlier != "" {
 		jobFilter.Params.Cursor = req.r.Form.Get("cursor")
-		page.AsOf, err = parseStamp(earlier)
+		page.AsOf, err = req.parseStamp(earlier)
 	} else {
 		page.AsOf, err = req.newStamp()
 	}

@@ -26,13 +26,24 @@ type stamp struct{ time.Time }
 // String returns the value of asOfField.
 func (s stamp) String() string { return s.UTC().Format(time.RFC3339Nano) }
 
-func parseStamp(text string) (stamp, error) {
+// maxClockSkew allows for a page that was read from another server, such as the primary before a failover.
+const maxClockSkew = time.Minute
+
+// parseStamp never returns a time in the future, which would turn the checks off like a zero time.
+func (req *request) parseStamp(text string) (stamp, error) {
 	t, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {
 		return stamp{}, errNotShown
 	}
-	if t.Unix() <= 0 { // a zero time would turn the checks off
+
+	now, err := req.newStamp()
+	switch {
+	case err != nil:
+		return stamp{}, err
+	case t.Unix() <= 0, t.After(now.Add(maxClockSkew)):
 		return stamp{}, errNotShown
+	case t.After(now.Time):
+		return now, nil
 	}
 	return stamp{t}, nil
 }
@@ -47,7 +58,7 @@ func (req *request) postedStamp() (stamp, error) {
 	if !req.r.PostForm.Has(asOfField) {
 		return req.newStamp()
 	}
-	return parseStamp(req.r.PostForm.Get(asOfField))
+	return req.parseStamp(req.r.PostForm.Get(asOfField))
 }
 
 // confirmation returns the actor and the reason of a form, and the time of the state that it showed.

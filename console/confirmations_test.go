@@ -511,3 +511,21 @@ func TestOverviewLinksOnlyFiguresThatMatchTheirLists(t *testing.T) {
 		require.Equal(t, link[2], fmt.Sprint(listed(b.get(html.UnescapeString(link[1])))), link[1])
 	}
 }
+
+func TestFormFromTheFutureIsRefused(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	job := b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k"})
+	b.setLimits(notifyq.TenantLimits{Paused: true})
+
+	const future = "2100-01-01T00:00:00Z"
+	for _, action := range []string{"tenants/resume?name=acme", "activity/cancel?tenant=acme"} {
+		status, _ := b.post(action, url.Values{"asOf": {future}})
+		require.Equal(t, http.StatusBadRequest, status, action)
+	}
+	status, _ := b.send(http.MethodGet, "activity/cancel?tenant=acme&asOf="+future, nil)
+	require.Equal(t, http.StatusBadRequest, status)
+
+	require.True(t, b.limits().Paused)
+	b.requireStatus(notifyq.StatusPending, job.ID)
+}
