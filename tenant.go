@@ -388,6 +388,9 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			change(&limits)
 			limits.removeReserves(old)
 
+			if err := c.store.CheckTenantPause(ctx, q, old, limits.Paused, c.options.AsOf); err != nil {
+				return StoredLimits{}, err
+			}
 			if err := limits.check(); err != nil {
 				return StoredLimits{}, err
 			}

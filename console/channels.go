@@ -137,15 +137,13 @@ func (req *request) pausableChannel() (pausable, error) {
 	}
 
 	return pausable{
-		noun:  "channel",
-		name:  name,
-		page:  "channels",
-		state: req.core.Store().ChannelPause,
-		set: func(paused bool, op notifyq.Operation) error {
+		noun: "channel",
+		page: "channels",
+		set: func(client *notifyq.Client, paused bool, op notifyq.Operation) error {
 			if paused {
-				return req.client.PauseChannel(req.ctx(), notifyq.Channel(name), op)
+				return client.PauseChannel(req.ctx(), notifyq.Channel(name), op)
 			}
-			return req.client.ResumeChannel(req.ctx(), notifyq.Channel(name), op)
+			return client.ResumeChannel(req.ctx(), notifyq.Channel(name), op)
 		},
 	}, nil
 }

@@ -5,12 +5,18 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
 // actionOf returns the URL of the page's form that contains part, relative to the console's root.
@@ -247,4 +253,59 @@ func TestTypedExemptionMeansTheChannelInUse(t *testing.T) {
 
 	b.post(acmeLimits, limitsEntries(b.get(acmePage), "Exempt", "quotas.sms.daily,quotas.email.daily backlog"))
 	require.Equal(t, []string{"backlog", "quotas.EMAIL.daily", "quotas.sms.daily"}, b.limits().Exempt)
+}
+
+func TestResumeKeepsAPauseThatIsMadeWhileItWaits(t *testing.T) {
+	t.Parallel()
+	if dbtest.OnCitus(t) {
+		t.Skip("the coordinator's pg_locks omits the waits on nodes")
+	}
+
+	b := open(t, console.Options{})
+	ctx := t.Context()
+	b.schedule(notifyq.Notification{Tenant: "acme", IdempotencyKey: "k"})
+	b.setLimits(notifyq.TenantLimits{Paused: true})
+	require.NoError(t, b.client.PauseChannel(ctx, notifyq.ChannelEmail, notifyq.Operation{}))
+
+	s := store.New(b.db.Schema, store.Guards{})
+	resumeAndPause := map[string]func(tx pgx.Tx){
+		"channels": func(tx pgx.Tx) {
+			require.NoError(t, s.SetPaused(ctx, tx, "EMAIL", false, store.By{}))
+			require.NoError(t, s.SetPaused(ctx, tx, "EMAIL", true, store.By{}))
+		},
+		acmePage: func(tx pgx.Tx) {
+			limits, err := s.LockTenantLimits(ctx, tx, "acme")
+			require.NoError(t, err)
+			for _, what := range []string{"resume_tenant", "pause_tenant"} {
+				require.NoError(t, s.Audit(ctx, tx, store.AuditRecord{What: what, Tenant: &limits.Tenant}))
+			}
+		},
+	}
+
+	for path, change := range resumeAndPause {
+		resume := b.formWith(b.get(path), "Resume")
+		page := make(chan string, 1)
+		require.NoError(t, pgx.BeginFunc(ctx, b.db.Pool, func(tx pgx.Tx) error {
+			change(tx)
+			go func() { page <- resume.submit() }()
+			b.awaitWaiterOf(tx)
+			return nil
+		}))
+		assert.True(t, strings.Contains(<-page, "Nothing was resumed"), path)
+	}
+
+	channels, err := s.PausedChannels(ctx, b.db.Pool)
+	require.NoError(t, err)
+	assert.Equal(t, []string{"EMAIL"}, channels)
+	assert.True(t, b.limits().Paused)
+}
+
+func (b *browser) awaitWaiterOf(tx pgx.Tx) {
+	b.t.Helper()
+	const blocksSQL = `select exists (select from pg_locks where not granted and $1::int = any(pg_blocking_pids(pid)))`
+	pid := tx.Conn().PgConn().PID()
+	require.Eventually(b.t, func() (blocks bool) {
+		assert.NoError(b.t, b.db.Pool.QueryRow(b.t.Context(), blocksSQL, pid).Scan(&blocks))
+		return blocks
+	}, time.Minute, 10*time.Millisecond)
 }

@@ -213,12 +213,10 @@ func (req *request) pausableTenant() (pausable, error) {
 	}
 
 	return pausable{
-		noun:  "tenant",
-		name:  name,
-		page:  "tenants" + tenantQuery(name),
-		state: req.core.Store().TenantPause,
-		set: func(paused bool, op notifyq.Operation) error {
-			_, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op)
+		noun: "tenant",
+		page: "tenants" + tenantQuery(name),
+		set: func(client *notifyq.Client, paused bool, op notifyq.Operation) error {
+			_, err := client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op)
 			return err
 		},
 	}, nil

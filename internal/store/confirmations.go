@@ -138,6 +138,59 @@ func (s *Store) LockGroupFor(ctx context.Context, tx Querier, group GroupKey, ac
 	return nil
 }
 
+// Only an insert can lock a channel that has no row yet.
+var lockChannelPauseSQL = register(`
+insert into @channel_states as c (channel) values ($1)
+on conflict (channel) do update set paused_at = c.paused_at
+returning c.paused_at, c.resumed_at`)
+
+// LockChannelPause is like LockGroupFor, for pausing or resuming a channel.
+func (s *Store) LockChannelPause(ctx context.Context, tx Querier, channel string, paused bool, asOf time.Time) error {
+	if asOf.IsZero() {
+		return nil
+	}
+
+	var pausedAt, resumedAt time.Time
+	if err := tx.QueryRow(ctx, s.sql(lockChannelPauseSQL), channel).Scan(timeScanner{&pausedAt}, timeScanner{&resumedAt}); err != nil {
+		return err
+	}
+
+	wasPaused := !pausedAt.IsZero()
+	switch {
+	case paused == wasPaused:
+		return ErrNoEffect
+	case pausedAt.After(asOf), resumedAt.After(asOf):
+		return ErrStale
+	}
+	return nil
+}
+
+// The limits' updated_at also moves with other changes. The condition isfinite selects operations_tenant.
+var tenantPausedSinceSQL = register(`
+select true from @operations o
+ where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $2 and o.what in ('pause_tenant', 'resume_tenant')
+ order by o.tenant, o.id limit 1`)
+
+// CheckTenantPause is like LockChannelPause, for the row that LockTenantLimits has returned.
+func (s *Store) CheckTenantPause(ctx context.Context, tx Querier, locked TenantLimits, paused bool, asOf time.Time) error {
+	if asOf.IsZero() {
+		return nil
+	}
+	if paused == locked.Paused() {
+		return ErrNoEffect
+	}
+
+	args := []any{locked.Tenant, asOf.UnixMicro() << operationTimeShift}
+	changed, err := collectWithForcedPlan(ctx, s, tx, s.sql(tenantPausedSinceSQL), args, pgx.RowTo[bool])
+	if err != nil {
+		return err
+	}
+	if len(changed) > 0 {
+		return ErrStale
+	}
+	return nil
+}
+
 var lockRedriveStartsSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ start a redrive', 0))`)
 
 // The ID bounds the scan. It has the start's time, rounded to a millisecond.

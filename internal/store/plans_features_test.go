@@ -150,7 +150,7 @@ func (p *planTables) confirmationPlans() map[string]planned {
 		"outcome":        {sql: sql(lockUnchangedOutcomeSQL), args: subject, reads: []string{outcomeByID}},
 		"queue row":      {sql: sql(lockQueuedJobSQL), args: subject[:2], reads: []string{queueByID}},
 		"sent now":       {sql: sql(sentNowSinceSQL), args: []any{pgUUID(anID), int64(1)}, reads: []string{"operations_job"}},
-		"tenant's pause": {sql: sql(tenantPauseSQL), args: []any{"many", int64(1)}, reads: []string{"tenant_limits_pkey", "operations_tenant"}},
+		"tenant's pause": {sql: sql(tenantPausedSinceSQL), args: []any{"many", int64(1)}, reads: []string{"operations_tenant"}},
 		"redrive":        {sql: sql(lockUnchangedRedriveSQL), args: subject, reads: []string{"redrives_pkey"}},
 		"started":        {sql: sql(redrivesSinceSQL), args: []any{"many", pgUUID(anID), time.Now()}, reads: []string{"redrives_pkey"}},
 		"attempts": {

@@ -1215,9 +1215,6 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
 -- name: store.changingLimitsSQL
 select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock_shared(k);
 
--- name: store.channelPauseSQL
-select c.paused_at is not null, coalesce(greatest(c.paused_at, c.resumed_at) > $2, false) from "notifyq".channel_states c where c.channel = $1;
-
 -- name: store.channelStatesSQL
 with recursive live(channel) as (
     (select q.channel from "notifyq".notification_queue q where q.status = 0 order by q.channel limit 1)
@@ -6481,6 +6478,11 @@ select k.tenant, k.name from (select unnest($1::text[]) as tenant, unnest($2::te
 on conflict (tenant, name) do update set changed_at = excluded.changed_at
 returning g.tenant, g.name, g.cancelled_at;
 
+-- name: store.lockChannelPauseSQL
+insert into "notifyq".channel_states as c (channel) values ($1)
+on conflict (channel) do update set paused_at = c.paused_at
+returning c.paused_at, c.resumed_at;
+
 -- name: store.lockCopySweepSQL
 select o.copied_at, o.decision, o.sweep_after from "notifyq".database_origins o where o.sweep_after is not null
  order by o.database_oid, o.table_oid limit 1 for update skip locked;
@@ -11423,12 +11425,10 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text from "notifyq".tenant_limits l where l.tenant = any($1::text[]);
 
--- name: store.tenantPauseSQL
-select l.paused_at is not null,
-       coalesce((select true from "notifyq".operations o
-                  where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $2 and o.what in ('pause_tenant', 'resume_tenant')
-                  order by o.tenant, o.id limit 1), false)
-  from "notifyq".tenant_limits l where l.tenant = $1;
+-- name: store.tenantPausedSinceSQL
+select true from "notifyq".operations o
+ where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $2 and o.what in ('pause_tenant', 'resume_tenant')
+ order by o.tenant, o.id limit 1;
 
 -- name: store.tenantProvidersSQL
 select j.provider
