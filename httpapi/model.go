@@ -273,6 +273,8 @@ func (d *decoder) decodeFormatted(field string, value []byte, spec *member, into
 		into.SetInt(int64(d.decodeCount(field, value, limit)))
 	case "overlap":
 		into.SetInt(d.decodeOverlap(field, value))
+	case "audience":
+		into.Set(reflect.ValueOf(d.decodeAudience(field, value, spec)))
 	case "strings":
 		if d.checkMaxItems(field, value, spec) {
 			into.Set(reflect.ValueOf(d.decodeStrings(field, value, "strings")))
@@ -367,6 +369,28 @@ func (d *decoder) decodeArray(field string, array []byte, spec *member, into ref
 			return
 		}
 	}
+}
+
+// decodeAudience decodes users' IDs as notify_json does. Null stands for nobody, both as the array and as an element.
+func (d *decoder) decodeAudience(field string, array []byte, spec *member) []string {
+	if isNull(array) {
+		return nil
+	}
+	if !d.expect(isArray(array), field, array, "must be an array") || !d.checkMaxItems(field, array, spec) {
+		return nil
+	}
+
+	var ids []string
+	for i, value := range strictjson.Elements(array) {
+		switch {
+		case isString(value):
+			ids = append(ids, string(strictjson.Unquote(value)))
+		case !isNull(value):
+			d.addError(fmt.Sprintf("%s[%d]", field, i), "must be a string")
+			return nil
+		}
+	}
+	return ids
 }
 
 // checkMaxItems checks an array against the member's maxItems. Call it before allocating the elements.

@@ -62,6 +62,12 @@ func (s *server) viaHTTP(t *testing.T, request string) string {
 	return strings.Replace(p.Errors[0].Field, "body", "request", 1) + ": " + p.Errors[0].Rule
 }
 
+// withoutSQLAdvice removes what SQL adds to a rule about how to pass a column.
+var withoutSQLAdvice = strings.NewReplacer(
+	"; cast the number to text", "",
+	"; if a column without a time zone is in UTC, pass column || 'Z'", "",
+)
+
 // compare schedules a request both ways, and checks that the outcomes and stored jobs are equal.
 func (s *server) compare(t *testing.T, key string, changes ...string) {
 	t.Helper()
@@ -70,7 +76,7 @@ func (s *server) compare(t *testing.T, key string, changes ...string) {
 	}
 	label := fmt.Sprintf("%+.200q", changes)
 	want := s.viaHTTP(t, request("http"))
-	if !assert.Equal(t, want, s.viaSQL(t, request("sql")), label) || want != "new" {
+	if !assert.Equal(t, want, withoutSQLAdvice.Replace(s.viaSQL(t, request("sql"))), label) || want != "new" {
 		return
 	}
 	var rows []string

@@ -141,6 +141,7 @@ func TestSchedulingStoresNumbersUpToTheLimit(t *testing.T) {
 		{"[1e308,0e131071]", "[1" + strings.Repeat("0", 308) + ",0]"},
 		{"[" + strings.Repeat("1e-16383,", 5) + "0]", "[" + strings.Repeat(small+",", 5) + "0]"}, // only an email may be so large
 		{deep, deep},
+		{"[[1, 20, 255], [1, 2.50]]", "[[1,\n20,255],[1,2.50]]"}, // the line break rules out the shortcut for integers
 	} {
 		members := fmt.Sprintf(`"idempotencyKey":"%d","delaySeconds":0e-16383,"payload":%s`, i, test.payload)
 		require.Empty(t, scheduleJSON(t, db, members))
@@ -151,4 +152,96 @@ func TestSchedulingStoresNumbersUpToTheLimit(t *testing.T) {
 		require.NoError(t, row.Scan(&replayed))
 		require.True(t, replayed)
 	}
+}
+
+// refusalOf returns the detail that a function returns for a request. The call fails if its intermediate rows exceed 64 kB.
+func refusalOf(t *testing.T, db *dbtest.DB, function, request string) (detail string) {
+	t.Helper()
+	err := pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
+		_, err := tx.Exec(t.Context(), "set local work_mem = '64kB'; set local temp_file_limit = 0")
+		require.NoError(t, err)
+
+		return tx.QueryRow(t.Context(), "select detail from "+db.Schema+"."+function+"($1::text::jsonb)", request).Scan(&detail)
+	})
+	require.NoError(t, err, "%.100s", request)
+	return detail
+}
+
+func TestTooManyValuesAreRefusedWithoutReadingThem(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	numbers := "[" + strings.Repeat("1,", 40000) + "1]"
+
+	for members, want := range map[string]string{
+		`"data":{"a":` + numbers + `}`:   "data: must be at most 61440 bytes",
+		`"to":` + numbers:                "to: must have at most 1000 entries",
+		`"channels":` + numbers:          "channels: must have at most 16 entries",
+		`"newUsers":` + numbers:          "newUsers: must have at most 1000 entries",
+		`"extra":` + headersOf("{}", 17): "extra: must have at most 16 entries",
+		`"newUsers":[{"id":"a","addresses":` + headersOf(`"a"`, 17) + `}]`: "newUsers[0].addresses: must have at most 16 entries",
+	} {
+		require.Contains(t, refusalOf(t, db, "notify_json", `{"idempotencyKey":"k","category":"c","to":[],`+members+`}`), want)
+	}
+
+	const job = `{"idempotencyKey":"k","recipient":"+15550100","channel":"SMS","payload":`
+	require.Equal(t, "payload: must be at most 65536 bytes", refusalOf(t, db, "schedule_json", job+numbers+`}`))
+	require.Equal(t, "fallback.payload: must be at most 65536 bytes",
+		refusalOf(t, db, "schedule_json", job+`{},"fallback":{"recipient":"t","channel":"PUSH","payload":`+numbers+`}}`))
+}
+
+// One-digit numbers take the most room in jsonb, compared with their text.
+func TestTheDensestJSONFitsItsLimit(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	ones := func(n int) string { return strings.Repeat("1,", n) + "1" }
+
+	const sms = `"channel":"SMS","recipient":"+15550100","payload":`
+	require.Empty(t, scheduleJSON(t, db, sms+"[1"+ones(32766)+"]"))
+	require.Equal(t, "payload: must be at most 65536 bytes", scheduleJSON(t, db, sms+"["+ones(32767)+"]"))
+
+	for data, want := range map[string]string{
+		`{"":[` + ones(30716) + `]}`:  "category: must be declared before it is used", // the last check
+		`{"a":[` + ones(30716) + `]}`: "data: must be at most 61440 bytes",
+	} {
+		var detail string
+		request := `{"idempotencyKey":"k","category":"c","to":[],"data":` + data + `}`
+		require.NoError(t, db.Pool.QueryRow(t.Context(), "select detail from "+db.Schema+".notify_json($1::text::jsonb)", request).Scan(&detail))
+		require.Equal(t, want, detail)
+	}
+}
+
+// measure_json() has one method for small values, and one for large ones.
+func TestLargeJSONIsMeasuredLikeSmallJSON(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+
+	for value, want := range map[string]string{
+		`"1"`:                          "(f,0,)",
+		`[[[]]]`:                       "(t,0,)",
+		`[{"a":{}}]`:                   "(t,0,)",
+		`[[1.25,null],{"a":-1e8},[]]`:  "(f,10,100000000)",
+		`{"a":{"b":0e-300},"c":10000}`: "(f,304,10000)",
+	} {
+		for _, padding := range []int{0, 12 << 20} {
+			var got string
+			sql := "select " + db.Schema + ".measure_json(jsonb_build_array($1::text::jsonb, repeat('x', $2)), 3)::text"
+			require.NoError(t, db.Pool.QueryRow(t.Context(), sql, value, padding).Scan(&got))
+			require.Equal(t, want, got, "%s with %d bytes", value, padding)
+		}
+	}
+}
+
+func TestPublishNamesTheCureForANullBody(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+
+	_, err := db.Pool.Exec(t.Context(), "select "+db.Schema+".publish('t', (select jsonb_agg(1)::text where false))")
+
+	var refusal *pgconn.PgError
+	require.ErrorAs(t, err, &refusal)
+	require.Contains(t, refusal.Hint, "An aggregate over no rows needs coalesce()")
 }

@@ -162,7 +162,7 @@ func (f *fanOut) replaceGroup(ctx context.Context) error {
 // laterJobsSQL lists the group's unfinished jobs, and the jobs that the application wrote with a request or after it. It reads
 // both in one snapshot, because callers add jobs without the group's lock.
 //
-// $3 is the first ID of the request's statement, $4 is its time, and $5 is wire.NoticeInfix. A job with a higher ID is earlier
+// $3 is the first ID of the request's time, $4 is that time, and $5 is wire.NoticeInfix. A job with a higher ID is earlier
 // only if it comes from an earlier request. A forwarded job counts from its arrival, because its source has another clock. A fallback
 // follows its primary, and a digest follows its latest item.
 const laterJobsSQL = `

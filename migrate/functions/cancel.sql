@@ -7,7 +7,7 @@ create or replace function {{.Schema}}.cancel_jobs(ids uuid[], why text, out can
     language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
 as $$
 declare
-    moment constant timestamptz := statement_timestamp();
+    moment constant timestamptz := clock_timestamp(); -- after the jobs of the same statement
     queued uuid[];
     job uuid;
 begin
@@ -21,7 +21,7 @@ begin
     )
     insert into {{.Schema}}.notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted,
                 redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
-    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted,
+    select id, tenant, 5, moment, attempt_count, max_attempts, reconciliation_granted,
            redrive_count, last_redriven_at, first_attempt_at, coalesce(cancel_reason, why), last_error, error_code, provider
       from gone;
     get diagnostics cancelled = row_count;

@@ -60,6 +60,11 @@ begin
         end if;
         return '{' || made || '}';
     when 'array' then
+        -- A Node.js Buffer can have millions of short integers, which need no call each.
+        made := value::text;
+        if substr(made, 2, 1) collate "C" between '0' and '9' and made ~ '^[[][0-9, ]+]$' and made !~ '[0-9]{20}' then
+            return replace(made, ' ', '');
+        end if;
         select coalesce(string_agg({{.Schema}}.canonical_payload(e.value, depth + 1), ',' order by e.ordinality), '')
           into made
           from json_array_elements(value) with ordinality e;

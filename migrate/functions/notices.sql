@@ -62,38 +62,23 @@ declare
         "newUsers":       ["new_users"]
     }';
     max_bytes constant integer := 8 << 20;
-    moment constant timestamptz := clock_timestamp(); -- orders the requests of one statement too
-    now_us constant bigint := extract(epoch from statement_timestamp()) * 1000000; -- as in the IDs of the statement's jobs
+    moment constant timestamptz := clock_timestamp(); -- orders the requests and jobs of one statement too
+    now_us constant bigint := extract(epoch from moment) * 1000000;
     decoded record := {{.Schema}}.decode_request('request', request, members, '{idempotencyKey,category,to}'::text[]);
     notice constant jsonb := decoded.job;
     request_tenant constant text collate "C" := coalesce(notice ->> 'tenant', '');
     request_category constant text collate "C" := notice ->> 'category';
     request_group constant text collate "C" := nullif(notice ->> 'group', '');
+    audience constant jsonb := coalesce(nullif(request -> 'to', 'null'), '[]'); -- an aggregate over no rows is null
     data constant jsonb := nullif(request -> 'data', 'null');
     extra constant jsonb := nullif(request -> 'extra', 'null');
     channels constant jsonb := nullif(request -> 'channels', 'null');
     new_users constant jsonb := nullif(nullif(request -> 'newUsers', 'null'), '[]');
     category_priority smallint;
-    digits bigint;
-    largest numeric;
+    measured record;
 begin
-    -- The request's text is safe to build only after these checks. publish() explains the sum.
-    detail := coalesce(decoded.detail, case
-        when data @? 'strict $.**{32} ? (@.type() == "object" || @.type() == "array")' then 'data: must be nested at most 32 deep'
-        when request @? 'strict $.**{34} ? (@.type() == "object" || @.type() == "array")' then 'request: must be nested at most 34 deep'
-    end);
-    if detail is null then
-        select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer),
-               max(abs(n::numeric))
-          into digits, largest
-          from jsonb_array_elements(jsonb_path_query_array(request, 'strict $.** ? (@.type() == "number")')) n;
-        detail := case
-            when largest >= 2::numeric ^ 1024 - 2::numeric ^ 970 then 'request: must not contain numbers outside a double''s range'
-            when digits > max_bytes then 'request: must be at most 8 MiB'
-            when octet_length(request::text) > max_bytes then 'request: must be at most 8 MiB'
-        end;
-    end if;
-
+    -- These checks do not search nested values. jsonb is at most six times as large as compact text, as for [1,1,1].
+    detail := decoded.detail;
     if detail is null then
         detail := coalesce(
             'idempotencyKey: ' || {{.Schema}}.text_rule(notice ->> 'idempotency_key', 180, true),
@@ -108,16 +93,39 @@ begin
                 when notice -> 'local' = 'true' and not notice ?| '{send_at,expires_at}' then 'local: requires a time to send at or to expire at'
                 when notice -> 'local' is distinct from 'true' and (notice ->> 'expires_at')::timestamptz <= (notice ->> 'send_at')::timestamptz
                     then 'expiresAt: must be after the time to send'
-                when jsonb_typeof(request -> 'to') <> 'array' then 'to: must be an array'
-                when jsonb_array_length(request -> 'to') > 1000 then 'to: must have at most 1000 entries'
+                when jsonb_typeof(audience) <> 'array' then 'to: must be an array'
+                when jsonb_array_length(audience) > 1000 then 'to: must have at most 1000 entries'
                 when jsonb_typeof(data) <> 'object' then 'data: must be a JSON object'
+                when pg_column_size(data) > 6 * 61440 + 8 then 'data: must be at most 61440 bytes'
                 when jsonb_typeof(extra) <> 'object' then 'extra: must be an object'
+                when jsonb_array_length(jsonb_path_query_array(extra, 'strict $.*.type()')) > 16 then 'extra: must have at most 16 entries'
                 when extra @? 'strict $.* ? (@.type() != "object" && @.type() != "null")' then 'extra: must have a JSON object for each channel'
                 when jsonb_typeof(channels) <> 'array' then 'channels: must be an array'
                 when channels = '[]' then 'channels: must not be empty; leave it out to use all of the category''s channels'
                 when jsonb_array_length(channels) > 16 then 'channels: must have at most 16 entries'
                 when channels @? 'strict $[*] ? (@.type() != "string")' then 'channels: must have only strings'
+                when jsonb_typeof(new_users) <> 'array' then 'newUsers: must be an array'
+                when jsonb_array_length(new_users) > 1000 then 'newUsers: must have at most 1000 entries'
             end);
+    end if;
+
+    if detail is null then
+        request := request #> '{}'; -- decompresses a stored value
+        detail := case
+            when pg_column_size(request) > 4 * max_bytes + 8 then 'request: must be at most 8 MiB' -- this limit counts blanks
+            when data @? 'strict $.**{32} ? (@.type() == "object" || @.type() == "array")' then 'data: must be nested at most 32 deep'
+        end;
+    end if;
+
+    -- The request's text is safe to build only after it is measured.
+    if detail is null then
+        measured := {{.Schema}}.measure_json(request, 34);
+        detail := case
+            when measured.too_deep then 'request: must be nested at most 34 deep'
+            when measured.largest >= 2::numeric ^ 1024 - 2::numeric ^ 970 then 'request: must not contain numbers outside a double''s range'
+            when measured.digits > max_bytes then 'request: must be at most 8 MiB'
+            when octet_length(request::text) > max_bytes then 'request: must be at most 8 MiB'
+        end;
     end if;
     if detail is null and octet_length(data::text) > 61440 then -- jsonb adds blanks, but at most half
         detail := case
@@ -127,8 +135,9 @@ begin
     end if;
     if detail is null then
         select format('to[%s]: %s', u.n - 1, r.rule) into detail
-          from jsonb_array_elements(request -> 'to') with ordinality u (id, n),
-               coalesce(case when jsonb_typeof(u.id) <> 'string' then 'must be a string' end, {{.Schema}}.text_rule(u.id #>> '{}', 255, true)) r (rule)
+          from jsonb_array_elements(audience) with ordinality u (id, n),
+               coalesce(case when jsonb_typeof(u.id) not in ('string', 'null') then ({{.Schema}}.request_member('text', u.id)).rule end,
+                        {{.Schema}}.text_rule(u.id #>> '{}', 255, true)) r (rule)
          where r.rule is not null limit 1;
     end if;
     if detail is null and new_users is not null then
@@ -160,7 +169,7 @@ begin
         values ((lpad(to_hex(now_us / 1000), 12, '0') || to_hex(28672 + (now_us % 1000) * 4096 / 1000) || right(gen_random_uuid()::text, 17))::uuid,
                 moment, moment, coalesce((notice ->> 'priority')::smallint, category_priority, 2), notice @> '{"replace": true}', request_tenant,
                 notice ->> 'idempotency_key', request_category, coalesce(nullif(notice ->> 'template', ''), request_category), request_group,
-                array(select jsonb_array_elements_text(request -> 'to')), new_users,
+                array_remove(array(select jsonb_array_elements_text(audience)), null), new_users,
                 request - '{idempotencyKey,category,to,template,priority,group,replace,sensitive,tenant,newUsers}'::text[],
                 notice ->> 'priority' is null);
     end if;
@@ -168,7 +177,7 @@ begin
 end $$;
 
 
--- Returns the first mistake in the form of notify_json()'s new users, or null. A worker validates their values.
+-- Returns the first mistake in the form of notify_json()'s array of new users, or null. A worker validates their values.
 create or replace function {{.Schema}}.check_new_users(new_users jsonb) returns text
     language plpgsql stable
 as $$
@@ -189,12 +198,6 @@ declare
     preferences jsonb;
     detail text;
 begin
-    if jsonb_typeof(new_users) <> 'array' then
-        return 'newUsers: must be an array';
-    elsif jsonb_array_length(new_users) > 1000 then
-        return 'newUsers: must have at most 1000 entries';
-    end if;
-
     for i in 0 .. jsonb_array_length(new_users) - 1 loop
         field := format('newUsers[%s]', i);
         decoded := {{.Schema}}.decode_request(field, new_users -> i, members, '{id}'::text[]);
@@ -207,6 +210,7 @@ begin
             field || case
                 when decoded.job ->> 'id' = any(ids) then '.id: must not occur twice'
                 when jsonb_typeof(addresses) <> 'object' then '.addresses: must be an object'
+                when jsonb_array_length(jsonb_path_query_array(addresses, 'strict $.*.type()')) > 16 then '.addresses: must have at most 16 entries'
                 when addresses @? 'strict $.* ? (@.type() != "string" && @.type() != "null")' then '.addresses: must have a string for each channel'
                 when jsonb_typeof(preferences) <> 'array' then '.preferences: must be an array'
                 when jsonb_array_length(preferences) > 3200 then '.preferences: must have at most 3200 entries'

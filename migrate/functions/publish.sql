@@ -60,8 +60,7 @@ begin
             then 'headers: must be a JSON object whose values are strings, numbers, Booleans or null'
     end;
 
-    -- jsonb stores 1e131071 in a few bytes, but its text has 131,072 digits. The sum is a lower bound that needs no text: the
-    -- decimals, and the groups of four digits that follow the first. Bytes 3 and 4 of a number's binary form count those groups.
+    -- A long number must not be converted to text. measure_json() explains the sum.
     if detail is null and event_headers is not null then
         select case when count(*) > 32 then 'headers: must have at most 32 entries'
                     when sum(scale(h.n) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(h.n), 1)), 3, 2), 'hex'))::bit(16)::integer) > 8192
@@ -104,7 +103,9 @@ begin
          order by r.name limit 1;
     end if;
 
-    if detail is not null then
+    if starts_with(detail, 'body:') and body is null and binary_body is null then
+        raise invalid_parameter_value using message = detail, hint = 'The body is null. An aggregate over no rows needs coalesce().';
+    elsif detail is not null then
         raise invalid_parameter_value using message = detail;
     end if;
 

@@ -10,12 +10,15 @@ create or replace function {{.Schema}}.decode_request(
 as $$
 declare
     prefix constant text := coalesce(nullif(object_name, 'request') || '.', '');
+    -- An outer join puts nulls in an aggregate.
+    null_hint constant text := case when right(object_name, 1) = ']'
+        then '; leave such entries out, for example with jsonb_agg(...) filter (where ...)' end;
     member text;
     result record;
 begin
     job := '{}';
     if jsonb_typeof(request) is distinct from 'object' then
-        detail := object_name || ': must be an object';
+        detail := concat(object_name, ': must be an object', case when request = 'null' then null_hint end);
         return;
     end if;
     for member in select jsonb_object_keys(request) loop
@@ -35,7 +38,7 @@ begin
     foreach member in array required loop
         detail := coalesce(detail, prefix || member || case
             when not request ? member then ': is required'
-            when member <> 'payload' and request -> member = 'null' then ': must not be null' end);
+            when member not in ('payload', 'to') and request -> member = 'null' then concat(': must not be null', null_hint) end);
     end loop;
     if detail is null and octet_length(job ->> 'recipient') > 4096 then -- bounds the cost of cleaning
         detail := prefix || 'recipient: must be at most 320 bytes, or 2048 for a URL';
@@ -74,7 +77,8 @@ begin
             decoded := null; -- an impossible date
         end;
         if decoded is null then
-            rule := 'must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z';
+            rule := concat('must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z',
+                case when word ~ '^[0-9-]{10}[T ][0-9:.]+$' then '; if a column without a time zone is in UTC, pass column || ''Z''' end);
         end if;
     elsif kind = 'priority' and jsonb_typeof(member) in ('string', 'number') then
         decoded := case when member in ('1', '2', '3') then member::integer
@@ -85,11 +89,58 @@ begin
     elsif kind = 'boolean' then
         decoded := member;
         rule := case when jsonb_typeof(member) <> 'boolean' then 'must be true or false' end;
+    elsif kind = 'text' and jsonb_typeof(member) = 'number' then
+        rule := 'must be a string; cast the number to text';
     elsif jsonb_typeof(member) <> 'string' then
         rule := 'must be a string';
     else
         decoded := case kind when 'name' then to_jsonb(word) when 'keyword' then to_jsonb(lower(word)) else member end;
     end if;
+end $$;
+
+
+-- Measures a value without converting it to text, because jsonb stores 1e131071 in a few bytes. digits is a lower bound for the text of
+-- its numbers: the decimals, and the groups of four digits that follow the first. Bytes 3 and 4 of a number's binary form count those
+-- groups. largest is the largest absolute value, or null. Both are incomplete if the value is too deep.
+--
+-- A JSON path is quickest, but keeps about 20 bytes of memory for each byte of small values, such as those of a Node.js Buffer. A value
+-- that is larger than an email of strings is therefore read as rows, one level at a time. It must not be compressed.
+create or replace function {{.Schema}}.measure_json(value jsonb, max_depth integer, out too_deep boolean, out digits bigint, out largest numeric)
+    language plpgsql immutable strict
+as $$
+declare
+    containers jsonb[];
+begin
+    too_deep := false;
+    digits := 0;
+    if pg_column_size(value) <= 12 << 20 then
+        too_deep := value @? format('strict $.**{%s} ? (@.type() == "object" || @.type() == "array")', max_depth)::jsonpath;
+        value := jsonb_path_query_array(value, 'strict $.** ? (@.type() == "number")');
+        if value <> '[]' then
+            select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer),
+                   max(abs(n::numeric))
+              into digits, largest
+              from jsonb_array_elements(value) n;
+        end if;
+        return;
+    end if;
+
+    containers := array[value];
+    for depth in 1 .. max_depth loop
+        select digits + coalesce(sum(scale(v.n) + case when v.n < 10000 then 0
+                   else 4 * ('x' || encode(substr(numeric_send(v.n), 3, 2), 'hex'))::bit(16)::integer end), 0),
+               greatest(largest, max(v.n)),
+               array_agg(v.child) filter (where v.n is null and jsonb_typeof(v.child) in ('object', 'array')
+                                            and (pg_column_size(v.child) > 8 or depth = max_depth)) -- an empty one has 8 bytes
+          into digits, largest, containers
+          from (select child, case jsonb_typeof(child) when 'number' then abs(child::numeric) end as n
+                  from (select jsonb_array_elements(case jsonb_typeof(c) when 'array' then c end) from unnest(containers) c
+                        union all
+                        select (jsonb_each(case jsonb_typeof(c) when 'object' then c end)).value from unnest(containers) c) children (child)
+                offset 0) v;
+        exit when containers is null;
+    end loop;
+    too_deep := containers is not null;
 end $$;
 
 

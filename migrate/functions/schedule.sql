@@ -47,8 +47,9 @@ declare
     job jsonb := decoded.job || '{"compact": true}';
     field text;
     payload jsonb;
-    digits bigint;
-    largest numeric;
+    payload_channel text;
+    least_bytes integer;
+    measured record;
     max_payload integer;
 begin
     if decoded.detail is null and request -> 'fallback' <> 'null' then
@@ -71,23 +72,29 @@ begin
         job := jsonb_set(job, '{fallback}', {{.Schema}}.resolve_recipient(job -> 'fallback', job ->> 'tenant', job ->> 'idempotency_key'));
     end if;
 
-    -- check_job() has the same rules, but needs the payload's text, which long numbers could make huge. publish() explains the sum.
+    -- check_job() has the same rules, but needs the payload's text, which long numbers could make huge.
     foreach field in array array['payload', 'fallback.payload'] loop
         payload := request #> string_to_array(field, '.');
-        if payload @? 'strict $.**{64} ? (@.type() == "object" || @.type() == "array")' then
-            detail := field || ': must be nested at most 64 deep';
-        elsif payload @? 'strict $.** ? (@.type() == "number")' then
-            select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer),
-                   max(abs(n::numeric))
-              into digits, largest
-              from jsonb_array_elements(jsonb_path_query_array(payload, 'strict $.** ? (@.type() == "number")')) n;
-            max_payload := 65536;
-            if digits > max_payload then
-                max_payload := {{.Schema}}.payload_limit(case field when 'payload' then job ->> 'channel' else job #>> '{fallback,channel}' end);
+        continue when payload is null;
+
+        -- jsonb is at most six times as large as compact text, as for [1,1,1].
+        least_bytes := (pg_column_size(payload) - 8) / 6;
+        payload_channel := case field when 'payload' then job ->> 'channel' else job #>> '{fallback,channel}' end;
+        max_payload := 65536;
+        if least_bytes > max_payload then
+            max_payload := {{.Schema}}.payload_limit(payload_channel);
+        end if;
+        if least_bytes > max_payload then
+            detail := format('%s: must be at most %s bytes', field, max_payload);
+        else
+            measured := {{.Schema}}.measure_json(payload, 64);
+            if measured.digits > max_payload then
+                max_payload := {{.Schema}}.payload_limit(payload_channel);
             end if;
             detail := field || case
-                when digits > max_payload then format(': must be at most %s bytes', max_payload)
-                when largest >= 2::numeric ^ 1024 - 2::numeric ^ 970 then ': must not contain numbers outside a double''s range'
+                when measured.too_deep then ': must be nested at most 64 deep'
+                when measured.digits > max_payload then format(': must be at most %s bytes', max_payload)
+                when measured.largest >= 2::numeric ^ 1024 - 2::numeric ^ 970 then ': must not contain numbers outside a double''s range'
             end;
         end if;
         if detail is not null then
@@ -155,7 +162,7 @@ create or replace function {{.Schema}}.enqueue(
 as $$
 #variable_conflict use_column
 declare
-    -- The next declarations convert members to text, so they must not see long numbers. publish() explains the sum.
+    -- The next declarations convert members to text, so they must not see long numbers. measure_json() explains the sum.
     has_long_numbers constant boolean := (
         select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer) > 65536
           from jsonb_array_elements(jsonb_path_query_array(enqueue.job, 'strict $.** ? (@.type() == "number")')) n);
@@ -173,7 +180,9 @@ declare
     is_sensitive constant boolean := nullif(job ->> 'sensitive', 'false');
     window_us constant bigint := job #>> '{digest,window}';
     fallback constant jsonb := job -> 'fallback';
-    now_us constant bigint := extract(epoch from statement_timestamp()) * 1000000;
+    -- Replacements, cancellations and digests go by the order of calls, also within one statement.
+    created constant timestamptz := case when job_group is null and window_us is null then statement_timestamp() else clock_timestamp() end;
+    now_us constant bigint := extract(epoch from created) * 1000000;
     fallback_after bigint;
     fallback_expiry timestamptz;
     fallback_canonical text;
@@ -245,6 +254,10 @@ begin
             case when horizon_us not in (1000000, 86400000000) then 's' end)
         when expiry <= greatest(due_at, statement_timestamp()) then 'expires_at: must be after the due time'
     end;
+    -- A delay counts from the creation. The checks above do not, so that a slow statement causes no refusal.
+    if created <> statement_timestamp() and job ->> 'send_at' is null then
+        due_at := least(created + coalesce(job ->> 'delay', '0')::numeric::bigint * interval '1 microsecond', expiry - interval '1 microsecond');
+    end if;
     fingerprint := {{.Schema}}.job_fingerprint(job, checked.canonical, fallback_canonical);
     if strpos(checked.canonical, '"$notifyqTemplate":') > 0 then
         is_template := nullif(checked.canonical::json -> '$notifyqTemplate' is not null, false);
@@ -280,7 +293,7 @@ begin
             values ((lpad(to_hex(now_us / 1000), 12, '0') || to_hex(28672 + (now_us % 1000) * 4096 / 1000) || '8000'
                     || right(gen_random_uuid()::text, 12))::uuid,
                     job_tenant, job_key, fingerprint, job_recipient, coalesce(job ->> 'recipient_key', job_recipient), job_channel,
-                    stored, job_priority, due_at, expiry, attempts, flags, statement_timestamp(), null,
+                    stored, job_priority, due_at, expiry, attempts, flags, created, null,
                     job_group, job_category, job_zone, is_sensitive, nullif(job #>> '{digest,key}', ''), window_us, job_user, is_template)
             on conflict (tenant, idempotency_key) do nothing
             returning n.id into id;
@@ -288,8 +301,8 @@ begin
                 insert into {{.Schema}}.notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                     updated_at, subqueue, sensitive_payload)
                 values (enqueue.id, job_tenant, job_channel, job_priority,
-                        greatest(due_at, statement_timestamp()) + coalesce(window_us, 0) * interval '1 microsecond',
-                        expiry, attempts, flags, statement_timestamp(), job_subqueue, sensitive_body);
+                        greatest(due_at, created) + coalesce(window_us, 0) * interval '1 microsecond',
+                        expiry, attempts, flags, created, job_subqueue, sensitive_body);
                 if checked.packed is not null and is_sensitive is not true then
                     perform {{.Schema}}.pack_payload(job_tenant, job_channel, checked.body::json, true);
                 end if;
@@ -413,7 +426,9 @@ begin
         when attempts not between 1 and 1000 then 'max_attempts: must be between 1 and 1000'
         when policy not in ('retry', 'park') then 'on_ambiguous: must be "retry" or "park"'
         when body is null or body = '' then 'payload: must be a JSON value'
-        when octet_length(body) > max_payload * case when compact then 1.5 else 1 end -- jsonb adds at most half
+        when octet_length(body) <= max_payload then null
+        when not compact or octet_length(body) > max_payload * 1.5 -- jsonb adds blanks, but at most half
+            or octet_length(replace(body, ' ', '')) > max_payload
             then format('payload: must be at most %s bytes', max_payload)
     end;
     if detail is not null then

@@ -37,6 +37,20 @@ func TestAResponseIsAValidRequest(t *testing.T) {
 		{"channel": "SMS", "fallback": "EMAIL", "fallbackAfterSeconds": 20, "delaySeconds": 5, "unlessRead": true}]}`, s.ok(root, "GET /categories/auth", ""))
 }
 
+func TestNullsInTheAudienceReachNobody(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	const notice = `{"idempotencyKey": "k", "category": "mention", "data": {"issue": "7"}, "to": `
+
+	for _, to := range []string{`null`, `[null]`} {
+		require.JSONEq(t, s.ok(acme, "POST /notices", notice+`[]}`), s.ok(acme, "POST /notices", notice+to+`}`))
+	}
+
+	result := parse[struct{ Jobs, Unreached []string }](t, s.ok(acme, "POST /notices", notice+`[null, "`+ann+`"]}`))
+	require.NotEmpty(t, result.Jobs)
+	require.Empty(t, result.Unreached)
+}
+
 func TestNoticeReportsEachUserAndReplays(t *testing.T) {
 	t.Parallel()
 	s := serve(t)
@@ -102,8 +116,8 @@ func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
 		{"PUT /categories/x", `{"via": [{"channel": "EMAIL", "delaySeconds": -1}]}`, "via[0].delaySeconds: "},
 		{"POST /notices", `{"idempotencyKey": "", "category": "mention", "to": ["x"]}`, "idempotencyKey: "},
 		{"POST /notices", `{"idempotencyKey": "k", "category": "x", "to": ["x"]}`, "category: must be declared"},
-		{"POST /notices", `{"idempotencyKey": "k", "category": "mention", "to": null}`, "to: must not be null"},
-		{"POST /notices", `{"idempotencyKey": "k", "category": "mention", "to": [7]}`, "to[0]: must be a string"},
+		{"POST /notices", `{"idempotencyKey": "k", "category": "mention"}`, "to: is required"},
+		{"POST /notices", `{"idempotencyKey": "k", "category": "mention", "to": [null, 7]}`, "to[1]: must be a string"},
 		{"POST /notices", notice + `"sendAt": "canary"}`, "sendAt: must be an RFC 3339"},
 		{"POST /notices", notice + `"extra": {"EMAIL": 7}}`, "extra.EMAIL: "},
 		{"POST /notices", notice + `"data": {"other": "canary"}}`, "template: cannot be rendered"},

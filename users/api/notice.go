@@ -95,7 +95,7 @@ func (s server) categoryRoutes() []route.Route {
 type notice struct {
 	IdempotencyKey string   `json:"idempotencyKey" minLength:"1" maxLength:"180" doc:"Identifies the event. A large audience can share a key across requests"`
 	Category       string   `json:"category" doc:"A declared category"`
-	To             []string `json:"to" maxItems:"1000" nullable:"false" doc:"The users' IDs. It may be empty"`
+	To             []string `json:"to" maxItems:"1000" nullable:"false" decode:"audience" doc:"The users' IDs. It may be empty"`
 
 	Template string                              `json:"template,omitempty" doc:"Defaults to the category"`
 	Data     json.RawMessage                     `json:"data,omitempty" doc:"The template's variables, an object of at most 60 KiB"`

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 77
+	Version = 78
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -142,6 +142,7 @@ func ServiceFunctions() []string {
 		"check_new_users(jsonb)",
 		"find_sign_ups(text, text[], boolean)",
 		"text_rule(text, integer, boolean)",
+		"measure_json(jsonb, integer)",
 	}
 }
 
