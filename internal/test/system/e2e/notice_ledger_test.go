@@ -22,31 +22,70 @@ import (
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
-// signUpsScript rolls back a third of its sign-ups, and writes a fifth of its requests twice. It prints the users that it has committed.
+// signUpsScript rolls back a third of its sign-ups, and writes a fifth of its requests twice. It prints each mail that must arrive.
+//
+// Unless it is told to only welcome, some sign-ups come with a login code. Others are followed by a newsletter, in one of four
+// ways. Half of those have opted out of it.
 const signUpsScript = `
 import pg from 'pg';
 
-const [schema, prefix, count] = process.argv.slice(2);
+const [schema, api, key, prefix, count, mode] = process.argv.slice(2);
 let next = 0;
+
+async function call(db, name, request) {
+  const {rows: [result]} = await db.query('select * from ' + schema + '.' + name + '($1)', [request]);
+  if (result.error) throw new Error(result.detail);
+}
+
+async function http(method, path, body) {
+  const headers = {'Authorization': 'Bearer ' + key, 'Content-Type': 'application/json'};
+  const response = await fetch(api + path, {method, headers, body: JSON.stringify(body)});
+  const text = await response.text();
+  if (!response.ok) throw new Error(path + ': ' + text);
+}
+
+// The high priority lets a request overtake the sign-up.
+const newsletterWays = [
+  (db, user, notice) => http('POST', '/notices', notice),
+  (db, user, notice) => http('PUT', '/users/' + user.id, {addresses: user.addresses}).then(() => http('POST', '/notices', notice)),
+  (db, user, notice) => call(db, 'notify_json', {...notice, priority: 'HIGH'}),
+  (db, user, notice) => call(db, 'notify_json', {...notice, priority: 'HIGH', newUsers: [user]}),
+];
+
+async function signUp(db, n) {
+  const id = prefix + n;
+  const user = {id, addresses: {EMAIL: id + '@example.test'}};
+  const hasCode = mode === 'all' && n % 4 === 1;
+  const hasNewsletter = mode === 'all' && n % 4 === 0;
+  const optsOut = hasNewsletter && n % 32 < 16;
+  const preferences = optsOut ? [{category: 'newsletter', channel: 'EMAIL', enabled: false}] : [];
+
+  await db.query('begin');
+  for (let i = n % 5 === 0 ? 2 : 1; i > 0; i--) {
+    await call(db, 'notify_json', {idempotencyKey: 'welcome', category: 'welcome', to: [id], newUsers: [{...user, preferences}]});
+  }
+  if (hasCode) {
+    await call(db, 'schedule_json', {
+      idempotencyKey: 'code-' + id, user: id, channel: 'EMAIL', recipient: user.addresses.EMAIL,
+      priority: 'HIGH', sensitive: true, payload: {subject: 'Code', text: '123456'},
+    });
+  }
+  await db.query('select ' + schema + '.wake()');
+
+  if (n % 3 === 0) return db.query('rollback');
+  await db.query('commit');
+  console.log(id + ' Welcome');
+  if (hasCode) console.log(id + ' Code');
+  if (!hasNewsletter) return;
+
+  await newsletterWays[n / 4 % 4](db, user, {idempotencyKey: 'newsletter', category: 'newsletter', to: [id]});
+  if (!optsOut) console.log(id + ' Newsletter');
+}
 
 async function write() {
   const db = new pg.Client(process.env.SHOP_DATABASE_URL);
   await db.connect();
-  for (let n; (n = next++) < count; ) {
-    const id = prefix + n;
-    const request = {idempotencyKey: 'welcome', category: 'welcome', to: [id], newUsers: [{id, addresses: {EMAIL: id + '@example.test'}}]};
-
-    await db.query('begin');
-    for (let i = n % 5 === 0 ? 2 : 1; i > 0; i--) {
-      const {rows: [result]} = await db.query('select * from ' + schema + '.notify_json($1)', [request]);
-      if (result.error) throw new Error(result.detail);
-    }
-    await db.query('select ' + schema + '.wake()');
-
-    const commit = n % 3 !== 0;
-    await db.query(commit ? 'commit' : 'rollback');
-    if (commit) console.log(id);
-  }
+  for (let n; (n = next++) < count; ) await signUp(db, n);
   await db.end();
 }
 
@@ -54,19 +93,19 @@ await Promise.all([write(), write(), write(), write()]);
 `
 
 // Node signs users up through PgBouncer, while workers are killed in the middle of a backlog. The latest release's worker takes
-// over from them. Each committed sign-up must get one inbox item and one delivery key, and the others nothing.
+// over from them. Each committed sign-up must get one inbox item, and one delivery key for each of its mails. Nothing else may arrive.
 func TestSystemNoticeLedger(t *testing.T) {
 	begin(t)
 	l := newNoticeLedger(t)
-	size := level.Size(150, 1500)
+	size := level.Size(120, 1500)
 
 	for round := range level.Size(2, 8) {
-		require.NoError(t, l.signUp(fmt.Sprintf("backlog%d-", round), size))
+		require.NoError(t, l.signUp(fmt.Sprintf("backlog%d-", round), size, withOtherMail))
 		backlog := l.column("select id::text from " + l.table("notice_requests"))
 		require.GreaterOrEqual(t, len(backlog), size/2)
 
 		var writer errgroup.Group
-		writer.Go(func() error { return l.signUp(fmt.Sprintf("live%d-", round), size/3) })
+		writer.Go(func() error { return l.signUp(fmt.Sprintf("live%d-", round), size/3, withOtherMail) })
 
 		victims := []*process{l.launch("notifyq-worker"), l.launch("notifyq-worker")}
 		for i, victim := range victims {
@@ -79,37 +118,55 @@ func TestSystemNoticeLedger(t *testing.T) {
 		require.NoError(t, writer.Wait())
 	}
 
-	require.NoError(t, l.signUp("released-", size/3))
+	// The release's worker would cancel a code, or drop an opt-out, of a user who is not stored yet.
+	last := l.launch("notifyq-worker")
+	l.awaitNoRows("notice_requests", "outcome is null")
+	last.kill()
+
+	require.NoError(t, l.signUp("released-", size/3, onlyWelcome))
 	released := l.released("notifyq-worker")
 	until(t, "the release's worker has sent a mail", func() bool { return released.logged("job.sent", "") > 0 })
 	l.worker()
 	l.awaitNoRows("notice_requests", "outcome is null")
 	l.awaitNoRows("notification_queue", "true")
 
-	slices.Sort(l.committed)
+	committed := l.usersWith("Welcome")
 	require.Empty(t, l.column("select last_error from "+l.table("notice_requests")))
-	require.Equal(t, l.committed, l.column("select id from "+l.table("users")))
+	require.Equal(t, committed, l.column("select id from "+l.table("users")))
 
 	items := l.table("user_notices") + " n left join " + l.table("users") + " u on u.ref = n.ref where n.content is not null"
-	require.Equal(t, l.committed, l.column("select coalesce(u.id, '') from "+items))
+	require.Equal(t, committed, l.column("select coalesce(u.id, '') from "+items))
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	require.Equal(t, l.committed, slices.Sorted(maps.Keys(l.keys)))
-	for user, keys := range l.keys {
-		require.Len(t, slices.Compact(keys), 1, "the delivery keys of %s", user)
+	require.Equal(t, slices.Sorted(slices.Values(l.wanted)), slices.Sorted(maps.Keys(l.keys)))
+	for name, keys := range l.keys {
+		require.Len(t, slices.Compact(keys), 1, "the delivery keys of %s", name)
 	}
 	l.db.CheckInvariants(t)
+
+	optOuts := l.column("select ref::text from " + l.table("user_preferences") + " where not enabled")
+	require.NotEmpty(t, optOuts)
+	t.Logf("%d sign-ups, %d codes, %d newsletters, %d opt-outs",
+		len(committed), len(l.usersWith("Code")), len(l.usersWith("Newsletter")), len(optOuts))
 }
 
-// noticeLedger records the sign-ups that Node has committed, and the mail that has arrived.
+// These are the modes of signUpsScript.
+const (
+	withOtherMail = "all"
+	onlyWelcome   = "welcome"
+)
+
+const ledgerKey = "ledger-0123456789abcdef"
+
+// noticeLedger records the mail that Node has committed, and the mail that has arrived. A mail's name is "user subject".
 type noticeLedger struct {
 	*rolling
-	node      func(args ...string) (string, error)
-	committed []string
+	node   func(args ...string) (string, error)
+	wanted []string
 
 	mu   sync.Mutex
-	keys map[string][]string // the Message-IDs by user
+	keys map[string][]string // the Message-IDs by name
 }
 
 func newNoticeLedger(t *testing.T) *noticeLedger {
@@ -117,7 +174,12 @@ func newNoticeLedger(t *testing.T) *noticeLedger {
 	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
 		"welcome/email.tmpl": {Data: []byte(`{{define "subject"}}Welcome{{end}}{{define "text"}}Hello{{end}}`)},
 		"welcome/inbox.tmpl": {Data: []byte(`{{define "title"}}Welcome{{end}}`)},
-		"categories.json":    {Data: []byte(`{"welcome": {"via": [{"channel": "INBOX"}, {"channel": "EMAIL"}], "policy": {}}}`)},
+
+		"newsletter/email.tmpl": {Data: []byte(`{{define "subject"}}Newsletter{{end}}{{define "text"}}Hello{{end}}`)},
+
+		"categories.json": {Data: []byte(`{
+			"welcome": {"via": [{"channel": "INBOX"}, {"channel": "EMAIL"}], "policy": {}},
+			"newsletter": {"via": [{"channel": "EMAIL"}], "policy": {}}}`)},
 	}))
 
 	l := &noticeLedger{keys: map[string][]string{}}
@@ -131,11 +193,13 @@ func newNoticeLedger(t *testing.T) *noticeLedger {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		user, _, _ := strings.Cut(strings.TrimPrefix(message.Header.Get("To"), "<"), "@")
-		l.keys[user] = append(l.keys[user], message.Header.Get("Message-ID"))
+		name := user + " " + message.Header.Get("Subject")
+		l.keys[name] = append(l.keys[name], message.Header.Get("Message-ID"))
 	})
 
 	l.rolling = newRolling(t, append(mailbox,
 		"USERS=true", "CHANNELS=EMAIL", "PUBLIC_URL=https://notify.example", "TEMPLATES_DIR="+dir,
+		"API_KEYS="+apiKeys+","+ledgerKey+":*:schedule+users",
 		"CATEGORIES_FILE="+filepath.Join(dir, "categories.json"), "WORKER_CONCURRENCY=3", "WORKER_BATCH_SIZE=10")...)
 	l.migrate()
 
@@ -143,14 +207,26 @@ func newNoticeLedger(t *testing.T) *noticeLedger {
 	return l
 }
 
-func (l *noticeLedger) signUp(prefix string, count int) error {
-	out, err := l.node(l.db.Schema, prefix, strconv.Itoa(count))
+func (l *noticeLedger) signUp(prefix string, count int, mode string) error {
+	out, err := l.node(l.db.Schema, l.api.base(), ledgerKey, prefix, strconv.Itoa(count), mode)
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
 
-	l.committed = append(l.committed, strings.Fields(out)...)
+	l.wanted = append(l.wanted, strings.Split(strings.TrimSpace(out), "\n")...)
 	return nil
+}
+
+// usersWith returns the users who must get a mail with the subject, in order.
+func (l *noticeLedger) usersWith(subject string) (ids []string) {
+	for _, name := range l.wanted {
+		if id, found := strings.CutSuffix(name, " "+subject); found {
+			ids = append(ids, id)
+		}
+	}
+
+	slices.Sort(ids)
+	return ids
 }
 
 // column returns a query's values in order.
