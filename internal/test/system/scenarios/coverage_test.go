@@ -86,6 +86,9 @@ var situations = map[string]func(*job) bool{
 	"a replacement overtakes a request":           nil,
 	"a retraction overtakes a request":            nil,
 	"an erasure overtakes a request":              nil,
+	"a job meets a waiting sign-up":               nil,
+	"a notice meets a waiting sign-up":            nil,
+	"a preference meets a waiting sign-up":        nil,
 
 	"a webhook is rolled back":            nil,
 	"a webhook is repeated":               nil,

@@ -172,6 +172,7 @@ func generate(seed uint64) script {
 	g.addSQL()
 	g.script = addWebhooks(g.script, seed)
 	g.addCCErasures()
+	g.addSignUp()
 	return withLoginCodes(addCopy(g.script, seed))
 }
 

@@ -6,7 +6,8 @@ package scenarios
 //	notify key=r1 users=una group=sale sql new-users=ann
 //	cancel-group group=sale
 //
-// Running workers apply it at once. Otherwise, it waits during the steps that may pass it.
+// Running workers apply it at once. Otherwise, it waits during the steps that may pass it. Its new users exist
+// from its commit on, as if a step had stored them.
 
 import (
 	"cmp"
@@ -77,6 +78,42 @@ func (g *generator) overtakenNotice(number int) script {
 	))...)
 }
 
+// addSignUp adds a user who comes from SQL. Other steps name her before a worker has applied her request.
+func (g *generator) addSignUp() {
+	if g.users == nil || g.script[0].has("no-templates") {
+		return
+	}
+
+	var steps script
+	u := user{g.users[2].tenant, userIDs[1]} // no step stores this one
+	if g.IntN(3) == 0 {
+		u = g.users[g.IntN(len(g.users))]
+		steps = append(steps, newStep("erase-user %v", u))
+	}
+
+	to := g.pick(people...)
+	category := settings(g.script).category(g.pick(categories...))
+	notice := fmt.Sprintf("tenant=%s category=%s users=%s", u.tenant, category.text("category"), u.id)
+	steps = append(steps, newStep("notify key=signup0 %s sql new-users=%s", notice, to))
+
+	next := []string{
+		fmt.Sprintf("send key=signup2 %v to=%s channel=%s template\nrun", u, to, g.pick("EMAIL", "SMS")),
+		"notify key=signup6 " + notice + g.maybe("tx"),
+		g.prefer(newStep("%v %v", category, u), g.pick("", "", "on")),
+		g.pick(g.put(u), fmt.Sprintf("device %v to=%s", u, to), fmt.Sprintf("mute %v channel=%s", u, category.text("channel"))),
+	}
+	for _, i := range g.Perm(len(next))[:2] {
+		steps = append(steps, parseScript(next[i])...)
+	}
+
+	for i, s := range slices.Backward(g.script) {
+		if s.verb == "advance" { // no worker runs then
+			g.script = slices.Insert(g.script, i+1, steps...)
+			return
+		}
+	}
+}
+
 // sqlRequest is a notice that goes through notify_json.
 type sqlRequest struct {
 	step
@@ -86,8 +123,8 @@ type sqlRequest struct {
 	stored   bool
 	versions int // how often its group had been replaced when it was stored
 
-	withdrawn    bool // a step has covered it, so it waits no longer
-	losesNewUser bool // the current step erases one of its new users
+	withdrawn bool // a step has covered it, so it waits no longer
+	postponed bool // workers leave it alone
 	groupEnd
 }
 
@@ -154,6 +191,7 @@ func (r *runner) sendFromSQL(ctx context.Context, s, options step, n users.Notic
 		r.reach("a request is rolled back")
 	}
 
+	r.noteNewUsers(ctx, q)
 	if r.fleet != nil || options.verb == "replay" {
 		return r.applyRequest(ctx, q)
 	}
@@ -161,6 +199,19 @@ func (r *runner) sendFromSQL(ctx context.Context, s, options step, n users.Notic
 	q.stored = true
 	r.waiting = q
 	return r.callNotifyJSON(ctx, q.body(), pgx.Tx.Commit)
+}
+
+func (r *runner) noteNewUsers(ctx context.Context, q *sqlRequest) {
+	for _, id := range q.newUsers {
+		s := q.newUser(id)
+		if r.current().knows(userOf(s)) {
+			continue
+		}
+
+		r.keepSharedOptOuts(ctx, s)
+		r.noteUser(ctx, s)
+		r.reach("a request stores a new user")
+	}
 }
 
 func (r *runner) callNotifyJSON(ctx context.Context, body map[string]any, end func(pgx.Tx, context.Context) error) error {
@@ -194,6 +245,10 @@ func (q *sqlRequest) mayPass(s step) bool {
 		return true
 	case "notify":
 		return !s.has("sql")
+	case "send":
+		return s.has("user")
+	case "run":
+		return q.postponed
 	case "purge":
 		return s.text("tenant") == q.text("tenant")
 	}
@@ -222,6 +277,39 @@ func (r *runner) applyBefore(ctx context.Context, next step) error {
 	}
 
 	r.notePassing(q, next)
+	if err := r.noteFirstMeeting(ctx, q, next); err != nil {
+		return err
+	}
+	if next.verb != "send" {
+		return nil
+	}
+
+	// The workers must meet the job first.
+	q.postponed = true
+	_, err := r.db.Pool.Exec(ctx, r.qualify(`update @notice_requests set next_attempt_at = now() + interval '1 day'`))
+	return err
+}
+
+// firstMeetings has the situations in which a step names a user who is only in a request, by the step's verb.
+var firstMeetings = map[string]string{
+	"send":   "a job meets a waiting sign-up",
+	"notify": "a notice meets a waiting sign-up",
+	"prefer": "a preference meets a waiting sign-up",
+}
+
+func (r *runner) noteFirstMeeting(ctx context.Context, q *sqlRequest, s step) error {
+	id := cmp.Or(s.text("user"), s.text("users"))
+	if firstMeetings[s.verb] == "" || s.text("tenant") != q.text("tenant") || !slices.Contains(q.newUsers, id) {
+		return nil
+	}
+
+	stored, err := r.count(ctx, `@users where tenant = $1 and id = $2`, s.text("tenant"), id)
+	if err != nil {
+		return err
+	}
+	if stored == 0 {
+		r.reach(firstMeetings[s.verb])
+	}
 	return nil
 }
 
@@ -229,7 +317,6 @@ func (r *runner) applyBefore(ctx context.Context, next step) error {
 func (r *runner) notePassing(q *sqlRequest, s step) {
 	erased := func(id string) bool { return s.verb == "erase-user" && userOf(s) == user{q.text("tenant"), id} }
 
-	q.losesNewUser = slices.ContainsFunc(q.newUsers, erased)
 	switch {
 	case s.verb == "purge":
 		r.waiting = nil
@@ -244,42 +331,6 @@ func (r *runner) notePassing(q *sqlRequest, s step) {
 		q.withdrawn = len(q.notice.To) == 0
 		r.reach("an erasure overtakes a request")
 	}
-}
-
-// unstoredUsers returns the steps that would store those of the waiting request's new users who do not exist.
-func (r *runner) unstoredUsers() (steps []step) {
-	q := r.waiting
-	if q == nil {
-		return nil
-	}
-
-	for _, id := range q.newUsers {
-		if s := q.newUser(id); !r.current().knows(userOf(s)) {
-			steps = append(steps, s)
-		}
-	}
-	return steps
-}
-
-// isRequested reports whether the waiting request would store a user with an address.
-func (r *runner) isRequested(tenant, channel, to string) bool {
-	return slices.ContainsFunc(r.unstoredUsers(), func(s step) bool { return s.text("tenant") == tenant && s.text(channel) == to })
-}
-
-// atRequestedAddress returns the jobs without a user that an erasure may find through the waiting request's new user.
-func (r *runner) atRequestedAddress() (jobs []uuid.UUID) {
-	q := r.waiting
-	if q == nil || !q.losesNewUser || len(r.unstoredUsers()) > 0 { // the other new users share the address
-		return nil
-	}
-
-	for _, req := range filter(r.requests, func(req *request) bool { return req.text("tenant") == q.text("tenant") && !req.has("user") }) {
-		for _, channel := range channels {
-			found, _ := r.atAddress(req, channel, q.options.text("new-users"))
-			jobs = append(jobs, found...)
-		}
-	}
-	return jobs
 }
 
 // retractWaiting returns the keys that a retraction finds in the waiting request, one for each user.
@@ -299,15 +350,10 @@ func (r *runner) retractWaiting(from user, named func(step) bool) (keys []string
 
 // applyRequest compares a request's result with the ledger.
 func (r *runner) applyRequest(ctx context.Context, q *sqlRequest) error {
-	for _, id := range q.newUsers {
-		s := q.newUser(id)
-		if r.current().knows(userOf(s)) {
-			continue
+	if q.postponed {
+		if _, err := r.db.Pool.Exec(ctx, r.qualify(`update @notice_requests set next_attempt_at = now()`)); err != nil {
+			return err
 		}
-
-		r.keepSharedOptOuts(ctx, s)
-		r.noteUser(ctx, s)
-		r.reach("a request stores a new user")
 	}
 
 	if q.outdated && q.notice.Replace {

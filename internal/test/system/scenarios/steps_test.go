@@ -113,7 +113,7 @@ func notification(s step) notifyq.Notification {
 		IdempotencyKey: key, Recipient: address(person, channel), Channel: notifyq.Channel(channel), Payload: encode(m),
 		Tenant: s.text("tenant"), Group: s.text("group"), Replace: s.has("replace"), Category: s.text("category"), TimeZone: s.text("zone"),
 		Delay: s.duration("delay"), MaxAttempts: s.number("attempts"), Sensitive: s.has("sensitive"),
-		Priority: priorities[s.text("priority")],
+		Priority: priorities[s.text("priority")], User: s.text("user"),
 	}
 	if s.has("expires") {
 		n.ExpiresAt = time.Now().Add(n.Delay + s.duration("expires"))

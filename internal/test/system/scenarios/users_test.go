@@ -337,10 +337,6 @@ func (r *runner) eraseUser(ctx context.Context, s step) error {
 		}
 		for _, channel := range filter(channels, func(string) bool { return !req.has("user") }) {
 			for _, to := range now.had(u, channel) {
-				if r.isRequested(u.tenant, channel, to) {
-					continue
-				}
-
 				found, _ := r.atAddress(req, channel, to)
 				if now.knows(u) && !r.hasHeld(func(s settings) bool { return s.sharedWith(u, channel, to) }) {
 					jobs = append(jobs, found...)
@@ -350,7 +346,7 @@ func (r *runner) eraseUser(ctx context.Context, s step) error {
 			}
 		}
 	}
-	r.withdraw(jobs, append(perhaps, r.atRequestedAddress()...)...)
+	r.withdraw(jobs, perhaps...)
 	for _, fact := range now.all("had") {
 		if fact.text("tenant") == u.tenant && slices.Contains(now.had(u, fact.text("channel")), fact.text("to")) {
 			r.note(ctx, "%v perhaps", fact) // another user's past address may have been erased too
