@@ -57,6 +57,25 @@ func (f *releasedFeatures) readSchema71() {
 
 	// The worker must recognize this repeat, and neither refuse nor send it.
 	require.Empty(f.t, one[string](f.bundle, `select coalesce(detail, '') from @notify_json($1)`, string(f.kept.AppliedRequest)))
+
+	if f.age < day { // at the other age, a worker stores the user
+		f.findWaitingUser()
+	}
+}
+
+// findWaitingUser checks that a sign-up which the release has stored counts before any worker applies it, unless it is invalid.
+func (f *releasedFeatures) findWaitingUser() {
+	f.t.Helper()
+	require.Zero(f.t, f.count(`@users where id = 'val'`))
+	acme := f.people.ForTenant("acme")
+
+	val, err := acme.Get(f.t.Context(), "val")
+	require.NoError(f.t, err)
+	assert.Equal(f.t, "Europe/Berlin", val.TimeZone)
+	assert.Equal(f.t, map[notifyq.Channel]string{notifyq.ChannelEmail: "val@features.test"}, val.Addresses)
+
+	_, err = acme.Get(f.t.Context(), "tom")
+	assert.ErrorIs(f.t, err, notifyq.ErrNotFound)
 }
 
 // requireRequestsApplied checks the mails of the notice requests, and the requests that remain.
