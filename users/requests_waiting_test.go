@@ -76,3 +76,13 @@ func TestOldRequestsFollowTheirTemplateSoon(t *testing.T) {
 	require.Empty(t, a.withWorker(nil).run(time.Hour))
 	require.Len(t, a.run(15*time.Second), 6)
 }
+
+func TestCopyOfTheDatabaseHoldsRequestsThatHaveWaited(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := holdUp(t, 4, 1)
+
+	a.sql("update @@database_origins set table_oid = table_oid + 1") // as after a dump and restore
+	require.Empty(t, a.run(10*time.Minute))
+	require.Equal(t, 3, a.count("notice_requests where postponed and next_attempt_at = 'infinity'"))
+}

@@ -194,8 +194,8 @@ func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result N
 			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored, erase)
 	}
 
-	// This also follows a refusal, or the others would lose their probe.
-	stopsWaiting := result.Error == "" || result.Outcome != ""
+	// This also follows a refusal, or the others would lose their probe. A held request still waits, and would resume itself.
+	stopsWaiting := !result.Held && (result.Error == "" || result.Outcome != "")
 	if stopsWaiting && request.LastError != "" {
 		b.Queue(s.sql(resumeSimilarNoticesSQL), request.Tenant, request.LastError)
 	}
