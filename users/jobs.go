@@ -185,10 +185,34 @@ func (f *fanOut) transitsOf(jobs []plannedJob) []time.Duration {
 	transits := make([]time.Duration, len(jobs))
 	for i, job := range jobs {
 		if job.window == 0 {
-			transits[i] = max(f.now.Sub(job.user.startsAt)-job.via.Delay, 0)
+			transits[i] = latestTime(f.now, f.dueTime(&job)).Sub(job.user.startsAt) - job.via.Delay
 		}
 	}
 	return transits
+}
+
+// dueTime returns when a job is due, which for a late request may have passed.
+//
+// With UnlessRead, the delay is the user's time to read the item, so it starts when that appears. A job that could then expire does
+// not wait longer. Nor does an item of a digest, whose time decides its order.
+func (f *fanOut) dueTime(job *plannedJob) time.Time {
+	user := job.user
+	via := job.via
+	due := user.startsAt.Add(via.Delay)
+	if !via.UnlessRead || user.item == nil || via.Digest > 0 || job.window > 0 {
+		return due
+	}
+
+	expiry := user.expiresAt
+	if expiry.IsZero() && f.origin.expireAfter > 0 {
+		expiry = due.Add(f.origin.expireAfter)
+	}
+
+	afterReading := latestTime(due, f.now.Add(via.Delay))
+	if !expiry.IsZero() && expiry.Sub(afterReading) < sendingTime {
+		return due
+	}
+	return afterReading
 }
 
 func (f *fanOut) hasTails() bool {
@@ -302,7 +326,7 @@ func (f *fanOut) buildNotification(job *plannedJob) (notifyq.Notification, error
 	}
 
 	// A digest takes its items in the order of their times, so an item keeps a time that has passed.
-	due := user.startsAt.Add(via.Delay)
+	due := f.dueTime(job)
 	switch {
 	case user.startsAt.Equal(f.now):
 		request.Delay = via.Delay

@@ -282,3 +282,60 @@ func TestRepeatMatchesTheRecordOfTheEarlierRelease(t *testing.T) {
 	require.Len(t, a.run(0), 8)
 	require.Empty(t, a.requests())
 }
+
+// The item appears only when the request is applied, so the user could not read it while the request waited.
+func TestLateRequestLeavesTimeToReadItsItem(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		expiresIn, policy time.Duration
+		waits             bool
+	}{
+		"no expiry":          {waits: true},
+		"a distant expiry":   {expiresIn: 3 * time.Hour, waits: true},
+		"a distant policy":   {policy: 3 * time.Hour, waits: true},
+		"an imminent expiry": {expiresIn: 65 * time.Minute},
+		"an imminent policy": {policy: 55 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Delay: 10 * time.Minute, UnlessRead: true})
+			a.put(person("ann", annMail), person("bob", "bob@example.com"))
+			if c.policy > 0 {
+				require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: c.policy}, op))
+			}
+
+			var members []string
+			if c.expiresIn > 0 {
+				members = append(members, fmt.Sprintf(`"expiresAt": %q`, time.Now().Add(c.expiresIn).Format(time.RFC3339)))
+			}
+			a.request("k", "ann,bob", members...)
+			a.outage(time.Hour)
+
+			if !c.waits {
+				require.Len(t, a.run(0), 2, "waiting would lose the mails")
+				return
+			}
+
+			require.Empty(t, a.run(0))
+			require.Empty(t, a.run(9*time.Minute))
+			_, err := a.Mark(t.Context(), "ann", users.Read, users.Selection{Key: "k"})
+			require.NoError(t, err)
+			require.Equal(t, []string{"bob@example.com [k]"}, a.run(time.Minute))
+		})
+	}
+}
+
+func TestTimeToReadDoesNotExtendThePolicysExpiry(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Delay: 10 * time.Minute, UnlessRead: true})
+	a.put(person("ann", annMail))
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: 3 * time.Hour}, op))
+
+	a.request("k", "ann")
+	require.Empty(t, a.run(time.Hour))
+	require.Empty(t, a.run(2*time.Hour+11*time.Minute))
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'expired'"))
+}
