@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -345,7 +346,13 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
 
-	requests := g.client.waitingRequests(ctx, store.RequestFilter{GroupKey: g.target.GroupKey})
+	// This count has no timeout of its own, because a group would look finished or missing without it.
+	count, err := g.client.store.CountWaitingRequests(ctx, g.client.pool, store.RequestFilter{GroupKey: g.target.GroupKey})
+	if err != nil && !store.MayNotCountRequests(err) {
+		return GroupProgress{}, databaseError("group progress", err)
+	}
+
+	requests := diagnose.WaitingRequests{Count: count, Unknown: err != nil}
 	if requests.Count > 0 {
 		if err := match.FindRequests(ctx, g.client.store, g.client.pool); err != nil {
 			return GroupProgress{}, databaseError("group progress", err)

@@ -1,6 +1,7 @@
 package users_test
 
 import (
+	"context"
 	"os"
 	"regexp"
 	"strings"
@@ -38,7 +39,7 @@ func TestCancellationSaysHowToStopTheRequestsThatWait(t *testing.T) {
 	for _, dryRun := range []bool{true, false} {
 		done, warning := a.cancelJobs(notifyq.ListParams{Category: "news"}, dryRun)
 		require.Equal(t, 2, done.Count)
-		// F require.Equal(t, 9, done.WaitingRequests)
+		require.Equal(t, 9, done.WaitingRequests)
 		require.Contains(t, warning, "9 requests of notify_json still wait.")
 		advice = warning
 	}
@@ -133,8 +134,13 @@ func TestCancellationSaysThatItsRoleCannotCountRequests(t *testing.T) {
 	defer pool.Close()
 
 	a.request("welcome", "ann", newAnn)
-	_, warning := newAppOn(t, a.db, pool).cancelJobs(notifyq.ListParams{Category: "news"}, false)
+	limited := newAppOn(t, a.db, pool)
+	_, warning := limited.cancelJobs(notifyq.ListParams{Category: "news"}, false)
 	require.Contains(t, warning, "may still wait")
+
+	progress, err := limited.queue.Group("g").Progress(t.Context())
+	require.ErrorIs(t, err, notifyq.ErrNotFound)
+	require.Contains(t, progress.Warning, "may still wait")
 
 	a.stopAsAdvised(warning)
 	require.Empty(t, a.run(0))
@@ -152,7 +158,7 @@ func TestOtherOperationsNameTheRequestsThatWait(t *testing.T) {
 	for _, group := range []notifyq.Group{a.queue.Group("g"), a.queue.Group("g").InAllTenants()} {
 		progress, err := group.Progress(t.Context())
 		assert.NoError(t, err)
-		// F assert.Equal(t, 2, progress.WaitingRequests)
+		assert.Equal(t, 2, progress.WaitingRequests)
 		assert.Contains(t, progress.Warning, want)
 		assert.NotContains(t, progress.Warning, "Nothing matched")
 	}
@@ -186,4 +192,43 @@ func TestPausesAndOptOutsCoverTheRequestsThatWait(t *testing.T) {
 
 	require.NoError(t, a.queue.Group("g").Resume(t.Context(), op))
 	require.Equal(t, []string{"bob@example.com [paused]"}, a.run(time.Minute))
+}
+
+func TestGroupIsNotReportedAsMissingWhenItsRequestsCannotBeCounted(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.request("k", "ann", `"group": "g"`)
+
+	// The lock stands for a count that takes too long.
+	_, err := a.begin().Exec(t.Context(), "lock table "+a.db.Schema+".user_categories")
+	require.NoError(t, err)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	result := make(chan error, 1)
+	go func() {
+		_, err := a.queue.Group("g").Progress(ctx)
+		result <- err
+	}()
+
+	a.awaitLocks(1)
+	cancel()
+	require.ErrorIs(t, <-result, context.Canceled)
+}
+
+func TestCancellationCountsRequestsByTheirEarliestTime(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	noon := time.Now().UTC().AddDate(0, 0, 7).Truncate(24 * time.Hour).Add(12 * time.Hour)
+	day := noon.Format(time.DateOnly)
+
+	a.request("comma", "ann", `"sendAt": "`+day+`T09:00:00,5Z"`)
+	a.request("earlier in Tokyo", "ann", `"sendAt": "`+day+`T18:00:00Z", "local": true`)
+	a.request("evening", "ann", `"sendAt": "`+day+`T18:00:00Z"`)
+
+	done, _ := a.cancelJobs(notifyq.ListParams{ScheduledUntil: noon}, true)
+	require.Equal(t, 2, done.WaitingRequests)
 }

@@ -2374,7 +2374,9 @@ select count(*) from (
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce(
+           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
+           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
               and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
@@ -2448,7 +2450,9 @@ select count(*) from (select * from "notifyq".notice_requests r where r.group_na
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce(
+           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
+           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
               and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
@@ -2484,7 +2488,9 @@ select count(*) from (select * from "notifyq".notice_requests r where r.tenant =
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce(
+           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
+           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
               and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));

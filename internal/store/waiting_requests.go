@@ -29,7 +29,7 @@ func (f RequestFilter) args() []any {
 }
 
 // A request creates no job if it has no users or no category, or if its group was cancelled or replaced after it was written.
-// A request may spell its channels in any case.
+// A request may spell its channels in any case, and its time with a decimal comma. A local time can be 26 hours earlier for a user.
 const countRequestsTemplate = `
 with owners as materialized (
     select u.tenant, u.id from unnest($6::text[]) x (canonical)
@@ -52,7 +52,9 @@ select count(*) from ({requests}) r
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, {normal}) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(nullif(r.options ->> 'sendAt', '')::timestamptz, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce(
+           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
+           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from @groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
               and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))`
@@ -77,6 +79,11 @@ select coalesce(pg_relation_size(to_regclass('@notice_requests')) > 0, false)
 )
 
 var errRequestsUnreadable = errors.New("the role cannot read notice_requests")
+
+// MayNotCountRequests reports whether an error of CountWaitingRequests is due to the role's privileges.
+func MayNotCountRequests(err error) bool {
+	return errors.Is(err, errRequestsUnreadable) || Code(err) == noPrivilegeCode
+}
 
 // CountWaitingRequests returns an error for a role that cannot read the requests, unless their table is unused.
 func (s *Store) CountWaitingRequests(ctx context.Context, q Querier, filter RequestFilter) (int, error) {
