@@ -175,7 +175,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 }
 
 // transitsOf returns how long each job was due while its request waited. That also shortens a digest's window, which could divide a
-// backlog among several digests, so it applies only to jobs that can expire. A digest that a user has chosen keeps its hour.
+// backlog among several digests, so it applies only to jobs that could expire. A digest that a user has chosen keeps its hour.
 func (f *fanOut) transitsOf(jobs []plannedJob) []time.Duration {
 	canExpire := f.origin.expireAfter > 0 || !f.notice.ExpiresAt.IsZero()
 	if !canExpire || f.origin.writtenAt.IsZero() {
@@ -184,7 +184,9 @@ func (f *fanOut) transitsOf(jobs []plannedJob) []time.Duration {
 
 	transits := make([]time.Duration, len(jobs))
 	for i, job := range jobs {
-		if job.window == 0 {
+		expiry := job.user.expiresAt
+		outlastsWindow := !expiry.IsZero() && expiry.Sub(f.now) >= job.via.Digest+sendingTime
+		if job.window == 0 && !outlastsWindow {
 			transits[i] = latestTime(f.now, f.dueTime(&job)).Sub(job.user.startsAt) - job.via.Delay
 		}
 	}

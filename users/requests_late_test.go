@@ -339,3 +339,19 @@ func TestTimeToReadDoesNotExtendThePolicysExpiry(t *testing.T) {
 	require.Empty(t, a.run(2*time.Hour+11*time.Minute))
 	require.Equal(t, 1, a.count("notification_outcomes where reason = 'expired'"))
 }
+
+func TestDistantExpiryDoesNotDivideALateDigest(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: 30 * time.Minute})
+	a.put(person("ann", annMail))
+
+	nextWeek := fmt.Sprintf(`"expiresAt": %q`, time.Now().AddDate(0, 0, 7).Format(time.RFC3339))
+	a.request("first", "ann", nextWeek)
+	a.request("second", "ann", nextWeek)
+	a.sql(`update @@notice_requests set postponed = true, next_attempt_at = now() + interval '65 min' where idempotency_key = 'second'`)
+
+	require.Empty(t, a.run(time.Hour))
+	require.Empty(t, a.run(5*time.Minute))
+	require.Equal(t, []string{annMail + " [first][second]"}, a.run(25*time.Minute))
+}
