@@ -151,6 +151,10 @@ func (c *comparison) drawUser(id string) signUpEntry {
 	return signUpEntry{User: u, invalid: true}
 }
 
+func (e signUpEntry) hasInvalidPreference() bool {
+	return slices.ContainsFunc(e.Preferences, func(p users.Preference) bool { return p.Category == "undeclared" })
+}
+
 func (e signUpEntry) validOptOuts() []users.Preference {
 	return slices.DeleteFunc(slices.Clone(e.Preferences), func(p users.Preference) bool { return p.Enabled || p.Category == "undeclared" })
 }
@@ -283,10 +287,14 @@ func (c *comparison) release(s *comparedSignUp) {
 	}
 }
 
-// requireEnded checks that a request is refused only for an invalid entry, and names it.
+// requireEnded checks that a request is refused only for an invalid entry, and names it. Of a known user's entry, only the
+// preferences count.
 func (c *comparison) requireEnded(s *comparedSignUp) {
 	own := "notice_requests where idempotency_key = '" + s.key + "' and "
-	i := slices.IndexFunc(s.entries, func(e signUpEntry) bool { return e.invalid })
+	i := slices.IndexFunc(s.entries, func(e signUpEntry) bool {
+		known := second(c.put.Get(c.t.Context(), e.ID)) == nil
+		return e.hasInvalidPreference() || (e.invalid && !known)
+	})
 	if i < 0 {
 		require.Zero(c.t, c.root.count(own+"outcome is distinct from 'unreached'"), "%s in %q", s.key, c.root.requests())
 		return
@@ -365,6 +373,8 @@ func (c *comparison) compareInbox(id string) {
 		for _, item := range page.Items {
 			items = append(items, fmt.Sprint(item.Title, " ", item.Body, " ", item.Read))
 		}
+
+		slices.Sort(items) // a request's item is placed by its time of writing, but the direct notice is sent when it is applied
 		return items, err
 	})
 }
