@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
@@ -99,6 +100,10 @@ func (c *Client) List(ctx context.Context, p ListParams) (UserPage, error) {
 	// The extra row shows whether there is a next page.
 	args := []any{tenant, after, p.Limit + 1}
 	if p.Search != "" {
+		if err := c.storeSearched(ctx, p); err != nil {
+			return UserPage{}, err
+		}
+
 		sql = searchUsersSQL
 		args = append(args, p.AllTenants, p.Search, c.searchForms(p.Search))
 	} else if p.AllTenants {
@@ -120,6 +125,44 @@ func (c *Client) List(ctx context.Context, p ListParams) (UserPage, error) {
 		page.NextCursor = base64.RawURLEncoding.EncodeToString([]byte(last.Tenant + "\n" + last.ID))
 	}
 	return page, nil
+}
+
+const readsRequestsSQL = `select ` + store.ReadsNoticesSQL
+
+// $2 is true for all tenants.
+const signUpTenantsSQL = `
+select distinct r.tenant from @notice_requests r
+ where jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$3::text] and r.new_users is not null and ($2::boolean or r.tenant = $1::text)
+   and not exists (select from @users u where u.tenant = r.tenant and u.id = $3::text offset 0)`
+
+// storeSearched stores the sign-ups whose ID is the search term, because the CLI and the console find a user only by a search.
+func (c *Client) storeSearched(ctx context.Context, p ListParams) error {
+	var tenants []string
+	err := c.read(ctx, "list users", func(q store.Querier) error {
+		var readable bool
+		if err := c.queryRow(ctx, q, readsRequestsSQL).Scan(&readable); err != nil || !readable {
+			return err
+		}
+
+		// Forced plans would rule out the GIN index.
+		rows, err := q.Query(ctx, c.qualify(signUpTenantsSQL), c.tenant, p.AllTenants, p.Search)
+		if err != nil {
+			return err
+		}
+
+		tenants, err = pgx.CollectRows(rows, pgx.RowTo[string])
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, tenant := range tenants {
+		if _, err := c.ForTenant(tenant).storeSignUp(ctx, p.Search); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // searchForms returns the canonical addresses that a term finds. Without a converter, a phone number is stored as it was given.

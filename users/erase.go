@@ -99,6 +99,10 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
+	if err := c.applySignUps(ctx, id); err != nil {
+		return notifyq.Erased{}, err
+	}
+
 	// From here on, an error comes with the counts so far.
 	var total notifyq.Erased
 	if err := c.eraseRequestedAddresses(ctx, id, op, &total); err != nil {
@@ -153,6 +157,46 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return c.exec(ctx, q, finishErasureSQL, c.tenant, ref)
 	})
 	return total, err
+}
+
+const requestedEntriesSQL = `
+select distinct u.value::text from @notice_requests r, jsonb_array_elements(r.new_users) u
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
+   and u.value ->> 'id' = $2::text`
+
+// applySignUps does what a worker would have done with the user's sign-ups, so that their opt-outs outlast her erasure.
+func (c *Client) applySignUps(ctx context.Context, id string) error {
+	if !c.replayedAt.IsZero() { // the hashes have their own events, and a later sign-up must stay as it is
+		return nil
+	}
+
+	var entries []string
+	err := c.inUnit(ctx, "erase user", nil, func(unit *store.Unit) error {
+		unit.Defer(allowBitmapsSQL, nil, nil)
+
+		var entry string
+		return c.query(ctx, unit, requestedEntriesSQL, []any{c.tenant, id}, []any{&entry}, func() error {
+			entries = append(entries, entry)
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	r := &requestReader{client: c}
+	signUps, err := r.readEntries(ctx, entries)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(signUps, func(s *signUp) bool { return len(s.imports) > 0 }) {
+		return nil
+	}
+
+	if _, err := c.storeSignUp(ctx, id); err != nil {
+		return err
+	}
+	return c.importSignUps(ctx, signUps)
 }
 
 // startErasure preserves a user's opt-outs and clears the profile. It returns the user's ref, or "" for an unknown user.
@@ -392,7 +436,13 @@ func (c *Client) findRequested(ctx context.Context, id, address string) (use req
 			// The purge deletes the request.
 		case err != nil:
 			return requestedUse{}, err
-		case signUp == nil || signUp.row.stored:
+		case signUp == nil:
+			// The request has ended, but its valid users exist. Once she is stored, isShared finds her.
+			if _, err := c.storeSignUp(ctx, r.User); err != nil {
+				return requestedUse{}, err
+			}
+			use.unused = append(use.unused, r)
+		case signUp.row.stored:
 			use.unused = append(use.unused, r)
 		case signUp.err() != nil:
 			use.undecided = r.Request // a worker with other settings may accept it

@@ -28,7 +28,7 @@ func checkImports(prefix string, declared, given []Preference) ([]Preference, er
 }
 
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
-// Opt-outs get distinct times, by which the suppression list is paged. Without $2, they replace only imported choices.
+// Opt-outs get distinct times, by which the suppression list is paged. Without $2, they spare her own opt-ins and resets.
 const importPreferencesSQL = `
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
@@ -41,7 +41,7 @@ on conflict (tenant, ref, category, channel) do update
    set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        ` + keepCategoryOffSQL + `
  where not excluded.enabled and (p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null)
-   and ($2::boolean or p.source = 'import')
+   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ` + isResetSQL + `))
 returning 1`
 
 // importPreferences stores the choices of rows[i] for the locked user refs[i]. With override, an opt-out replaces her own opt-in.
@@ -55,12 +55,12 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 
 	var choices columns
 	for i, row := range rows {
-		var before string
-		if !row.before.IsZero() {
-			before = row.before.UTC().Format(time.RFC3339Nano)
-		}
-
 		for _, pref := range row.choices {
+			var before string
+			if at := row.kept.firstOptIn(pref); !at.IsZero() {
+				before = at.UTC().Format(time.RFC3339Nano)
+			}
+
 			category := strings.ToLower(pref.Category)
 			choices.add(refs[i], category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff), before)
 		}
@@ -113,7 +113,7 @@ func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) error {
 		var rows []*userRow
 		err := c.query(ctx, q, lockChosenSQL, []any{c.tenant, distinct(ids)}, []any{&id, &ref, &lines}, func() error {
 			chosen := parseChoices(lines)
-			rows = append(rows, &userRow{User: &User{ID: id}, choices: chosen.notDecided(imports[id]), before: chosen.firstOptIn()})
+			rows = append(rows, &userRow{User: &User{ID: id}, choices: chosen.notDecided(imports[id]), kept: chosen})
 			refs = append(refs, ref)
 			return nil
 		})
@@ -158,11 +158,13 @@ func (all choices) notDecided(imports []Preference) []Preference {
 // isOwnOptIn is false for an imported opt-in, which is dated 1970.
 func (ch choice) isOwnOptIn() bool { return ch.enabled && ch.at.Unix() > 0 }
 
-// firstOptIn returns the time of the user's oldest own opt-in, or zero.
-func (all choices) firstOptIn() time.Time {
+// firstOptIn returns the time of the user's oldest own opt-in that pref would reverse, or zero.
+func (all choices) firstOptIn(pref Preference) time.Time {
 	var first time.Time
 	for _, ch := range all {
-		if ch.isOwnOptIn() && (first.IsZero() || ch.at.Before(first)) {
+		inCategory := pref.Category == "" || strings.EqualFold(ch.category, pref.Category)
+		onChannel := covers(pref.Channel, ch.channel) || covers(ch.channel, pref.Channel)
+		if ch.isOwnOptIn() && inCategory && onChannel && (first.IsZero() || ch.at.Before(first)) {
 			first = ch.at
 		}
 	}

@@ -132,8 +132,8 @@ func TestErasureSparesNoAddressForAUserWhoWillNotGetIt(t *testing.T) {
 			a.request("welcome", "ann", strings.Replace(newAnn, `"name": "Ann"`, `"timeZone": "Nowhere"`, 1))
 		},
 		"was refused": func(a *app) {
-			a.request("welcome", "ann", newAnn)
-			a.sql(`update @@notice_requests set outcome = 'refused', ended_at = now(), last_error = 'x'`)
+			a.request("welcome", "ann", strings.Replace(newAnn, `"name": "Ann"`, `"timeZone": "Nowhere"`, 1))
+			a.run(0)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

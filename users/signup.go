@@ -45,18 +45,25 @@ func (c *Client) forUser(ctx context.Context, id string, run runner, what string
 		return missed
 	}
 
-	found, err := c.hasSignUps(ctx, []string{id})
+	found, err := c.storeSignUp(ctx, id)
 	if err != nil {
 		return err
 	}
 	if !found {
 		return missed
 	}
-
-	if _, err := c.storeMissed(ctx, []string{id}); err != nil {
-		return err
-	}
 	return run(ctx, what, do)
+}
+
+// storeSignUp stores a user who has only signed up. It returns false if reading her again is pointless.
+func (c *Client) storeSignUp(ctx context.Context, id string) (bool, error) {
+	found, err := c.hasSignUps(ctx, []string{id})
+	if err != nil || !found {
+		return false, err
+	}
+
+	_, err = c.storeMissed(ctx, []string{id})
+	return true, err
 }
 
 // hasSignUps reports whether one of the users who were just missed is in a request, or is stored by now.

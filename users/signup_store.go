@@ -180,7 +180,11 @@ func (r *requestReader) findSignUps(ctx context.Context, ids []string, locking b
 		return nil, err
 	}
 
-	all := make([]*signUp, len(entries))
+	return r.readEntries(ctx, entries)
+}
+
+func (r *requestReader) readEntries(ctx context.Context, entries []string) (all []*signUp, err error) {
+	all = make([]*signUp, len(entries))
 	for i, entry := range entries {
 		if all[i], err = r.readSignUp(ctx, "NewUsers", []byte(entry)); err != nil {
 			return nil, err

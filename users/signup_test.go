@@ -468,3 +468,80 @@ func TestSignUpsRaceWithEverybodyWhoNamesThem(t *testing.T) {
 	require.Len(t, a.provider.Deliveries(), signUps)
 	require.Equal(t, signUps, a.count("notifications"), "only the codes")
 }
+
+func TestErasureKeepsTheOptOutOfAWaitingSignUp(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("old", "old@example.com"))
+	a.signUp(newUsers(entry("ann", "ann@example.com", noNews), entry("old", "old@example.com", noNews)))
+
+	for _, id := range []string{"ann", "old"} {
+		a.eraseUser(id)
+		require.ErrorIs(t, second(a.Get(t.Context(), id)), notifyq.ErrNotFound)
+	}
+
+	require.Empty(t, a.reached("ann@example.com"))
+	require.Empty(t, a.reached("old@example.com"))
+	require.Zero(t, a.count("users"))
+}
+
+func TestErasureSparesTheAddressOfAValidSignUpInARefusedRequest(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("old", home))
+	a.signUp(newUsers(entry("ann", home)))
+	a.sql(`update @@notice_requests set outcome = 'refused', ended_at = created_at, last_error = 'tenant: has reached a cap'`)
+
+	a.eraseUser("old")
+	require.Empty(t, a.notify(news("first", "ann")).Unreached)
+}
+
+func TestSearchByIDFindsAUserWhoHasSignedUp(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, byMail...)
+	root.signUp(newAnn)
+	root.signUp(inAcme, newAnn)
+	root.signUp(`"tenant": "rival"`, newAnn)
+
+	tenants := func(c *users.Client, all bool) (found []string) {
+		page, err := c.List(t.Context(), users.ListParams{Search: "ann", AllTenants: all})
+		require.NoError(t, err)
+		for _, user := range page.Items {
+			found = append(found, user.Tenant)
+		}
+		return found
+	}
+
+	require.Equal(t, []string{"acme"}, tenants(root.ForTenant("acme"), false))
+	require.Equal(t, 1, root.count("users"))
+
+	db := stdlib.OpenDBFromPool(root.pool)
+	defer func() { _ = db.Close() }()
+	tx, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	defer func() { _ = tx.Rollback() }()
+	require.Equal(t, []string{"", "acme", "rival"}, tenants(root.InSQL(tx), true))
+}
+
+func TestSignUpTurnsOffACategoryWhoseChannelIsOff(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", home))
+	a.prefer("ann", email, false)
+	a.signUp(newUsers(entry("ann", home, `{"category": "news", "channel": "*", "enabled": false}`)))
+	a.run(0)
+
+	a.release(users.Via{Channel: email}, users.Via{Channel: sms})
+	require.Empty(t, a.channelsOn())
+}
+
+func TestUnrelatedOptInDoesNotBackdateAnOptOut(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
+	a.put(person("ann", home))
+	a.prefer("ann", sms, true)
+	a.signUp(newUsers(entry("ann", home, noNews, noMail)))
+	a.run(0)
+
+	require.Equal(t, 2, a.count("user_preferences where not enabled and changed_at = source_at"))
+}

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -225,7 +224,7 @@ type userRow struct {
 	field     string // prefixes the names in errors
 	addresses []contact
 	choices   []Preference // those that change something
-	before    time.Time    // unless it is zero, the opt-outs among choices are dated earlier
+	kept      choices      // an opt-out among choices is dated before those of these opt-ins that it would reverse
 	removed   []string     // the names of the stored fields that it omits
 	unchanged bool
 	err       error

@@ -12163,7 +12163,7 @@ on conflict (tenant, ref, category, channel) do update
        category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
  where not excluded.enabled and (p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null)
-   and ($2::boolean or p.source = 'import')
+   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ((p.reset_at >= p.changed_at) is true)))
 returning 1;
 
 -- name: users.inFlightSQL
@@ -12504,6 +12504,9 @@ select coalesce(
            (select p.expire_after_seconds from "notifyq".category_policies p where p.override = true and p.tenant = $1 and p.category = $2),
            (select p.expire_after_seconds from "notifyq".category_policies p where p.override = false and p.tenant = '' and p.category = $2), 0);
 
+-- name: users.readsRequestsSQL
+select coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
+
 -- name: users.recordNoticesSQL
 insert into "notifyq".user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels,
                            stored_at, expires_at)
@@ -12655,6 +12658,11 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
 select a.value from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
    and u.value ->> 'id' = $2::text and a.value <> '' and coalesce(r.created_at < $3::timestamptz, true);
+
+-- name: users.requestedEntriesSQL
+select distinct u.value::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
+   and u.value ->> 'id' = $2::text;
 
 -- name: users.resolveSQL
 select case when t.declared <> '' then (select c.definition::text from "notifyq".user_categories c where c.name = t.declared) end,
@@ -12814,6 +12822,11 @@ update "notifyq".user_notices n set content = case when due.allowed then due.sch
        created_at = greatest(n.created_at, due.resumed_at), due_at = greatest(n.due_at, due.resumed_at)
   from due
  where due.scheduled_content is not null and n.tenant = any(array[due.tenant]) and n.ref = due.ref and n.key = due.key;
+
+-- name: users.signUpTenantsSQL
+select distinct r.tenant from "notifyq".notice_requests r
+ where jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$3::text] and r.new_users is not null and ($2::boolean or r.tenant = $1::text)
+   and not exists (select from "notifyq".users u where u.tenant = r.tenant and u.id = $3::text offset 0);
 
 -- name: users.signerByIDSQL
 select u.ref, u.secret, u.tenant, u.id, u.locale from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing;
