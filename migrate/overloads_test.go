@@ -167,7 +167,7 @@ func TestSystemEveryOverloadIsRefusedOrLeftAlone(t *testing.T) {
 	require.ElementsMatch(t, []string{
 		"canonical_payload", "request_fingerprint", "event_id", "check_invariants", "publish", "wake",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group", "sensitive_placeholder", "add_fallback",
-		"send_webhook", "try_send_webhook", "notify_json", "check_new_users", "text_rule", "measure_json",
+		"send_webhook", "try_send_webhook", "notify_json", "check_new_users", "text_rule", "find_sign_ups", "measure_json",
 	}, functionNames(t, admin, "notifyq"))
 
 	before := text(t, admin, overloadsSQL)
