@@ -2,6 +2,7 @@ package migrate_test
 
 import (
 	"fmt"
+	"sort"
 	"strings"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // hugeArrays returns JSON arrays whose text exceeds PostgreSQL's limit of 1 GB, so a statement that expands one fails.
@@ -232,6 +234,79 @@ func TestLargeJSONIsMeasuredLikeSmallJSON(t *testing.T) {
 			require.Equal(t, want, got, "%s with %d bytes", value, padding)
 		}
 	}
+}
+
+func nested(value string, depth int) string {
+	return strings.Repeat("[", depth) + value + strings.Repeat("]", depth)
+}
+
+// A JSON path needs more stack for each level than the parser of jsonb does.
+func TestTheDeepestJSONIsRefusedWithoutAnException(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+
+	depth := sort.Search(100000, func(depth int) bool {
+		_, err := db.Pool.Exec(t.Context(), "select $1::text::jsonb is null", nested("1", depth))
+		return err != nil
+	})
+	deep := nested("1", depth*9/10)
+
+	require.Equal(t, "payload: must be nested at most 64 deep", scheduleJSON(t, db, `"payload":`+deep))
+	require.Equal(t, "request: must be nested at most 34 deep",
+		refusalOf(t, db, "notify_json", `{"idempotencyKey":"k","category":"c","to":[],"extra":{"EMAIL":{"a":`+deep+`}}}`))
+}
+
+func TestLargeNestedPayloadsHaveTheLibrarysCanonicalForm(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	long := `"\u0001\/é` + strings.Repeat("x", 70000) + `"`
+	sql := "select " + db.Schema + ".canonical_payload($1::text::json, 1)"
+
+	for _, payload := range []string{
+		long,
+		` [ ` + long + ` , ` + long + ` ] `,
+		`{"z": {"b": ` + long + `, "a": [1.0, {"d": 1, "c": ` + long + `}]}, "\u0001": "\u0001", "y": ` + long + `}`,
+		`[[` + strings.Repeat("1, ", 40000) + `1], [` + strings.Repeat(" ", 70000) + `]]`,
+		nested(long, 64),
+	} {
+		var got string
+		require.NoError(t, db.Pool.QueryRow(t.Context(), sql, payload).Scan(&got))
+		require.Equal(t, string(strictjson.AppendCanonical(nil, []byte(payload))), got)
+	}
+
+	for payload, want := range map[string]string{
+		nested(long, 65):             "must be nested at most 64 deep",
+		`[{"a":` + long + `,"a":1}]`: "must not contain duplicate member names",
+		nested(long+`,1e309`, 3):     "must not contain numbers outside a double's range",
+	} {
+		_, err := db.Pool.Exec(t.Context(), sql, payload)
+		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestNestingDoesNotMultiplyTheMemoryOfAPayload(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	conn := session(t, db.Pool)
+
+	peakMiB := func() (peak int) {
+		const sql = `select substring(pg_read_file('/proc/self/status', 0, 8192, true) from 'VmHWM:\s*(\d+)')::integer / 1024`
+		if err := conn.QueryRow(t.Context(), sql).Scan(&peak); err != nil {
+			t.Skipf("the server does not report its memory: %v", err)
+		}
+		return peak
+	}
+	before := peakMiB()
+
+	var stored bool
+	payload := nested(`"`+strings.Repeat("x", 1<<20)+`"`, 64)
+	row := conn.QueryRow(t.Context(), "select id is not null from "+db.Schema+".schedule('k', 'ann@example.com', 'EMAIL', $1)", payload)
+	require.NoError(t, row.Scan(&stored))
+	require.True(t, stored)
+	require.Less(t, peakMiB()-before, 100)
 }
 
 func TestPublishNamesTheCureForANullBody(t *testing.T) {

@@ -37,6 +37,9 @@ end $$;
 
 -- Mirrors strictjson.AppendCanonical, whose output is fingerprinted. It raises NQ001 for an invalid payload, which
 -- check_job() catches. It has no settings of its own, because applying them for each JSON value would dominate its cost.
+--
+-- Each level of the recursion keeps copies of its value, so 2 MB that are nested 60 deep would take 2 GB. Large children therefore stay
+-- as they are, between two U+0001, which JSON text cannot contain. The outermost call has depth 1, and converts them one level at a time.
 create or replace function {{.Schema}}.canonical_payload(value json, depth integer) returns text
     language plpgsql immutable
 as $$
@@ -51,24 +54,26 @@ begin
     end if;
     case kind
     when 'object' then
-        select coalesce(string_agg(to_json(e.key)::text || ':' || {{.Schema}}.canonical_payload(e.value, depth + 1), ',' order by e.key collate "C"), ''),
+        select coalesce(string_agg(to_json(e.key)::text || ':' || case when pg_column_size(e.value) > 65536 then chr(1) || e.value::text || chr(1)
+                   else {{.Schema}}.canonical_payload(e.value, depth + 1) end, ',' order by e.key collate "C"), ''),
                count(*), count(distinct e.key collate "C")
           into made, names, different
           from json_each(value) e;
         if different < names then
             raise exception using errcode = 'NQ001', message = 'must not contain duplicate member names';
         end if;
-        return '{' || made || '}';
+        made := '{' || made || '}';
     when 'array' then
         -- A Node.js Buffer can have millions of short integers, which need no call each.
         made := value::text;
         if substr(made, 2, 1) collate "C" between '0' and '9' and made ~ '^[[][0-9, ]+]$' and made !~ '[0-9]{20}' then
             return replace(made, ' ', '');
         end if;
-        select coalesce(string_agg({{.Schema}}.canonical_payload(e.value, depth + 1), ',' order by e.ordinality), '')
+        select coalesce(string_agg(case when pg_column_size(e.value) > 65536 then chr(1) || e.value::text || chr(1)
+                   else {{.Schema}}.canonical_payload(e.value, depth + 1) end, ',' order by e.ordinality), '')
           into made
           from json_array_elements(value) with ordinality e;
-        return '[' || made || ']';
+        made := '[' || made || ']';
     when 'string' then
         return to_json(value #>> '{}')::text;
     when 'number' then
@@ -83,6 +88,16 @@ begin
     else
         return btrim(value::text, e' \t\n\r');
     end case;
+
+    if depth = 1 then
+        while strpos(made, chr(1)) > 0 loop
+            depth := depth + 1;
+            select string_agg(case p.n % 2 when 0 then {{.Schema}}.canonical_payload(p.piece::json, depth) else p.piece end, '' order by p.n)
+              into made
+              from string_to_table(made, chr(1)) with ordinality p (piece, n);
+        end loop;
+    end if;
+    return made;
 end $$;
 
 

@@ -115,6 +115,9 @@ begin
     digits := 0;
     if pg_column_size(value) <= 12 << 20 then
         too_deep := value @? format('strict $.**{%s} ? (@.type() == "object" || @.type() == "array")', max_depth)::jsonpath;
+        if too_deep then
+            return; -- the next search could exhaust the stack
+        end if;
         value := jsonb_path_query_array(value, 'strict $.** ? (@.type() == "number")');
         if value <> '[]' then
             select sum(scale(n::numeric) + 4 * ('x' || encode(substr(numeric_send(greatest(abs(n::numeric), 1)), 3, 2), 'hex'))::bit(16)::integer),
