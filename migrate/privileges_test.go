@@ -90,3 +90,23 @@ func TestPublicLosesPrivilegedFunctionsAfterARestoreWithoutPrivileges(t *testing
 	require.NoError(t, err)
 	require.Empty(t, privileged("public"))
 }
+
+func TestUpgradeGivesMeasureJSONOnlyToItsCallers(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin, role, pool := withRole(t)
+	exec(t, admin, "%s", upTo(t, 71))
+	exec(t, admin, `revoke execute on all functions in schema notifyq from public;
+		grant usage on schema notifyq to %[1]s;
+		grant execute on all functions in schema notifyq to %[1]s;
+		grant select, insert on all tables in schema notifyq to %[1]s;
+		insert into notifyq.user_categories values ('c', '{}')`, role)
+
+	exec(t, admin, "%s", upgradeSQL(t, 71, false))
+
+	require.Equal(t, 1, count(t, pool, `select count(*)
+		  from notifyq.schedule_json('{"idempotencyKey":"k","recipient":"ann@example.com","channel":"EMAIL","payload":{}}') j,
+		       notifyq.notify_json('{"idempotencyKey":"k","category":"c","to":null}') n
+		 where j.error is null and n.error is null`))
+	require.Zero(t, count(t, admin, "select has_function_privilege('public', 'notifyq.measure_json'::regproc, 'execute')::integer"))
+}
