@@ -192,6 +192,19 @@ func TestTooManyValuesAreRefusedWithoutReadingThem(t *testing.T) {
 		refusalOf(t, db, "schedule_json", job+`{},"fallback":{"recipient":"t","channel":"PUSH","payload":`+numbers+`}}`))
 }
 
+// jsonb_object_agg over an outer join has a null for each channel that is not in use.
+func TestNullEntriesDoNotCountAsChannels(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	db := dbtest.New(t)
+	nulls := headersOf("null", 17)
+
+	for _, members := range []string{`"extra":` + nulls, `"newUsers":[{"id":"a","addresses":` + nulls + `}]`} {
+		detail := refusalOf(t, db, "notify_json", `{"idempotencyKey":"k","category":"c","to":[],`+members+`}`)
+		require.Equal(t, "category: must be declared before it is used", detail) // the last check
+	}
+}
+
 // One-digit numbers take the most room in jsonb, compared with their text.
 func TestTheDensestJSONFitsItsLimit(t *testing.T) {
 	level.Slow(t)

@@ -914,7 +914,8 @@ begin
                 when jsonb_typeof(data) <> 'object' then 'data: must be a JSON object'
                 when pg_column_size(data) > 6 * 61440 + 8 then 'data: must be at most 61440 bytes'
                 when jsonb_typeof(extra) <> 'object' then 'extra: must be an object'
-                when jsonb_array_length(jsonb_path_query_array(extra, 'strict $.*.type()')) > 16 then 'extra: must have at most 16 entries'
+                when jsonb_array_length(jsonb_path_query_array(extra, 'strict $.*.type() ? (@ != "null")')) > 16
+                    then 'extra: must have at most 16 entries'
                 when extra @? 'strict $.* ? (@.type() != "object" && @.type() != "null")' then 'extra: must have a JSON object for each channel'
                 when jsonb_typeof(channels) <> 'array' then 'channels: must be an array'
                 when channels = '[]' then 'channels: must not be empty; leave it out to use all of the category''s channels'
@@ -1026,7 +1027,8 @@ begin
             field || case
                 when decoded.job ->> 'id' = any(ids) then '.id: must not occur twice'
                 when jsonb_typeof(addresses) <> 'object' then '.addresses: must be an object'
-                when jsonb_array_length(jsonb_path_query_array(addresses, 'strict $.*.type()')) > 16 then '.addresses: must have at most 16 entries'
+                when jsonb_array_length(jsonb_path_query_array(addresses, 'strict $.*.type() ? (@ != "null")')) > 16
+                    then '.addresses: must have at most 16 entries'
                 when addresses @? 'strict $.* ? (@.type() != "string" && @.type() != "null")' then '.addresses: must have a string for each channel'
                 when jsonb_typeof(preferences) <> 'array' then '.preferences: must be an array'
                 when jsonb_array_length(preferences) > 3200 then '.preferences: must have at most 3200 entries'
