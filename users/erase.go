@@ -463,8 +463,11 @@ func (c *Client) waitingSignUp(ctx context.Context, address store.RequestedAddre
 	err := c.read(ctx, "erase user", func(q store.Querier) error {
 		return c.queryRow(ctx, q, waitingSignUpSQL, address.Request.String(), address.User).Scan(&list)
 	})
-	if err != nil || list == "" {
+	if err != nil {
 		return nil, err
+	}
+	if list == "" {
+		return nil, nil
 	}
 
 	r := &requestReader{client: c}

@@ -318,13 +318,19 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 // findUsers is readResolutions, and first stores the users who have only signed up.
 func (h *hooks) findUsers(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
 	found, categories, err := h.readResolutions(ctx, q, targets)
-	if err != nil || !slices.ContainsFunc(found, resolution.isUnknown) {
-		return found, categories, err
+	if err != nil {
+		return nil, nil, err
+	}
+	if !slices.ContainsFunc(found, resolution.isUnknown) {
+		return found, categories, nil
 	}
 
 	turn, err := h.client.storeSignUpsOf(ctx, targets, found)
-	if err != nil || !turn.found {
-		return found, categories, err
+	if err != nil {
+		return nil, nil, err
+	}
+	if !turn.found {
+		return found, categories, nil
 	}
 
 	found, categories, err = h.readResolutions(ctx, q, targets)

@@ -156,10 +156,13 @@ func (f *fanOut) checkSignUps(ctx context.Context) error {
 	}
 
 	found, err := f.client.In(f.unit).hasSignUps(ctx, f.unknownUsers())
-	if err != nil || !found {
+	if err != nil {
 		return err
 	}
-	return errSignUps
+	if found {
+		return errSignUps
+	}
+	return nil
 }
 
 // storeSignUps prepares the attempt after errSignUps.
