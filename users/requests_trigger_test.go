@@ -61,11 +61,13 @@ func TestRefusalOfAColumnSaysHowToPassIt(t *testing.T) {
 		filter = "; leave such entries out, for example with jsonb_agg(...) filter (where ...)"
 	)
 	for member, want := range map[string]string{
-		`"to": [null, 42]`:           "to[1]: " + cast,
-		`"idempotencyKey": 42`:       "idempotencyKey: " + cast,
-		`"newUsers": [{"id": 42}]`:   "newUsers[0].id: " + cast,
-		`"newUsers": [null]`:         "newUsers[0]: must be an object" + filter,
-		`"newUsers": [{"id": null}]`: "newUsers[0].id: must not be null" + filter,
+		`"to": [null, 42]`:            "to[1]: " + cast,
+		`"idempotencyKey": 42`:        "idempotencyKey: " + cast,
+		`"newUsers": [{"id": 42}]`:    "newUsers[0].id: " + cast,
+		`"channels": [null]`:          "channels: must have only strings" + filter,
+		`"channels": ["EMAIL", null]`: "channels: must have only strings" + filter,
+		`"newUsers": [null]`:          "newUsers[0]: must be an object" + filter,
+		`"newUsers": [{"id": null}]`:  "newUsers[0].id: must not be null" + filter,
 		`"sendAt": "2030-01-31T09:30:00"`: "sendAt: must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z; " +
 			"if a column without a time zone is in UTC, pass column || 'Z'",
 		`"newUsers": [{"id": "a", "preferences": [{"category": "news", "channel": "*", "enabled": null}]}]`: "newUsers[0]." +

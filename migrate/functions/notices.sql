@@ -104,6 +104,8 @@ begin
                 when jsonb_typeof(channels) <> 'array' then 'channels: must be an array'
                 when channels = '[]' then 'channels: must not be empty; leave it out to use all of the category''s channels'
                 when jsonb_array_length(channels) > 16 then 'channels: must have at most 16 entries'
+                when channels @> '[null]'
+                    then 'channels: must have only strings; leave such entries out, for example with jsonb_agg(...) filter (where ...)'
                 when channels @? 'strict $[*] ? (@.type() != "string")' then 'channels: must have only strings'
                 when jsonb_typeof(new_users) <> 'array' then 'newUsers: must be an array'
                 when jsonb_array_length(new_users) > 1000 then 'newUsers: must have at most 1000 entries'
