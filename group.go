@@ -307,6 +307,7 @@ type GroupProgress struct {
 	InboxItems int
 
 	// WaitingRequests counts the requests of the SQL function notify_json that have no jobs yet. Total excludes them.
+	// The count stops at 1,000. It is -1 if the database role cannot read the requests.
 	WaitingRequests int
 
 	PausedAt   time.Time // zero unless the group is paused
@@ -352,7 +353,7 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
 
-	requests := diagnose.WaitingRequests{Count: count, Unknown: err != nil}
+	requests := diagnose.CountedRequests(count, err)
 	if requests.Count > 0 {
 		if err := match.FindRequests(ctx, g.client.store, g.client.pool); err != nil {
 			return GroupProgress{}, databaseError("group progress", err)
@@ -360,8 +361,8 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	}
 
 	warning := strings.TrimSpace(match.Warning("") + " " + requests.Warning("A waiting request can add jobs until the group is cancelled."))
-	if row.Total()+items+requests.Count == 0 && match.PausedAt.IsZero() {
-		return GroupProgress{Warning: warning}, ErrNotFound
+	if row.Total()+items == 0 && requests.Count <= 0 && match.PausedAt.IsZero() {
+		return GroupProgress{WaitingRequests: requests.Count, Warning: warning}, ErrNotFound
 	}
 
 	byStatus := row.ByStatus

@@ -275,7 +275,16 @@ func stoppedByCancel(done notifyq.GroupCancellation, failures part[int], request
 	add(done.Cancelled, "pending job", "")
 	add(done.InFlight, "processing job", " (a started attempt will finish)")
 	add(done.InboxItems, "scheduled inbox item", "")
-	add(requests, "waiting request", "")
+
+	switch requests {
+	case diagnose.UnknownCount:
+		stopped = append(stopped, "any waiting requests")
+	case store.MaxCountedRequests:
+		stopped = append(stopped, "at least "+countNoun(requests, "waiting request"))
+	default:
+		add(requests, "waiting request", "")
+	}
+
 	add(failures.Value, "failed or dead-lettered job", "")
 	if failures.Unavailable {
 		stopped = append(stopped, "any failed or dead-lettered jobs")
@@ -304,12 +313,17 @@ func (p *groupPage) key() store.GroupKey {
 // Cancellable reports whether any of the group's jobs or inbox items may still be sent.
 func (p *groupPage) Cancellable() bool {
 	failuresUnknown := p.Redrivable.Unavailable || (p.Failed+p.DeadLettered > 0 && p.Total > store.GroupSample)
-	return p.Unavailable || p.Unfinished() || p.Redrivable.Value > 0 || failuresUnknown
+	return p.Unavailable || p.Unfinished() || p.RequestsUnknown() || p.Redrivable.Value > 0 || failuresUnknown
 }
 
 // Unfinished reports whether the group has anything left to send.
 func (p *groupPage) Unfinished() bool {
 	return p.Finished() < p.Total || p.InboxItems > 0 || p.WaitingRequests > 0
+}
+
+// RequestsUnknown reports whether the group's waiting requests could not be counted.
+func (p *groupPage) RequestsUnknown() bool {
+	return p.WaitingRequests == diagnose.UnknownCount
 }
 
 // Query identifies the page's group.

@@ -60,3 +60,15 @@ func TestCancellationsNameTheRequestsThatWait(t *testing.T) {
 	require.Contains(t, page, "Group cancelled: 1 waiting request.")
 	require.NotContains(t, b.get(action), "notify_json")
 }
+
+func TestGroupCancellationDoesNotTakeAFailedCountForZero(t *testing.T) {
+	t.Parallel()
+	b, _, _ := openWithUsers(t)
+	b.exec(`select @notify_json('{"tenant": "acme", "idempotencyKey": "k", "category": "news", "to": ["u42"], "group": "sale"}')`)
+	target := b.target(b.get("groups?name=sale&tenant=acme"), "groups/cancel")
+
+	// The count fails without this column.
+	b.exec(`alter table @notice_requests rename inherits_priority to renamed`)
+	_, page := b.post(target, nil)
+	require.Contains(t, page, "Group cancelled: any waiting requests.")
+}

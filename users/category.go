@@ -394,7 +394,7 @@ func (c *Client) waitingRequests(ctx context.Context, action, category string) d
 		count, err = c.store.CountWaitingRequests(ctx, q, filter)
 		return err
 	})
-	return diagnose.WaitingRequests{Count: count, Unknown: err != nil}
+	return diagnose.CountedRequests(count, err)
 }
 
 // Categories returns all categories by name.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -135,11 +136,13 @@ func TestCancellationSaysThatItsRoleCannotCountRequests(t *testing.T) {
 
 	a.request("welcome", "ann", newAnn)
 	limited := newAppOn(t, a.db, pool)
-	_, warning := limited.cancelJobs(notifyq.ListParams{Category: "news"}, false)
+	done, warning := limited.cancelJobs(notifyq.ListParams{Category: "news"}, false)
+	require.Equal(t, -1, done.WaitingRequests)
 	require.Contains(t, warning, "may still wait")
 
 	progress, err := limited.queue.Group("g").Progress(t.Context())
 	require.ErrorIs(t, err, notifyq.ErrNotFound)
+	require.Equal(t, -1, progress.WaitingRequests)
 	require.Contains(t, progress.Warning, "may still wait")
 
 	a.stopAsAdvised(warning)
@@ -231,4 +234,50 @@ func TestCancellationCountsRequestsByTheirEarliestTime(t *testing.T) {
 
 	done, _ := a.cancelJobs(notifyq.ListParams{ScheduledUntil: noon}, true)
 	require.Equal(t, 2, done.WaitingRequests)
+}
+
+func TestCancellationReadsEveryFormOfARequestsTime(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	noon := time.Date(2130, 1, 15, 12, 0, 0, 0, time.UTC)
+
+	// Each request can be due at noon.
+	for i, members := range []string{
+		`"2130-01-16T11:00:00+23:00"`,
+		`"2130-01-14T12:01:00-2359"`,
+		`"2130-01-16 04:00 +16"`,
+		`"2130-01-15T11:30:00-00:30"`,
+		`"2130-01-15t12:00:00,000000001z"`,
+		`"\u00a02130-01-15 12:00 UTC\u3000"`,
+		`"2130-01-16T02:00:00-23:00", "local": true`,
+	} {
+		group := strconv.Itoa(i)
+		a.request(group, "ann", `"group": "`+group+`", "sendAt": `+members)
+
+		for want, until := range []time.Time{noon, noon.Add(time.Second)} {
+			done, warning := a.cancelJobs(notifyq.ListParams{Group: group, ScheduledUntil: until}, true)
+			assert.Equal(t, want, done.WaitingRequests, "%s: %s", members, warning)
+		}
+	}
+}
+
+func TestCountOfRequestsStopsAtItsLimit(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.sql(`select @@notify_json(jsonb_build_object('idempotencyKey', i::text, 'category', 'news', 'to', '["ann"]'::jsonb, 'group', 'g'))
+		from generate_series(1, 1001) i`)
+	a.request("last", "bob")
+
+	done, warning := a.cancelJobs(notifyq.ListParams{Channel: email}, true)
+	assert.Equal(t, 1000, done.WaitingRequests)
+	assert.Contains(t, warning, "At least 1000 requests of notify_json still wait.")
+
+	done, _ = a.cancelJobs(notifyq.ListParams{User: "bob"}, true)
+	assert.Equal(t, 1, done.WaitingRequests, "only matching requests count towards the limit")
+
+	progress, err := a.queue.Group("g").Progress(t.Context())
+	require.NoError(t, err)
+	assert.Equal(t, 1000, progress.WaitingRequests)
 }

@@ -12,8 +12,18 @@ import (
 
 // WaitingRequests counts requests of notify_json that have no jobs yet.
 type WaitingRequests struct {
-	Count   int
-	Unknown bool // they could not be counted
+	Count int // at most store.MaxCountedRequests, or UnknownCount
+}
+
+// UnknownCount stands for a count that has failed, so that nobody takes it for zero.
+const UnknownCount = -1
+
+// CountedRequests converts the results of [store.Store.CountWaitingRequests].
+func CountedRequests(count int, err error) WaitingRequests {
+	if err != nil {
+		return WaitingRequests{Count: UnknownCount}
+	}
+	return WaitingRequests{Count: count}
 }
 
 // CountRequests returns no error, because a warning must not stop its action. The margin extends its timeout.
@@ -21,19 +31,20 @@ func (r Reader) CountRequests(ctx context.Context, filter store.RequestFilter, m
 	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+margin)
 	defer cancel()
 
-	count, err := r.Store.CountWaitingRequests(ctx, r.Pool, filter)
-	return WaitingRequests{Count: count, Unknown: err != nil}
+	return CountedRequests(r.Store.CountWaitingRequests(ctx, r.Pool, filter))
 }
 
 // Warning says how many requests wait, followed by advice. It returns "" if none does.
 func (w WaitingRequests) Warning(advice string) string {
-	switch {
-	case w.Unknown:
+	switch w.Count {
+	case UnknownCount:
 		return "Requests of notify_json may still wait, because the database role cannot read them or the count failed. " + advice
-	case w.Count == 0:
+	case 0:
 		return ""
-	case w.Count == 1:
+	case 1:
 		return "1 request of notify_json still waits. " + advice
+	case store.MaxCountedRequests:
+		return "At least " + strconv.Itoa(w.Count) + " requests of notify_json still wait. " + advice
 	}
 	return strconv.Itoa(w.Count) + " requests of notify_json still wait. " + advice
 }

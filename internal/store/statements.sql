@@ -2355,7 +2355,7 @@ with owners as materialized (
      cross join lateral (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
      cross join lateral (select u.tenant, u.id from "notifyq".users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
 )
-select count(*) from (
+select count(*) from (select from (
         (select * from "notifyq".notice_requests r where r.ended_at is null and not r.postponed order by r.priority, r.tenant, r.next_attempt_at offset 0)
         union all
         (select * from "notifyq".notice_requests r where r.ended_at is null and r.postponed order by r.next_attempt_at offset 0)) r
@@ -2374,12 +2374,16 @@ select count(*) from (
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(
-           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
-           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce((
+           select (t.part[1]::date + replace(t.part[2], ',', '.')::time
+                   - greatest((coalesce(t.part[3], '0') || ':' || coalesce(t.part[4], '00'))::interval,
+                              case when r.options -> 'local' = 'true' then interval '14 hours' end)) at time zone 'UTC'
+             from regexp_match(r.options ->> 'sendAt', '([0-9-]+)[Tt ]([0-9:.,]+) ?([+-][0-9][0-9])?:?([0-9][0-9])?') t (part)),
+           r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
-              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))
+ limit $10::bigint) counted;
 
 -- name: store.countAnyItemsSQL
 select count(*) from (
@@ -2434,7 +2438,7 @@ with owners as materialized (
      cross join lateral (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
      cross join lateral (select u.tenant, u.id from "notifyq".users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
 )
-select count(*) from (select * from "notifyq".notice_requests r where r.group_name = $2::text order by r.group_name, r.tenant, r.created_at offset 0) r
+select count(*) from (select from (select * from "notifyq".notice_requests r where r.group_name = $2::text order by r.group_name, r.tenant, r.created_at offset 0) r
  cross join lateral (select c.definition from "notifyq".user_categories c where c.name = r.category offset 0) c
  where r.ended_at is null and cardinality(r.user_ids) > 0
    and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category)
@@ -2450,12 +2454,16 @@ select count(*) from (select * from "notifyq".notice_requests r where r.group_na
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(
-           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
-           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce((
+           select (t.part[1]::date + replace(t.part[2], ',', '.')::time
+                   - greatest((coalesce(t.part[3], '0') || ':' || coalesce(t.part[4], '00'))::interval,
+                              case when r.options -> 'local' = 'true' then interval '14 hours' end)) at time zone 'UTC'
+             from regexp_match(r.options ->> 'sendAt', '([0-9-]+)[Tt ]([0-9:.,]+) ?([+-][0-9][0-9])?:?([0-9][0-9])?') t (part)),
+           r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
-              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))
+ limit $10::bigint) counted;
 
 -- name: store.countReportsSQL
 insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as account_delivered, unnest($8::integer[]) as account_bounced, unnest($9::integer[]) as account_complained
@@ -2472,7 +2480,7 @@ with owners as materialized (
      cross join lateral (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
      cross join lateral (select u.tenant, u.id from "notifyq".users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
 )
-select count(*) from (select * from "notifyq".notice_requests r where r.tenant = $1::text order by r.tenant, r.idempotency_key offset 0) r
+select count(*) from (select from (select * from "notifyq".notice_requests r where r.tenant = $1::text order by r.tenant, r.idempotency_key offset 0) r
  cross join lateral (select c.definition from "notifyq".user_categories c where c.name = r.category offset 0) c
  where r.ended_at is null and cardinality(r.user_ids) > 0
    and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category)
@@ -2488,12 +2496,16 @@ select count(*) from (select * from "notifyq".notice_requests r where r.tenant =
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, 2) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(
-           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
-           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce((
+           select (t.part[1]::date + replace(t.part[2], ',', '.')::time
+                   - greatest((coalesce(t.part[3], '0') || ':' || coalesce(t.part[4], '00'))::interval,
+                              case when r.options -> 'local' = 'true' then interval '14 hours' end)) at time zone 'UTC'
+             from regexp_match(r.options ->> 'sendAt', '([0-9-]+)[Tt ]([0-9:.,]+) ?([+-][0-9][0-9])?:?([0-9][0-9])?') t (part)),
+           r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from "notifyq".groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
-              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0));
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))
+ limit $10::bigint) counted;
 
 -- name: store.countUserItemsSQL
 select count(*) from (

@@ -21,22 +21,26 @@ type RequestFilter struct {
 	DueBefore     time.Time // compares the notice's sendAt, or else the time of writing
 }
 
+// MaxCountedRequests is the number at which CountWaitingRequests stops.
+const MaxCountedRequests = 1000
+
 func (f RequestFilter) args() []any {
 	return []any{
 		f.Tenant, f.Name, f.Category, f.User, f.Channel, append([]string{}, f.Addresses...), f.Priority,
-		optionalTime(f.WrittenBefore), optionalTime(f.DueBefore),
+		optionalTime(f.WrittenBefore), optionalTime(f.DueBefore), MaxCountedRequests,
 	}
 }
 
 // A request creates no job if it has no users or no category, or if its group was cancelled or replaced after it was written.
-// A request may spell its channels in any case, and its time with a decimal comma. A local time can be 26 hours earlier for a user.
+// A request may spell its channels in any case. Its time is read in parts, as in request_member(), because timestamptz refuses some
+// valid forms, such as the offset +23:00. A local time comes first in the zone +14:00.
 const countRequestsTemplate = `
 with owners as materialized (
     select u.tenant, u.id from unnest($6::text[]) x (canonical)
      cross join lateral (select k.tenant, k.ref from @user_contacts k where k.canonical = x.canonical and k.removed_at is null offset 0) k
      cross join lateral (select u.tenant, u.id from @users u where u.tenant = k.tenant and u.ref = k.ref offset 0) u
 )
-select count(*) from ({requests}) r
+select count(*) from (select from ({requests}) r
  cross join lateral (select c.definition from @user_categories c where c.name = r.category offset 0) c
  where r.ended_at is null and cardinality(r.user_ids) > 0
    and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category)
@@ -52,12 +56,16 @@ select count(*) from ({requests}) r
                     where u.value ->> 'id' = any(r.user_ids) and lower(a.value collate "C") = any($6::text[])))
    and $7::smallint in (0, case when r.inherits_priority then coalesce((c.definition ->> 'Priority')::smallint, {normal}) else r.priority end)
    and coalesce(r.created_at < $8::timestamptz, true)
-   and ($9::timestamptz is null or coalesce(
-           replace(nullif(r.options ->> 'sendAt', ''), ',', '.')::timestamptz
-           - case when r.options -> 'local' = 'true' then interval '26 hours' else interval '0' end, r.created_at) < $9)
+   and ($9::timestamptz is null or coalesce((
+           select (t.part[1]::date + replace(t.part[2], ',', '.')::time
+                   - greatest((coalesce(t.part[3], '0') || ':' || coalesce(t.part[4], '00'))::interval,
+                              case when r.options -> 'local' = 'true' then interval '14 hours' end)) at time zone 'UTC'
+             from regexp_match(r.options ->> 'sendAt', '([0-9-]+)[Tt ]([0-9:.,]+) ?([+-][0-9][0-9])?:?([0-9][0-9])?') t (part)),
+           r.created_at) < $9)
    and (r.group_name is null or not exists (
            select from @groups g where g.tenant = any(array[r.tenant, chr(10)]) and g.name = r.group_name
-              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))`
+              and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))
+ limit $10::bigint) counted`
 
 var (
 	countGroupRequestsSQL = register(countRequestsTemplate,

@@ -241,7 +241,7 @@ type cancelTotal struct {
 	InboxItems int          `json:"inboxItems,omitempty"`
 	Until      api.TimeText `json:"until"` // the first response's, kept as text to send it back unchanged
 
-	WaitingRequests int `json:"waitingRequests,omitempty"` // the largest count, because workers apply them between the responses
+	WaitingRequests int `json:"waitingRequests,omitempty"` // -1 if the server could not count them
 }
 
 func (t cancelTotal) describe(job string) string {
@@ -265,8 +265,10 @@ func (s *session) cancelPages(ctx context.Context, req cancelRequest) (cancelTot
 
 		total.Count += page.Count
 		total.InboxItems += page.InboxItems
-		total.WaitingRequests = max(total.WaitingRequests, page.WaitingRequests)
 		total.Until = cmp.Or(total.Until, page.Until)
+
+		// Workers apply requests between the responses, so the largest count is kept. A zero must not hide a failed count.
+		total.WaitingRequests = cmp.Or(max(total.WaitingRequests, page.WaitingRequests), min(total.WaitingRequests, page.WaitingRequests))
 
 		if page.NextCursor == "" {
 			return total, nil

@@ -26,6 +26,24 @@ func TestBulkCancelCountsAllPagesAndKeepsTheCutoff(t *testing.T) {
 	}, api.requests())
 }
 
+func TestBulkCancelDoesNotTakeAFailedCountForZero(t *testing.T) {
+	t.Parallel()
+	const route = "POST /notifications/cancel"
+
+	for _, test := range []struct{ first, second, want string }{
+		{"-1", "0", "-1"},
+		{"0", "-1", "-1"},
+		{"-1", "3", "3"},
+		{"3", "-1", "3"},
+	} {
+		api := newFake(t, nil).
+			then(route, `{"waitingRequests":`+test.first+`,"nextCursor":"c"}`).
+			then(route, `{"waitingRequests":`+test.second+`}`)
+		got := api.interactive(t, "", "cancel", "-tenant", "shop", "-dry-run", "-o", "json")
+		require.Regexp(t, `"waitingRequests": ?`+test.want, got.out, "%+v", test)
+	}
+}
+
 func TestUnconfirmedOrUnclearCommandsChangeNothing(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{"POST /notifications/cancel": `{"count":1}`, "POST /recipients/erase": `{"erased":1}`})

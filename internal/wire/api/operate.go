@@ -19,7 +19,7 @@ type BulkCancelled struct {
 	NextCursor Text     `json:"nextCursor" doc:"The cursor to continue with, or null if no jobs remain"`
 	InboxItems int      `json:"inboxItems,omitempty" minimum:"0" doc:"Number of scheduled and paused inbox items that this request removed or counted"`
 
-	WaitingRequests int `json:"waitingRequests,omitempty" minimum:"0" doc:"Number of requests of notify_json that could still create matching jobs. The warning says how to stop them"`
+	WaitingRequests int `json:"waitingRequests,omitempty" minimum:"-1" doc:"Number of requests of notify_json that could still create matching jobs. The count stops at 1,000, and is -1 if it failed. The warning says how to stop them"`
 }
 
 // BulkRetried is the result of redriving one batch of jobs.
@@ -70,7 +70,7 @@ type GroupProgress struct {
 	PausedAt     Time     `json:"pausedAt" nullable:"true"`
 	EstimatedEnd Time     `json:"estimatedEnd" nullable:"true" doc:"Based on the rate of the last five minutes and the last due time"`
 
-	WaitingRequests    int    `json:"waitingRequests,omitempty" minimum:"0" doc:"Requests of notify_json that have no jobs yet"`
+	WaitingRequests    int    `json:"waitingRequests,omitempty" minimum:"-1" doc:"Requests of notify_json that have no jobs yet. The count stops at 1,000, and is -1 if it failed"`
 	PausedInAllTenants bool   `json:"pausedInAllTenants,omitempty" doc:"Whether the pause can be ended only with allTenants"`
 	Tenants            int    `json:"tenants,omitempty" minimum:"0" doc:"With allTenants, the number of tenants that have jobs in the group"`
 	Warning            string `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
