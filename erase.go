@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -295,6 +296,10 @@ func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string
 		return slices.ContainsFunc(c.suppressionAddresses(text), func(form string) bool { return slices.Contains(erased, form) })
 	}
 
+	if err := c.keepOptOutsOfOwners(ctx, erased, tenant, matches); err != nil {
+		return err
+	}
+
 	return c.inTx(ctx, func(q store.Querier) error {
 		found, err := c.store.RequestedAddresses(ctx, q, tenant, c.options.ReplayedAt, matches)
 		if err != nil {
@@ -302,6 +307,52 @@ func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string
 		}
 		return c.store.EraseRequestedAddresses(ctx, q, found)
 	})
+}
+
+// keepOptOutsOfOwners calls keepSignUpOptOuts for the users who have one of the addresses, whether stored or in a request.
+func (c *Client) keepOptOutsOfOwners(ctx context.Context, addresses []string, tenant *string, matches func(string) bool) error {
+	if !c.keepsSignUpOptOuts() {
+		return nil
+	}
+
+	requested, err := c.store.RequestedAddresses(ctx, c.pool, tenant, time.Time{}, matches)
+	if err != nil {
+		return err
+	}
+
+	stored, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+
+	owners := map[string][]string{}
+	for _, r := range requested {
+		owners[r.Tenant] = append(owners[r.Tenant], r.User)
+	}
+	for _, u := range stored {
+		owners[u.Tenant] = append(owners[u.Tenant], u.ID)
+	}
+
+	for name, ids := range owners {
+		slices.Sort(ids)
+		if err := c.keepSignUpOptOuts(ctx, name, slices.Compact(ids)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepsSignUpOptOuts is false without package users, and in a replay, where the opt-outs have their own events.
+func (c *Client) keepsSignUpOptOuts() bool {
+	return c.users.Get().KeepSignUpOptOuts != nil && !c.isReplay()
+}
+
+// keepSignUpOptOuts must precede the removal of sign-ups; see core.Users.
+func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []string) error {
+	if !c.keepsSignUpOptOuts() {
+		return nil
+	}
+	return c.users.Get().KeepSignUpOptOuts(ctx, tenant, ids)
 }
 
 // countErasable sets progress to what an erasure would do. It returns the jobs' distinct recipients.
@@ -353,6 +404,10 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 	}
 	if p.DryRun {
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User}, progress)
+	}
+
+	if err := c.keepSignUpOptOuts(ctx, *tenant, []string{p.User}); err != nil {
+		return nil, err
 	}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
@@ -755,11 +810,17 @@ type Purge struct {
 //
 // [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
+	if err := cmp.Or(c.scopeErr, c.checkCanPurge(tenant), checkOperation(op)); err != nil {
+		return Purge{}, err
+	}
+	if err := c.keepSignUpOptOuts(ctx, tenant, nil); err != nil {
+		return Purge{}, err
+	}
+
 	started, err := perform(ctx, c, ownTx, action[Purge]{
-		name:          "purge tenant",
-		op:            op,
-		validationErr: c.checkCanPurge(tenant),
-		wakes:         c.redriveWakers,
+		name:  "purge tenant",
+		op:    op,
+		wakes: c.redriveWakers,
 		run: func(q store.Querier) (Purge, error) {
 			p, err := c.startPurge(ctx, q, tenant, op)
 			if err != nil {

@@ -140,8 +140,11 @@ func (c *Client) storeSearched(ctx context.Context, p ListParams) error {
 	var tenants []string
 	err := c.read(ctx, "list users", func(q store.Querier) error {
 		var readable bool
-		if err := c.queryRow(ctx, q, readsRequestsSQL).Scan(&readable); err != nil || !readable {
+		if err := c.queryRow(ctx, q, readsRequestsSQL).Scan(&readable); err != nil {
 			return err
+		}
+		if !readable {
+			return nil
 		}
 
 		// Forced plans would rule out the GIN index.

@@ -99,7 +99,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
-	if err := c.applySignUps(ctx, id); err != nil {
+	if err := c.keepSignUpOptOuts(ctx, c.tenant, []string{id}); err != nil {
 		return notifyq.Erased{}, err
 	}
 
@@ -157,46 +157,6 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return c.exec(ctx, q, finishErasureSQL, c.tenant, ref)
 	})
 	return total, err
-}
-
-const requestedEntriesSQL = `
-select distinct u.value::text from @notice_requests r, jsonb_array_elements(r.new_users) u
- where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
-   and u.value ->> 'id' = $2::text`
-
-// applySignUps does what a worker would have done with the user's sign-ups, so that their opt-outs outlast her erasure.
-func (c *Client) applySignUps(ctx context.Context, id string) error {
-	if !c.replayedAt.IsZero() { // the hashes have their own events, and a later sign-up must stay as it is
-		return nil
-	}
-
-	var entries []string
-	err := c.inUnit(ctx, "erase user", nil, func(unit *store.Unit) error {
-		unit.Defer(allowBitmapsSQL, nil, nil)
-
-		var entry string
-		return c.query(ctx, unit, requestedEntriesSQL, []any{c.tenant, id}, []any{&entry}, func() error {
-			entries = append(entries, entry)
-			return nil
-		})
-	})
-	if err != nil {
-		return err
-	}
-
-	r := &requestReader{client: c}
-	signUps, err := r.readEntries(ctx, entries)
-	if err != nil {
-		return err
-	}
-	if !slices.ContainsFunc(signUps, func(s *signUp) bool { return len(s.imports) > 0 }) {
-		return nil
-	}
-
-	if _, err := c.storeSignUp(ctx, id); err != nil {
-		return err
-	}
-	return c.importSignUps(ctx, signUps)
 }
 
 // startErasure preserves a user's opt-outs and clears the profile. It returns the user's ref, or "" for an unknown user.

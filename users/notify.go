@@ -185,6 +185,7 @@ type origin struct {
 	groupChanges
 
 	replayedEvents []string // see loadReplayed
+	triedSignUps   []string // the users whose sign-ups the request has just tried to store
 }
 
 // storeNotice stores a valid notice, and returns the attempt that succeeded.

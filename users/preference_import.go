@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // checkImports is checkChanges for an import. declared is the result of defaultPreferences.
@@ -75,7 +76,21 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 // writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
 func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
 	for i, row := range rows {
-		optOuts := slices.DeleteFunc(slices.Clone(row.choices), func(pref Preference) bool { return pref.Enabled })
+		var optOuts []Preference
+		for _, pref := range row.choices {
+			if pref.Enabled {
+				continue
+			}
+
+			optIn := row.kept.firstOptIn(pref)
+			if optIn.IsZero() {
+				optOuts = append(optOuts, pref)
+				continue
+			}
+			if err := c.writeBackdatedEvent(ctx, q, row.ID, refs[i], pref, optIn); err != nil {
+				return err
+			}
+		}
 		if len(optOuts) == 0 {
 			continue
 		}
@@ -86,6 +101,19 @@ func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []
 	}
 
 	return nil
+}
+
+// writeBackdatedEvent dates an opt-out's event before the user's opt-in, so that a replay does not reverse that.
+func (c *Client) writeBackdatedEvent(ctx context.Context, q store.Querier, id, ref string, optOut Preference, optIn time.Time) error {
+	const margin = time.Minute // the opt-in's own event is a little older than its row
+
+	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+		event := c.restoreEvent(secret, journal.PreferenceChanged, id, ref)
+		event.Category = strings.ToLower(optOut.Category)
+		event.Channel = string(optOut.Channel)
+		event.At = optIn.Add(-margin).UTC()
+		return []journal.Event{event}
+	})
 }
 
 const lockChosenSQL = `

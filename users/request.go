@@ -43,6 +43,8 @@ type application struct {
 	usersErr    error // some of its users are invalid, or above the cap
 	hasJobs     bool
 	err         error
+
+	triedSignUps []string // see origin
 }
 
 // run leaves tx usable after a refusal. The new users then stay, as after a PUT /users whose notice is refused.
@@ -121,6 +123,7 @@ func (a *application) store(ctx context.Context, tx *store.Unit, notice *Notice)
 		writtenAt:      a.request.CreatedAt,
 		expireAfter:    a.request.ExpireAfter,
 		replayedEvents: a.request.ReplayedEvents,
+		triedSignUps:   a.triedSignUps,
 	}
 
 	if notice.Group == "" {

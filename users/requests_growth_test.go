@@ -96,3 +96,30 @@ func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 	exec(`analyze @notice_requests`)
 	check("analyzed")
 }
+
+func TestRepeatedSignUpIsReadOnce(t *testing.T) {
+	t.Parallel()
+	s := newGrowingSite(t, Via{Channel: Inbox})
+	signUp := func(address string, times int) {
+		const sql = `select @notify_json(jsonb_build_object('tenant', 'acme', 'idempotencyKey', $1 || i, 'category', 'news', 'to', '["eve"]'::jsonb,
+			'newUsers', jsonb_build_array(jsonb_build_object('id', 'eve', 'addresses', jsonb_build_object('EMAIL', $1::text)))))
+			from generate_series(1, $2::int) i`
+		_, err := s.db.Fixture(s.ctx, s.qualify(sql), address, times)
+		require.NoError(t, err)
+	}
+	pages := func(locking bool) int {
+		return s.pagesRead("@notice_requests", func(c *Client) {
+			r := &requestReader{client: c}
+			signUps, err := r.findSignUps(s.ctx, []string{"eve"}, locking)
+			require.NoError(t, err)
+			require.Len(t, signUps, 1)
+		})
+	}
+
+	signUp("eve@", 1000)
+	require.Less(t, pages(withLocks), pages(withoutLocks)+15)
+
+	signUp("eve@example.com", 1)
+	_, err := s.Get(s.ctx, "eve")
+	require.NoError(t, err)
+}

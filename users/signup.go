@@ -13,6 +13,7 @@ package users
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -30,7 +31,7 @@ const (
 )
 
 const (
-	anySignUpSQL   = `select exists (select from @find_sign_ups($1::text, $2::text[], false))`
+	anySignUpSQL   = `select exists (select from @find_sign_ups($1::text, $2::text[], null))`
 	oldSnapshotSQL = `select current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
 	lockTimeoutSQL = `select set_config('lock_timeout', $1::text, true)`
 )
@@ -58,8 +59,11 @@ func (c *Client) forUser(ctx context.Context, id string, run runner, what string
 // storeSignUp stores a user who has only signed up. It returns false if reading her again is pointless.
 func (c *Client) storeSignUp(ctx context.Context, id string) (bool, error) {
 	found, err := c.hasSignUps(ctx, []string{id})
-	if err != nil || !found {
+	if err != nil {
 		return false, err
+	}
+	if !found {
+		return false, nil
 	}
 
 	_, err = c.storeMissed(ctx, []string{id})
@@ -155,7 +159,7 @@ func (f *fanOut) checkSignUps(ctx context.Context) error {
 		return nil
 	}
 
-	found, err := f.client.In(f.unit).hasSignUps(ctx, f.unknownUsers())
+	found, err := f.client.In(f.unit).hasSignUps(ctx, f.untriedUsers())
 	if err != nil {
 		return err
 	}
@@ -165,9 +169,14 @@ func (f *fanOut) checkSignUps(ctx context.Context) error {
 	return nil
 }
 
+// untriedUsers returns the unknown users whose sign-ups are worth a search.
+func (f *fanOut) untriedUsers() []string {
+	return slices.DeleteFunc(f.unknownUsers(), func(id string) bool { return slices.Contains(f.origin.triedSignUps, id) })
+}
+
 // storeSignUps prepares the attempt after errSignUps.
 func (f *fanOut) storeSignUps(ctx context.Context) error {
-	reached, err := f.client.storeMissed(ctx, f.unknownUsers())
+	reached, err := f.client.storeMissed(ctx, f.untriedUsers())
 	if err != nil {
 		return err
 	}

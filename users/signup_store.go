@@ -280,6 +280,10 @@ func (a *application) storeNewUsers(ctx context.Context) error {
 		return err
 	}
 
+	if len(a.request.ReplayedEvents) == 0 { // a restored request must meet the cap again; see fanOut.storeSignUps
+		a.triedSignUps = missing
+	}
+
 	a.usersErr = cmp.Or(added.capErr, a.mistakesOf(ctx, own, added))
 	a.usersStored = a.usersErr == nil
 	return nil

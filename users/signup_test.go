@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
@@ -544,4 +546,89 @@ func TestUnrelatedOptInDoesNotBackdateAnOptOut(t *testing.T) {
 	a.run(0)
 
 	require.Equal(t, 2, a.count("user_preferences where not enabled and changed_at = source_at"))
+}
+
+func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
+	t.Parallel()
+	erase := func(p notifyq.EraseParams) func(*app) error {
+		return func(root *app) error { return second(root.queue.Erase(root.t.Context(), p)) }
+	}
+
+	for name, operate := range map[string]func(root *app) error{
+		"erase recipient": erase(notifyq.EraseParams{Recipient: home}),
+		"erase user":      erase(notifyq.EraseParams{Tenant: "acme", User: "ann"}),
+		"purge": func(root *app) error {
+			for range 2 {
+				require.NoError(root.t, second(root.queue.PurgeTenant(root.t.Context(), "acme", op)))
+			}
+
+			root.run(time.Minute)
+			_, stop := root.start(10 * time.Millisecond)
+			defer stop()
+			root.await(1, "tenant_purges where finished_at is not null")
+			return nil
+		},
+	} {
+		for _, stored := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " ", stored), func(t *testing.T) {
+				t.Parallel()
+				root := newApp(t, users.Via{Channel: email})
+				a := root.tenant("acme")
+
+				address := home
+				if stored {
+					a.put(person("ann", home))
+					address = "unused@example.com"
+				}
+				a.signUp(inAcme, newUsers(entry("ann", address, noNews)))
+
+				require.NoError(t, operate(root))
+				require.Empty(t, a.reached(home))
+			})
+		}
+	}
+}
+
+func TestSignUpDoesNotUndoTheRemovalOfItsOptOut(t *testing.T) {
+	t.Parallel()
+	for _, optOut := range []string{noNews, noMail, `{"category": "news", "channel": "*", "enabled": false}`} {
+		a := newApp(t, users.Via{Channel: email})
+		a.signUp(newUsers(entry("ann", home, optOut)))
+		require.NoError(t, second(a.Get(t.Context(), "ann")))
+
+		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{Addresses: []string{home}}}
+		require.NoError(t, pgx.BeginFunc(t.Context(), a.pool, func(tx pgx.Tx) error {
+			return second(core.InterfaceOf(a.queue).Store().RemoveUserOptOuts(t.Context(), tx, removal))
+		}))
+		a.run(0)
+		require.Equal(t, []string{"address", "ann"}, a.reached(home, "ann"), optOut)
+
+		list, err := a.Preferences(t.Context(), "ann")
+		require.NoError(t, err)
+		require.True(t, list[0].Enabled && !list[0].ChannelOff, optOut)
+
+		a.setChannel("ann", false)
+		require.Empty(t, a.reached(home, "ann"), optOut)
+	}
+}
+
+func TestReplayedSignUpDoesNotReverseTheUsersOwnOptIn(t *testing.T) {
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email})
+	a.put(person("ann", home))
+
+	beforeOptIn := a.backUp()
+	a.prefer("ann", email, true)
+	beforeSignUp := a.backUp()
+	a.signUp(`"tenant": "shop"`, newUsers(entry("ann", home, noMail)))
+	a.run(0)
+	afterSignUp := a.backUp()
+	events := a.received()
+
+	for _, restore := range []func(){beforeOptIn, beforeSignUp, afterSignUp} {
+		restore()
+		replayTwice(t, root, events)
+		require.Empty(t, a.notify(news("first", "ann")).Unreached)
+		require.Equal(t, 1, a.count("user_preferences where category = '' and not enabled"))
+	}
 }

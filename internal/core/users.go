@@ -20,6 +20,10 @@ type Users struct {
 	// Directory is also a person.Directory, for the console.
 	Directory Restorer
 
+	// KeepSignUpOptOuts stores the opt-outs that the users have only in requests of notify_json, so that an erasure or a purge
+	// preserves them. nil selects all users of the tenant.
+	KeepSignUpOptOuts func(ctx context.Context, tenant string, ids []string) error
+
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    Templates
 	MissingFiles func(context.Context) ([]MissingFile, error)

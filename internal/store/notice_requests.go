@@ -373,8 +373,8 @@ update @notice_requests r
 
 func registerRequestedAddresses(inTenant string) statement {
 	return register(`
-select r.id, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.new_users from @notice_requests r
+select r.id, r.tenant, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.tenant, r.created_at, r.new_users from @notice_requests r
          where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true)`)
@@ -389,6 +389,7 @@ func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user
 // RequestedAddress is an address of a user whom a request has yet to store.
 type RequestedAddress struct {
 	Request uuid.UUID
+	Tenant  string
 	User    string
 	Channel string
 	Address string
@@ -406,7 +407,7 @@ func (s *Store) RequestedAddresses(
 	var next RequestedAddress
 	var found []RequestedAddress
 	err := s.Query(ctx, q, s.sql(find), []any{tenant, optionalTime(before)}, func(rows pgx.Rows) error {
-		targets := []any{(*[16]byte)(&next.Request), &next.User, &next.Channel, &next.Address}
+		targets := []any{(*[16]byte)(&next.Request), &next.Tenant, &next.User, &next.Channel, &next.Address}
 		_, err := pgx.ForEachRow(rows, targets, func() error {
 			if matches(next.Address) {
 				found = append(found, next)

@@ -242,9 +242,11 @@ var (
 	categoryOffSQL = register(`
 select max(p.category_off_at) from (select * from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p`)
 
-	deletePreferenceSQL = register(`
-delete from @user_preferences p
+	// The row becomes a reset that is dated 1970. That affects no notice, but keeps a sign-up from importing the opt-out again.
+	clearPreferenceSQL = register(`
+update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
+   and not (p.enabled and ` + IsResetSQL + `)
 returning true`)
 
 	// The lock keeps an erasure from leaving a row behind.
@@ -262,7 +264,7 @@ returning true`)
 )
 
 // ResetPreference returns a channel of a category to its default. It removes any choice from before at, or only an opt-out if at
-// is zero. If the whole category is off, a row must remain: it exempts this channel, and keeps the others off. q must be a
+// is zero. If the whole category is off, the row is dated: it exempts this channel, and keeps the others off. q must be a
 // transaction.
 func (s *Store) ResetPreference(
 	ctx context.Context, q Querier, tenant string, ref uuid.UUID, category, channel string, at time.Time,
@@ -272,7 +274,7 @@ func (s *Store) ResetPreference(
 		return false, err
 	}
 
-	st := deletePreferenceSQL
+	st := clearPreferenceSQL
 	args := []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
 	if !off.IsZero() {
 		var now time.Time

@@ -69,7 +69,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	plans["contacts since"] = planned{sql: sql(contactsSinceSQL), args: []any{[]string{"a"}}, reads: []string{byAddress, "users_ref"}}
 	choice := []any{tenant, pgUUID(uuid.Nil), "news", "EMAIL", storedTime(farFuture)}
 	plans["category off"] = planned{sql: sql(categoryOffSQL), args: choice[:3], reads: []string{preferences}}
-	plans["delete preference"] = planned{sql: sql(deletePreferenceSQL), args: choice, reads: []string{preferences}}
+	plans["clear preference"] = planned{sql: sql(clearPreferenceSQL), args: choice, reads: []string{preferences}}
 	plans["reset preference"] = planned{sql: sql(lockUserForResetSQL), args: choice[1:2], reads: []string{"users_ref"}}
 	for st, indexes := range map[statement][]string{
 		optOutsByAddressSQL: nil, optOutsByUserSQL: {contacts}, optOutsByIDSQL: {contacts, "users_ref"},

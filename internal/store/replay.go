@@ -59,7 +59,7 @@ select id::uuid, topic, id, convert_to(body, 'UTF8'), ''::text
   from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e`)
 )
 
-// WriteRestoreEvents writes events to the outbox if RestoreEvents is set. It gives them their IDs and the database's time.
+// WriteRestoreEvents writes events to the outbox if RestoreEvents is set. It gives them their IDs, and the database's time if they have none.
 func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*Secret) []journal.Event) error {
 	if !s.RestoreEvents {
 		return nil
@@ -81,7 +81,10 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 	var ids, topics, bodies []string
 	for _, e := range build(&secret) {
 		e.ID = uuid.Must(uuid.NewV7())
-		e.At = now.UTC()
+		if e.At.IsZero() {
+			e.At = now.UTC()
+		}
+
 		body, err := json.Marshal(e)
 		if err != nil {
 			return err

@@ -2256,6 +2256,12 @@ update "notifyq".notifications n
        fallback_after_us = case when n.fallback_for is not null then coalesce(n.fallback_after_us, 0) end
  where n.id = any($1::uuid[]);
 
+-- name: store.clearPreferenceSQL
+update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
+   and not (p.enabled and ((p.reset_at >= p.changed_at) is true))
+returning true;
+
 -- name: store.clockTimeSQL
 select clock_timestamp();
 
@@ -2798,11 +2804,6 @@ delete from "notifyq".webhook_deliveries e using mine where e.id = any(array[min
 
 -- name: store.deletePolicySQL
 delete from "notifyq".category_policies p where p.override = $1 and p.tenant = $2 and p.category = $3 returning p.category;
-
--- name: store.deletePreferenceSQL
-delete from "notifyq".user_preferences p
- where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
-returning true;
 
 -- name: store.deleteReportsSQL
 with x as materialized (
@@ -9776,8 +9777,8 @@ select exists (select from "notifyq".worker_options w where w.name = 'request_ev
        (array(select f.job_id from "notifyq".finished_jobs f order by f.job_id limit $1))[1];
 
 -- name: store.requestedAddressesSQL
-select r.id, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
+select r.id, r.tenant, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
@@ -11458,8 +11459,8 @@ select j.provider
  limit $4;
 
 -- name: store.tenantRequestedAddressesSQL
-select r.id, u.value ->> 'id', a.key, a.value
-  from (select r.id, r.created_at, r.new_users from "notifyq".notice_requests r
+select r.id, r.tenant, u.value ->> 'id', a.key, a.value
+  from (select r.id, r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
          where r.tenant = $1 and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
        jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true);
@@ -11911,7 +11912,7 @@ select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "not
 select set_config('enable_bitmapscan', 'on', true);
 
 -- name: users.anySignUpSQL
-select exists (select from "notifyq".find_sign_ups($1::text, $2::text[], false));
+select exists (select from "notifyq".find_sign_ups($1::text, $2::text[], null));
 
 -- name: users.audienceSQL
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
@@ -12671,11 +12672,6 @@ select a.value from "notifyq".notice_requests r, jsonb_array_elements(r.new_user
  where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
    and u.value ->> 'id' = $2::text and a.value <> '' and coalesce(r.created_at < $3::timestamptz, true);
 
--- name: users.requestedEntriesSQL
-select distinct u.value::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
- where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text]
-   and u.value ->> 'id' = $2::text;
-
 -- name: users.resolveSQL
 select case when t.declared <> '' then (select c.definition::text from "notifyq".user_categories c where c.name = t.declared) end,
        t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
@@ -12917,6 +12913,10 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
            select from "notifyq".user_contacts o
             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0));
 
+-- name: users.tenantOptOutEntriesSQL
+select distinct u.value::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
+ where jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}') and r.tenant = $1::text and num_nulls(r.new_users) = 0;
+
 -- name: users.tenantUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id > $2 order by u.id limit $3;
 
@@ -12991,6 +12991,11 @@ select u.id, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.cha
 
 -- name: users.userUngroupedSQL
 select true from "notifyq".user_notices n where n.ref = $1::uuid and n.content is not null and num_nulls(n.group_name) = 1 limit 1;
+
+-- name: users.usersOptOutEntriesSQL
+select distinct u.value::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
+ where jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}') and array[r.tenant] && array[$1::text]
+   and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and u.value ->> 'id' = any($2::text[]);
 
 -- name: users.waitingForUserSQL
 with recursive 

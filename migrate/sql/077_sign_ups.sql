@@ -5,40 +5,58 @@
 -- returns a null entry for each one who is stored by now. In that order, a user whom a worker stores meanwhile cannot be missed twice.
 --
 -- With locking, an erasure of those users waits until the transaction ends. A session that could not store them gets no entries.
+-- If locking is null, the caller asks only whether there is a row, so the search ends at the first request.
 create or replace function {{.Schema}}.find_sign_ups(of_tenant text, ids text[], locking boolean) returns table (user_id text, entry text)
     language plpgsql set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
-    set enable_sort = on set plan_cache_mode = force_generic_plan
+    set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
 as $$
 declare
     may_store constant boolean := has_table_privilege('{{.Schema}}.notice_requests', 'select')
         and has_table_privilege('{{.Schema}}.notice_requests', 'update') and has_table_privilege('{{.Schema}}.users', 'insert')
-        and not pg_is_in_recovery() and not (locking and current_setting('transaction_read_only')::boolean);
+        and not pg_is_in_recovery() and not (locking is true and current_setting('transaction_read_only')::boolean);
     requests uuid[];
     user_ids text[];
     entries text[];
+    locked_entries text[];
 begin
-    if may_store then
+    if may_store and locking is null then
+        return query
+        select null::text, null::text from {{.Schema}}.notice_requests r
+         where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids and r.new_users is not null
+         limit 1;
+    elsif may_store then
+        -- Thousands of requests may repeat a user who cannot be stored. Hashing merges them before anything is unpacked or sorted.
         select array_agg(e.request), array_agg(e.id order by e.created_at, e.id, e.entry), array_agg(e.entry order by e.created_at, e.id, e.entry)
           into requests, user_ids, entries
-          from (select distinct on (u.value::text collate "C") r.id as request, r.created_at, u.value ->> 'id' as id, u.value::text as entry
-                  from (select r.id, r.created_at, r.new_users from {{.Schema}}.notice_requests r
-                         where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids
-                           and r.new_users is not null offset 0) r,
+          from (select (array_agg(r.id))[1] as request, min(r.created_at) as created_at, u.value ->> 'id' as id, u.value::text as entry
+                  from (select (array_agg(r.id))[1] as id, min(r.created_at) as created_at, r.new_users
+                          from (select r.id, r.created_at, r.new_users from {{.Schema}}.notice_requests r
+                                 where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids
+                                   and r.new_users is not null offset 0) r
+                         where r.created_at > coalesce((select max(p.started_at) from {{.Schema}}.tenant_purges p where p.tenant = of_tenant),
+                                                       '-infinity')
+                         group by r.new_users) r,
                        jsonb_array_elements(r.new_users) u
                  where u.value ->> 'id' = any(ids)
-                 order by u.value::text collate "C", r.created_at) e
-         where not exists (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = e.id offset 0)
-           and not exists (select from {{.Schema}}.tenant_purges p where p.tenant = of_tenant and p.started_at >= e.created_at offset 0);
+                 group by u.value offset 0) e
+         where not exists (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = e.id offset 0);
     end if;
 
     if requests is not null and locking then
-        perform 1 from (select distinct x.id from unnest(requests) x (id) order by x.id) x
-         cross join lateral (select from {{.Schema}}.notice_requests r where r.id = x.id for share) r;
+        select array_agg(u.value::text) into locked_entries
+          from (select distinct x.id from unnest(requests) x (id) order by x.id) x
+         cross join lateral (select r.new_users from {{.Schema}}.notice_requests r where r.id = x.id for share) r
+         cross join lateral jsonb_array_elements(r.new_users) u
+         where u.value ->> 'id' = any(ids);
 
         -- An erasure may have removed an entry before we got its lock. Those that were added since then have no lock.
-        return query
-        select f.user_id, f.entry from {{.Schema}}.find_sign_ups(of_tenant, ids, false) f where f.entry is null or f.entry = any(entries);
-        return;
+        if (locked_entries @> entries) is not true
+           or exists (select from unnest(user_ids) x (id),
+                             lateral (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = x.id offset 0) u) then
+            return query
+            select f.user_id, f.entry from {{.Schema}}.find_sign_ups(of_tenant, ids, false) f where f.entry is null or f.entry = any(entries);
+            return;
+        end if;
     end if;
 
     return query select * from unnest(user_ids, entries);
