@@ -406,8 +406,10 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User}, progress)
 	}
 
-	if err := c.keepSignUpOptOuts(ctx, *tenant, []string{p.User}); err != nil {
-		return nil, err
+	if c.keepsSignUpOptOuts() {
+		if err := c.users.Get().EraseSignUps(ctx, *tenant, p.User); err != nil {
+			return nil, err
+		}
 	}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.

@@ -157,7 +157,12 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	c.cfg = cfg
 	c.tokenKeys = tokenKeys
 
-	added := core.Users{Directory: directory{c}, KeepSignUpOptOuts: c.keepSignUpOptOuts, PlainTemplates: plainTemplates}
+	added := core.Users{
+		Directory:         directory{c},
+		KeepSignUpOptOuts: c.keepSignUpOptOuts,
+		EraseSignUps:      c.eraseSignUps,
+		PlainTemplates:    plainTemplates,
+	}
 	if cfg.Templates != nil {
 		c.templates = core.InterfaceOf(cfg.Templates)
 		added.Templates = c.templates

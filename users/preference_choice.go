@@ -140,7 +140,8 @@ func (all choices) unchangedBy(pref Preference) bool {
 	s := subject{category: strings.ToLower(pref.Category), channel: pref.Channel}
 	return slices.ContainsFunc(all, func(ch choice) bool {
 		optedOut := !ch.enabled && !ch.reset
-		return ch.subject == s && (pref.Enabled || optedOut)
+		cleared := ch.enabled && ch.reset // it only keeps a sign-up from repeating an opt-out
+		return ch.subject == s && !cleared && (pref.Enabled || optedOut)
 	})
 }
 

@@ -29,6 +29,7 @@ func checkImports(prefix string, declared, given []Preference) ([]Preference, er
 }
 
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
+// The only row that it replaces is the reset that a removed opt-out has left.
 // Opt-outs get distinct times, by which the suppression list is paged. Without $2, they spare her own opt-ins and resets.
 const importPreferencesSQL = `
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
@@ -39,9 +40,10 @@ select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
           from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[])
                with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
-       ` + keepCategoryOffSQL + `
- where not excluded.enabled and (p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null)
+   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
+       reset_at = case when not excluded.enabled then p.reset_at end, ` + keepCategoryOffSQL + `
+ where case when excluded.enabled then p.enabled and ` + isResetSQL + `
+            else p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null end
    and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ` + isResetSQL + `))
 returning 1`
 

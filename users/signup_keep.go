@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
@@ -45,6 +46,71 @@ func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []str
 		}
 	}
 	return nil
+}
+
+// eraseSignUps implements core.Users.EraseSignUps.
+func (c *Client) eraseSignUps(ctx context.Context, tenant, id string) error {
+	c = c.ForTenant(tenant)
+	entries, err := c.optOutEntries(ctx, []string{id})
+	if err != nil {
+		return err
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+
+	err = c.inUnit(ctx, "erase sign-ups", nil, func(unit *store.Unit) error {
+		return c.In(unit).takeSignUps(ctx, unit, id, entries)
+	})
+	if errors.Is(err, notifyq.ErrTenantMoved) || errors.Is(err, notifyq.ErrTenantPurging) {
+		return nil
+	}
+	return err
+}
+
+// takeSignUps moves a user's opt-outs from the requests to her preferences. If she is not stored, they become hashes instead.
+func (c *Client) takeSignUps(ctx context.Context, unit *store.Unit, id string, optOutEntries []string) error {
+	if err := c.store.CheckWritable(ctx, unit, c.tenant); err != nil {
+		return err
+	}
+
+	r := &requestReader{client: c}
+	optOuts, err := r.readEntries(ctx, optOutEntries)
+	if err != nil {
+		return err
+	}
+
+	signUps, err := r.findSignUps(ctx, []string{id}, withoutLocks)
+	if err != nil {
+		return err
+	}
+
+	// This locks the requests, so nobody else stores her until the transaction ends.
+	if err := c.store.EraseRequestedUser(ctx, unit, c.tenant, id, time.Time{}); err != nil {
+		return err
+	}
+
+	stored, err := c.store.UserStored(ctx, unit, c.tenant, id)
+	if err != nil {
+		return err
+	}
+	if stored {
+		return c.importSignUps(ctx, optOuts)
+	}
+
+	// Only a stored user's opt-outs can be hashed, so she is stored and erased again before anybody sees her.
+	if _, err := c.addSignUps(ctx, signUps); err != nil {
+		return err
+	}
+
+	ref, err := c.startErasure(ctx, unit, id)
+	if err != nil {
+		return err
+	}
+	if ref == "" { // she is invalid, or above the cap
+		return nil
+	}
+	return c.exec(ctx, unit, finishErasureSQL, c.tenant, ref)
 }
 
 // optOutEntries returns nothing for a role that cannot read the requests.

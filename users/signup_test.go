@@ -596,10 +596,7 @@ func TestSignUpDoesNotUndoTheRemovalOfItsOptOut(t *testing.T) {
 		a.signUp(newUsers(entry("ann", home, optOut)))
 		require.NoError(t, second(a.Get(t.Context(), "ann")))
 
-		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{Addresses: []string{home}}}
-		require.NoError(t, pgx.BeginFunc(t.Context(), a.pool, func(tx pgx.Tx) error {
-			return second(core.InterfaceOf(a.queue).Store().RemoveUserOptOuts(t.Context(), tx, removal))
-		}))
+		a.removeOptOuts(home)
 		a.run(0)
 		require.Equal(t, []string{"address", "ann"}, a.reached(home, "ann"), optOut)
 
@@ -631,4 +628,50 @@ func TestReplayedSignUpDoesNotReverseTheUsersOwnOptIn(t *testing.T) {
 		require.Empty(t, a.notify(news("first", "ann")).Unreached)
 		require.Equal(t, 1, a.count("user_preferences where category = '' and not enabled"))
 	}
+}
+
+func TestErasureOfAUsersJobsDoesNotStoreHerSignUp(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ben", "ben@example.com"))
+	a.signUp(newUsers(entry("ann", home, noNews), entry("ben", "ben@example.com", noNews), entry("cat", "cat@example.com", noNews)))
+
+	for _, id := range []string{"ann", "ben"} {
+		require.NoError(t, second(a.queue.Erase(t.Context(), notifyq.EraseParams{User: id})))
+	}
+
+	require.ErrorIs(t, second(a.Get(t.Context(), "ann")), notifyq.ErrNotFound)
+	require.Zero(t, a.count("user_contacts where canonical = '"+home+"'"))
+	require.NoError(t, second(a.Get(t.Context(), "ben")))
+	require.NoError(t, second(a.Get(t.Context(), "cat")))
+	require.Empty(t, a.reached(home, "ben", "cat"))
+}
+
+func (a *app) removeOptOuts(address string) {
+	a.t.Helper()
+	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{Addresses: []string{address}}}
+	require.NoError(a.t, pgx.BeginFunc(a.t.Context(), a.pool, func(tx pgx.Tx) error {
+		return second(core.InterfaceOf(a.queue).Store().RemoveUserOptOuts(a.t.Context(), tx, removal))
+	}))
+}
+
+func TestPutImportsAnOptInAfterTheRemovalOfAnOptOut(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, OptIn: true})
+	put := func(enabled bool) {
+		ann := person("ann", home)
+		ann.Preferences = []users.Preference{{Category: "news", Channel: email, Enabled: enabled}}
+		a.put(ann)
+	}
+
+	put(false)
+	a.removeOptOuts(home)
+	require.NotContains(t, a.reached(home, "ann"), "ann")
+
+	put(true)
+	require.Contains(t, a.reached(home, "ann"), "ann")
+
+	put(false)
+	put(true)
+	require.Empty(t, a.reached(home, "ann"))
 }

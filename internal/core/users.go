@@ -24,6 +24,9 @@ type Users struct {
 	// preserves them. nil selects all users of the tenant.
 	KeepSignUpOptOuts func(ctx context.Context, tenant string, ids []string) error
 
+	// EraseSignUps removes a user from the requests if she has opt-outs there, and keeps those. It leaves no new user stored.
+	EraseSignUps func(ctx context.Context, tenant, id string) error
+
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    Templates
 	MissingFiles func(context.Context) ([]MissingFile, error)

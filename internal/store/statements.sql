@@ -12172,10 +12172,11 @@ select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
           from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[])
                with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
-       category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
+   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
+       reset_at = case when not excluded.enabled then p.reset_at end, category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
- where not excluded.enabled and (p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null)
+ where case when excluded.enabled then p.enabled and ((p.reset_at >= p.changed_at) is true)
+            else p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null end
    and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ((p.reset_at >= p.changed_at) is true)))
 returning 1;
 
