@@ -335,7 +335,7 @@ func (c *Client) keepOptOutsOfOwners(ctx context.Context, addresses []string, te
 
 	for name, ids := range owners {
 		slices.Sort(ids)
-		if err := c.keepSignUpOptOuts(ctx, name, slices.Compact(ids)); err != nil {
+		if err := c.keepSignUpOptOuts(ctx, name, slices.Compact(ids), matches); err != nil {
 			return err
 		}
 	}
@@ -348,11 +348,11 @@ func (c *Client) keepsSignUpOptOuts() bool {
 }
 
 // keepSignUpOptOuts must precede the removal of sign-ups; see core.Users.
-func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []string) error {
+func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []string, matches func(string) bool) error {
 	if !c.keepsSignUpOptOuts() {
 		return nil
 	}
-	return c.users.Get().KeepSignUpOptOuts(ctx, tenant, ids)
+	return c.users.Get().KeepSignUpOptOuts(ctx, tenant, ids, matches)
 }
 
 // countErasable sets progress to what an erasure would do. It returns the jobs' distinct recipients.
@@ -406,10 +406,8 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User}, progress)
 	}
 
-	if c.keepsSignUpOptOuts() {
-		if err := c.users.Get().EraseSignUps(ctx, *tenant, p.User); err != nil {
-			return nil, err
-		}
+	if err := c.keepSignUpOptOuts(ctx, *tenant, []string{p.User}, nil); err != nil {
+		return nil, err
 	}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
@@ -815,7 +813,7 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 	if err := cmp.Or(c.scopeErr, c.checkCanPurge(tenant), checkOperation(op)); err != nil {
 		return Purge{}, err
 	}
-	if err := c.keepSignUpOptOuts(ctx, tenant, nil); err != nil {
+	if err := c.keepSignUpOptOuts(ctx, tenant, nil, nil); err != nil {
 		return Purge{}, err
 	}
 

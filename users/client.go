@@ -160,7 +160,6 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	added := core.Users{
 		Directory:         directory{c},
 		KeepSignUpOptOuts: c.keepSignUpOptOuts,
-		EraseSignUps:      c.eraseSignUps,
 		PlainTemplates:    plainTemplates,
 	}
 	if cfg.Templates != nil {

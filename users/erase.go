@@ -99,7 +99,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
-	if err := c.keepSignUpOptOuts(ctx, c.tenant, []string{id}); err != nil {
+	if err := c.keepSignUpOptOuts(ctx, c.tenant, []string{id}, nil); err != nil {
 		return notifyq.Erased{}, err
 	}
 

@@ -380,7 +380,7 @@ update @user_preferences p set category_off_at = null, category_off_source = nul
 returning true`
 
 	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs. The row becomes a reset that
-	// is dated 1970 instead. That affects no notice, but keeps a sign-up from importing the opt-out again.
+	// is dated 1970 instead. That affects no notice. It has no source_at, so it outranks every sign-up; see choice.outranks.
 	turnChannelOnSQL = `
 update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
  where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`

@@ -26,7 +26,7 @@ type choice struct {
 	reset   bool // an operator has removed the choice, which also exempts the channel from its category's opt-out
 
 	source   string    // empty if an earlier release stored it
-	sourceAt time.Time // differs from at for an import
+	sourceAt time.Time // differs from at for an import or a reset
 }
 
 func (ch choice) toChoice() Choice {
@@ -149,7 +149,9 @@ const isResetSQL = store.IsResetSQL
 
 // chosenSQL lists the preferences of the user u, for parseChoices.
 const chosenSQL = `array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ` + isResetSQL + `::text,
-                              round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
+                              round(extract(epoch from p.changed_at) * 1000000),
+                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+                              round(extract(epoch from p.category_off_at) * 1000000))
                from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref)`
 
 func parseChoices(lines []string) choices {
@@ -159,6 +161,7 @@ func parseChoices(lines []string) choices {
 		enabledField
 		resetField
 		changedAtField
+		sourceAtField
 		categoryOffAtField
 	)
 
@@ -166,10 +169,11 @@ func parseChoices(lines []string) choices {
 	for _, line := range lines {
 		fields := strings.Split(line, "\t")
 		all = append(all, choice{
-			subject: subject{category: fields[categoryField], channel: notifyq.Channel(fields[channelField])},
-			enabled: fields[enabledField] == "true",
-			reset:   fields[resetField] == "true",
-			at:      parseUnixMicro(fields[changedAtField]),
+			subject:  subject{category: fields[categoryField], channel: notifyq.Channel(fields[channelField])},
+			enabled:  fields[enabledField] == "true",
+			reset:    fields[resetField] == "true",
+			at:       parseUnixMicro(fields[changedAtField]),
+			sourceAt: parseUnixMicro(fields[sourceAtField]),
 		})
 
 		if len(fields) > categoryOffAtField { // concat_ws omits a null

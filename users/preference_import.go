@@ -30,21 +30,23 @@ func checkImports(prefix string, declared, given []Preference) ([]Preference, er
 
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
 // The only row that it replaces is the reset that a removed opt-out has left.
-// Opt-outs get distinct times, by which the suppression list is paged. Without $2, they spare her own opt-ins and resets.
+// Opt-outs get distinct times, by which the suppression list is paged. Without $2, they spare the rows that outrank a
+// sign-up from the time $3. That repeats choice.outranks, because the row may have changed since it was read.
 const importPreferencesSQL = `
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
        case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
        'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
   from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
-          from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[])
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
                with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        reset_at = case when not excluded.enabled then p.reset_at end, ` + keepCategoryOffSQL + `
  where case when excluded.enabled then p.enabled and ` + isResetSQL + `
             else p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null end
-   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ` + isResetSQL + `))
+   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ` + isResetSQL + `
+                            and (nullif(greatest(p.source_at, p.changed_at), 'epoch') < $3::text::timestamptz) is not true))
 returning 1`
 
 // importPreferences stores the choices of rows[i] for the locked user refs[i]. With override, an opt-out replaces her own opt-in.
@@ -57,7 +59,12 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 	}
 
 	var choices columns
+	var signedUpAt time.Time
 	for i, row := range rows {
+		if row.signedUpAt.After(signedUpAt) {
+			signedUpAt = row.signedUpAt
+		}
+
 		for _, pref := range row.choices {
 			var before string
 			if at := row.kept.firstOptIn(pref); !at.IsZero() {
@@ -72,7 +79,7 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 		return nil
 	}
 
-	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant, override)...)
+	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant, override, signedUpAt.UTC().Format(time.RFC3339Nano))...)
 }
 
 // writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
@@ -124,11 +131,11 @@ select u.id, u.ref, ` + chosenSQL + ` from unnest($2::text[]) x (id)
 
 // importSignUps adds the entries' preferences to those of their users who are stored. It is safe to repeat.
 func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) error {
-	imports := map[string][]Preference{}
+	byUser := map[string][]*signUp{}
 	var ids []string
 	for _, s := range signUps {
 		if len(s.imports) > 0 {
-			imports[s.row.ID] = append(imports[s.row.ID], s.imports...)
+			byUser[s.row.ID] = append(byUser[s.row.ID], s)
 			ids = append(ids, s.row.ID)
 		}
 	}
@@ -142,8 +149,12 @@ func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) error {
 		var lines, refs []string
 		var rows []*userRow
 		err := c.query(ctx, q, lockChosenSQL, []any{c.tenant, distinct(ids)}, []any{&id, &ref, &lines}, func() error {
-			chosen := parseChoices(lines)
-			rows = append(rows, &userRow{User: &User{ID: id}, choices: chosen.notDecided(imports[id]), kept: chosen})
+			row := &userRow{User: &User{ID: id}, kept: parseChoices(lines)}
+			for _, s := range byUser[id] {
+				row.addImports(s)
+			}
+
+			rows = append(rows, row)
 			refs = append(refs, ref)
 			return nil
 		})
@@ -154,35 +165,46 @@ func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) error {
 	})
 }
 
-// notDecided returns the imports that change something, apart from those about which the user has chosen otherwise. It has one
-// for each category and channel, and prefers an opt-out.
-func (all choices) notDecided(imports []Preference) []Preference {
-	var open []Preference
-	for _, pref := range imports {
-		// A user who has turned a channel of the category on does not want all of it off.
-		pref.CategoryOff = pref.CategoryOff && !slices.ContainsFunc(all, func(ch choice) bool {
-			return ch.isOwnOptIn() && strings.EqualFold(ch.category, pref.Category)
-		})
-
-		overruled := slices.ContainsFunc(all, func(ch choice) bool {
-			return (ch.isOwnOptIn() || ch.reset) && strings.EqualFold(ch.category, pref.Category) && covers(ch.channel, pref.Channel)
-		})
-		if overruled || all.unchangedBy(pref) {
-			continue
-		}
-
-		i := slices.IndexFunc(open, func(o Preference) bool { return o.subject() == pref.subject() })
-		if i < 0 {
-			open = append(open, pref)
-			continue
-		}
-
-		open[i].Enabled = open[i].Enabled && pref.Enabled
-		open[i].CategoryOff = open[i].CategoryOff || pref.CategoryOff
+// addImports adds a sign-up's preferences that change something, unless a kept choice outranks them. The row has one for each
+// category and channel, and prefers an opt-out.
+func (r *userRow) addImports(s *signUp) {
+	if s.writtenAt.After(r.signedUpAt) {
+		r.signedUpAt = s.writtenAt
 	}
 
-	slices.SortFunc(open, comparePreferences)
-	return open
+	for _, pref := range s.imports {
+		decides := func(ch choice) bool { return ch.outranks(s) && strings.EqualFold(ch.category, pref.Category) }
+
+		// A channel that stays on keeps the category from being off as a whole.
+		pref.CategoryOff = pref.CategoryOff && !slices.ContainsFunc(r.kept, decides)
+
+		overruled := slices.ContainsFunc(r.kept, func(ch choice) bool { return decides(ch) && covers(ch.channel, pref.Channel) })
+		if overruled || r.kept.unchangedBy(pref) {
+			continue
+		}
+
+		i := slices.IndexFunc(r.choices, func(o Preference) bool { return o.subject() == pref.subject() })
+		if i < 0 {
+			r.choices = append(r.choices, pref)
+			continue
+		}
+
+		r.choices[i].Enabled = r.choices[i].Enabled && pref.Enabled
+		r.choices[i].CategoryOff = r.choices[i].CategoryOff || pref.CategoryOff
+	}
+
+	slices.SortFunc(r.choices, comparePreferences)
+}
+
+// outranks reports whether a sign-up must leave ch as it is. The user's own opt-in outranks all of them, because applications
+// repeat an entry in every request. An operator's removal outranks only the earlier ones.
+func (ch choice) outranks(s *signUp) bool {
+	if !ch.reset {
+		return ch.isOwnOptIn()
+	}
+
+	own := ch.sourceAt.Unix() == 0 // see turnChannelOnSQL
+	return own || !ch.sourceAt.Before(s.writtenAt)
 }
 
 // isOwnOptIn is false for an imported opt-in, which is dated 1970.

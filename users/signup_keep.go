@@ -1,29 +1,43 @@
 package users
 
-// This file makes the opt-outs of waiting sign-ups outlast an erasure or a purge; see signup.go.
+// This file makes the opt-outs of waiting sign-ups outlast an erasure or a purge. It stores no user, and locks no request.
 
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
+// These find all entries of the users who have an opt-out, oldest first, because another entry may have the address.
 const (
 	optOutEntriesSQL = `
-select distinct u.value::text from @notice_requests r, jsonb_array_elements(r.new_users) u
- where jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}') and `
+select e.id, e.entry, e.at from (
+    select u.value ->> 'id' as id, u.value::text as entry, min(r.created_at) as first_at, max(r.created_at) as at,
+           bool_or(jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) over (partition by u.value ->> 'id') as opts_out
+      from @notice_requests r, jsonb_array_elements(r.new_users) u
+     where `
 
 	usersOptOutEntriesSQL = optOutEntriesSQL + `array[r.tenant] && array[$1::text]
-   and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and u.value ->> 'id' = any($2::text[])`
-	tenantOptOutEntriesSQL = optOutEntriesSQL + `r.tenant = $1::text and num_nulls(r.new_users) = 0`
+       and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and u.value ->> 'id' = any($2::text[])
+     group by u.value) e where e.opts_out order by e.first_at, e.entry`
+	tenantOptOutEntriesSQL = optOutEntriesSQL + `r.tenant = $1::text and num_nulls(r.new_users) = 0
+     group by u.value) e where e.opts_out order by e.first_at, e.entry`
 )
 
-// keepSignUpOptOuts implements core.Users.KeepSignUpOptOuts. It does what a worker would have done with the sign-ups.
-func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []string) error {
+// A waitingEntry is an element of new_users, with the time of the latest request that has it.
+type waitingEntry struct {
+	text      string
+	writtenAt time.Time
+}
+
+// keepSignUpOptOuts implements core.Users.KeepSignUpOptOuts.
+func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []string, matches func(string) bool) error {
 	const batch = 500
 
 	if !c.replayedAt.IsZero() { // the hashes have their own events, and a later sign-up must stay as it is
@@ -31,13 +45,14 @@ func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []str
 	}
 
 	c = c.ForTenant(tenant)
-	entries, err := c.optOutEntries(ctx, ids)
+	byUser, err := c.optOutEntries(ctx, ids)
 	if err != nil {
 		return err
 	}
 
-	for part := range slices.Chunk(entries, batch) {
-		err := c.applyEntries(ctx, part)
+	r := &requestReader{client: c}
+	for part := range slices.Chunk(slices.Collect(maps.Values(byUser)), batch) {
+		err := r.keepOptOuts(ctx, slices.Concat(part...), matches)
 		if errors.Is(err, notifyq.ErrTenantMoved) || errors.Is(err, notifyq.ErrTenantPurging) {
 			return nil
 		}
@@ -48,73 +63,8 @@ func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []str
 	return nil
 }
 
-// eraseSignUps implements core.Users.EraseSignUps.
-func (c *Client) eraseSignUps(ctx context.Context, tenant, id string) error {
-	c = c.ForTenant(tenant)
-	entries, err := c.optOutEntries(ctx, []string{id})
-	if err != nil {
-		return err
-	}
-	if len(entries) == 0 {
-		return nil
-	}
-
-	err = c.inUnit(ctx, "erase sign-ups", nil, func(unit *store.Unit) error {
-		return c.In(unit).takeSignUps(ctx, unit, id, entries)
-	})
-	if errors.Is(err, notifyq.ErrTenantMoved) || errors.Is(err, notifyq.ErrTenantPurging) {
-		return nil
-	}
-	return err
-}
-
-// takeSignUps moves a user's opt-outs from the requests to her preferences. If she is not stored, they become hashes instead.
-func (c *Client) takeSignUps(ctx context.Context, unit *store.Unit, id string, optOutEntries []string) error {
-	if err := c.store.CheckWritable(ctx, unit, c.tenant); err != nil {
-		return err
-	}
-
-	r := &requestReader{client: c}
-	optOuts, err := r.readEntries(ctx, optOutEntries)
-	if err != nil {
-		return err
-	}
-
-	signUps, err := r.findSignUps(ctx, []string{id}, withoutLocks)
-	if err != nil {
-		return err
-	}
-
-	// This locks the requests, so nobody else stores her until the transaction ends.
-	if err := c.store.EraseRequestedUser(ctx, unit, c.tenant, id, time.Time{}); err != nil {
-		return err
-	}
-
-	stored, err := c.store.UserStored(ctx, unit, c.tenant, id)
-	if err != nil {
-		return err
-	}
-	if stored {
-		return c.importSignUps(ctx, optOuts)
-	}
-
-	// Only a stored user's opt-outs can be hashed, so she is stored and erased again before anybody sees her.
-	if _, err := c.addSignUps(ctx, signUps); err != nil {
-		return err
-	}
-
-	ref, err := c.startErasure(ctx, unit, id)
-	if err != nil {
-		return err
-	}
-	if ref == "" { // she is invalid, or above the cap
-		return nil
-	}
-	return c.exec(ctx, unit, finishErasureSQL, c.tenant, ref)
-}
-
 // optOutEntries returns nothing for a role that cannot read the requests.
-func (c *Client) optOutEntries(ctx context.Context, ids []string) (entries []string, err error) {
+func (c *Client) optOutEntries(ctx context.Context, ids []string) (byUser map[string][]waitingEntry, err error) {
 	sql := usersOptOutEntriesSQL
 	args := []any{c.tenant, ids}
 	if ids == nil {
@@ -133,30 +83,105 @@ func (c *Client) optOutEntries(ctx context.Context, ids []string) (entries []str
 
 		unit.Defer(allowBitmapsSQL, nil, nil)
 
-		var entry string
-		return c.query(ctx, unit, sql, args, []any{&entry}, func() error {
-			entries = append(entries, entry)
+		var id string
+		var entry waitingEntry
+		byUser = map[string][]waitingEntry{}
+		return c.query(ctx, unit, sql, args, []any{&id, &entry.text, &entry.writtenAt}, func() error {
+			byUser[id] = append(byUser[id], entry)
 			return nil
 		})
 	})
-	return entries, err
+	return byUser, err
 }
 
-// applyEntries stores the entries' users, and imports the preferences of those who were stored before.
-func (c *Client) applyEntries(ctx context.Context, entries []string) error {
-	r := &requestReader{client: c}
-	signUps, err := r.readEntries(ctx, entries)
+// keepOptOuts imports the preferences of stored users, whose own choices may outrank them. It hashes the other users' opt-outs.
+func (r *requestReader) keepOptOuts(ctx context.Context, entries []waitingEntry, matches func(string) bool) error {
+	c := r.client
+
+	texts := make([]string, len(entries))
+	for i, entry := range entries {
+		texts[i] = entry.text
+	}
+
+	signUps, err := r.readSignUps(ctx, []byte("["+strings.Join(texts, ",")+"]"))
 	if err != nil {
 		return err
 	}
 
-	ids := make([]string, len(signUps))
+	imports := map[string][]Preference{}
+	firstValid := map[string]*signUp{}
 	for i, s := range signUps {
-		ids[i] = s.row.ID
+		s.writtenAt = entries[i].writtenAt
+		imports[s.row.ID] = append(imports[s.row.ID], s.imports...)
+		if firstValid[s.row.ID] == nil && s.err() == nil {
+			firstValid[s.row.ID] = s
+		}
 	}
-
-	if _, err := c.storeMissed(ctx, distinct(ids)); err != nil {
+	if err := c.importSignUps(ctx, signUps); err != nil {
 		return err
 	}
-	return c.importSignUps(ctx, signUps)
+
+	var optOuts []store.Suppression
+	for _, s := range signUps {
+		if s.row.stored && s.row.err == nil { // with an error, she is being erased
+			continue
+		}
+
+		if first := firstValid[s.row.ID]; first != nil && first != s { // only that one has her addresses
+			continue
+		}
+
+		contacts, err := r.validContacts(ctx, s, matches)
+		if err != nil {
+			return err
+		}
+		optOuts = append(optOuts, c.optOutsOf(contacts, imports[s.row.ID])...)
+	}
+
+	return c.atomically(ctx, "keep opt-outs", func(q store.Querier) error { return c.store.HashOptOuts(ctx, q, optOuts) })
+}
+
+// validContacts returns a sign-up's valid addresses that match, even if the rest of its entry is invalid.
+func (r *requestReader) validContacts(ctx context.Context, s *signUp, matches func(string) bool) ([]contact, error) {
+	var all []contact
+	for name, address := range s.givenAddresses {
+		if address == nil || matches != nil && !matches(*address) {
+			continue
+		}
+
+		channel, err := r.channel(ctx, "Addresses", name)
+		if errors.Is(err, notifyq.ErrInvalid) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		if k, err := r.client.contactOf(channel, *address); err == nil {
+			all = append(all, k)
+		}
+	}
+	return all, nil
+}
+
+// optOutsOf returns the suppression entries that a new user's imports would stand for.
+func (c *Client) optOutsOf(contacts []contact, imports []Preference) []store.Suppression {
+	var all []store.Suppression
+	for _, k := range contacts {
+		for _, pref := range imports {
+			if pref.Enabled || !pref.CategoryOff && !covers(pref.Channel, k.channel) {
+				continue
+			}
+
+			all = append(all, store.Suppression{
+				Address:  k.canonical,
+				Tenant:   c.tenant,
+				Channel:  string(k.channel),
+				Category: strings.ToLower(pref.Category),
+				Reason:   store.SuppressUnsubscribe,
+				Provider: store.FromPreference,
+			})
+		}
+	}
+	return all
 }

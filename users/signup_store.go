@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
@@ -34,6 +35,9 @@ type signUp struct {
 	row     *userRow     // without preferences
 	imports []Preference // after importsErr, only the valid opt-outs
 
+	givenAddresses map[string]*string
+	writtenAt      time.Time // of its request; zero from findSignUps, whose users have no choices yet
+
 	profileErr error
 	importsErr error
 }
@@ -44,7 +48,7 @@ func (s *signUp) err() error { return cmp.Or(s.profileErr, s.row.err, s.importsE
 func (r *requestReader) readSignUp(ctx context.Context, field string, entry []byte) (*signUp, error) {
 	requested, decodeErr := decodeColumn[requestedUser](field, entry)
 	user := &User{ID: requested.ID, Name: requested.Name, Locale: requested.Locale, TimeZone: requested.TimeZone}
-	s := &signUp{row: &userRow{User: user, field: field + "."}}
+	s := &signUp{row: &userRow{User: user, field: field + "."}, givenAddresses: requested.Addresses}
 
 	s.profileErr = cmp.Or(decodeErr, r.readProfile(ctx, s.row, requested.Addresses))
 	s.imports, s.importsErr = r.readImports(ctx, s.row.field, requested.Preferences)
@@ -180,11 +184,7 @@ func (r *requestReader) findSignUps(ctx context.Context, ids []string, locking b
 		return nil, err
 	}
 
-	return r.readEntries(ctx, entries)
-}
-
-func (r *requestReader) readEntries(ctx context.Context, entries []string) (all []*signUp, err error) {
-	all = make([]*signUp, len(entries))
+	all := make([]*signUp, len(entries))
 	for i, entry := range entries {
 		if all[i], err = r.readSignUp(ctx, "NewUsers", []byte(entry)); err != nil {
 			return nil, err
@@ -264,6 +264,7 @@ func (a *application) storeNewUsers(ctx context.Context) error {
 
 	var missing []string
 	for _, s := range own {
+		s.writtenAt = a.request.CreatedAt
 		if !s.row.stored {
 			missing = append(missing, s.row.ID)
 		}

@@ -675,3 +675,78 @@ func TestPutImportsAnOptInAfterTheRemovalOfAnOptOut(t *testing.T) {
 	put(true)
 	require.Empty(t, a.reached(home, "ann"))
 }
+
+func TestRemovalOfAnOptOutDoesNotOutrankALaterSignUp(t *testing.T) {
+	t.Parallel()
+	for _, optOut := range []string{noNews, noMail, `{"category": "news", "channel": "*", "enabled": false}`} {
+		a := newApp(t, users.Via{Channel: email})
+		a.signUp(newUsers(entry("ann", home, optOut)))
+		a.run(0)
+		a.removeOptOuts(home)
+		require.Equal(t, []string{"address", "ann"}, a.reached(home, "ann"), optOut)
+
+		a.signUp(newUsers(entry("ann", home, optOut)))
+		a.run(0)
+		require.Empty(t, a.reached(home, "ann"), optOut)
+	}
+}
+
+func TestErasureKeepsTheOptOutOfASignUpThatCannotBeStored(t *testing.T) {
+	t.Parallel()
+	const invalid = `{"id": "ann", "timeZone": "Mars/Base", "addresses": {"EMAIL": "` + home + `", "SMS": "x"}, "preferences": [` + noNews + `]}`
+
+	for name, erase := range map[string]func(a *app) error{
+		"recipient": func(a *app) error { return second(a.queue.Erase(a.t.Context(), notifyq.EraseParams{Recipient: home})) },
+		"jobs":      func(a *app) error { return second(a.queue.Erase(a.t.Context(), notifyq.EraseParams{User: "ann"})) },
+		"user":      func(a *app) error { return second(a.Erase(a.t.Context(), "ann", op)) },
+	} {
+		for reason, ann := range map[string]string{"invalid": invalid, "above the cap": entry("ann", home, noNews)} {
+			t.Run(name+" "+reason, func(t *testing.T) {
+				t.Parallel()
+				root := newApp(t, users.Via{Channel: email})
+				a := root.tenant("acme")
+				a.put(person("old", "old@example.com"))
+				require.NoError(t, root.queue.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Caps: notifyq.Caps{Users: 1}}, op))
+				a.signUp(inAcme, newUsers(ann))
+
+				require.NoError(t, erase(a))
+				require.Empty(t, a.reached(home))
+			})
+		}
+	}
+}
+
+func TestPurgeNeitherStoresNorLocksSignUps(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	root.signUp(inAcme, newUsers(entry("ann", home, noNews)))
+	require.NoError(t, second(root.begin().Exec(t.Context(), "select from "+root.db.Schema+".notice_requests for update")))
+
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	require.NoError(t, second(root.queue.PurgeTenant(ctx, "acme", op)))
+	require.Zero(t, root.count("users"))
+	require.Equal(t, 1, root.count("suppressions"))
+}
+
+func TestErasureOfARecipientDoesNotStoreHerSignUp(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
+	a.signUp(newUsers(`{"id": "ann", "addresses": {"EMAIL": "` + home + `", "SMS": "+14155550100"}}`))
+	a.signUp(newUsers(`{"id": "ann", "preferences": [{"category": "news", "channel": "*", "enabled": false}]}`))
+
+	require.NoError(t, second(a.queue.EraseRecipient(t.Context(), home)))
+	require.Zero(t, a.count("users"))
+	require.Equal(t, 1, a.count("suppressions"), "her other address stays in the request")
+	require.Empty(t, a.reached(home))
+}
+
+func TestErasureDoesNotReverseAnOptInWithAWaitingSignUp(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.signUp(newUsers(entry("ann", home, noNews)))
+	a.prefer("ann", email, true)
+
+	a.eraseUser("ann")
+	require.Equal(t, []string{"address"}, a.reached(home))
+}

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -231,6 +232,8 @@ type userRow struct {
 
 	stored       bool
 	hasAddresses bool // the stored user has all of its addresses
+
+	signedUpAt time.Time // of the latest sign-up that has added to choices
 }
 
 func (r *userRow) erasingError() error {

@@ -20,12 +20,9 @@ type Users struct {
 	// Directory is also a person.Directory, for the console.
 	Directory Restorer
 
-	// KeepSignUpOptOuts stores the opt-outs that the users have only in requests of notify_json, so that an erasure or a purge
-	// preserves them. nil selects all users of the tenant.
-	KeepSignUpOptOuts func(ctx context.Context, tenant string, ids []string) error
-
-	// EraseSignUps removes a user from the requests if she has opt-outs there, and keeps those. It leaves no new user stored.
-	EraseSignUps func(ctx context.Context, tenant, id string) error
+	// KeepSignUpOptOuts preserves the opt-outs that users have only in requests of notify_json, before an erasure or a purge.
+	// Nil ids select all users of the tenant. matches selects the addresses that leave the requests, and nil selects all.
+	KeepSignUpOptOuts func(ctx context.Context, tenant string, ids []string, matches func(address string) bool) error
 
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    Templates

@@ -52,7 +52,7 @@ func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string
 	if err := s.keepOptOuts(ctx, q, addresses, tenant, selectAll); err != nil {
 		return err
 	}
-	if err := s.hashOptOuts(ctx, q, derived); err != nil {
+	if err := s.HashOptOuts(ctx, q, derived); err != nil {
 		return err
 	}
 

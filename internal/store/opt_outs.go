@@ -242,9 +242,11 @@ var (
 	categoryOffSQL = register(`
 select max(p.category_off_at) from (select * from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p`)
 
-	// The row becomes a reset that is dated 1970. That affects no notice, but keeps a sign-up from importing the opt-out again.
+	// The row becomes a reset that is dated 1970. That affects no notice. source_at has the real time, so that an earlier sign-up
+	// cannot import the opt-out again.
 	clearPreferenceSQL = register(`
-update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
+update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch',
+       source = '', source_at = coalesce($5::timestamptz, statement_timestamp())
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
    and not (p.enabled and ` + IsResetSQL + `)
 returning true`)
@@ -359,12 +361,12 @@ func (s *Store) HashOptOutsOf(ctx context.Context, q Querier, tenant string, ref
 	if err != nil {
 		return err
 	}
-	return s.hashOptOuts(ctx, q, found)
+	return s.HashOptOuts(ctx, q, found)
 }
 
-// hashOptOuts stores derived entries as hashes. It omits devices, whose next user is somebody else. The entries start now,
+// HashOptOuts stores derived entries as hashes. It omits devices, whose next user is somebody else. The entries start now,
 // so they do not apply to the addresses' other current users; see Spares.
-func (s *Store) hashOptOuts(ctx context.Context, q Querier, derived []Suppression) error {
+func (s *Store) HashOptOuts(ctx context.Context, q Querier, derived []Suppression) error {
 	var kept []Suppression
 	for _, e := range derived {
 		if !e.isDevice {

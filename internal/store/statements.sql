@@ -2257,7 +2257,8 @@ update "notifyq".notifications n
  where n.id = any($1::uuid[]);
 
 -- name: store.clearPreferenceSQL
-update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
+update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch',
+       source = '', source_at = coalesce($5::timestamptz, statement_timestamp())
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
    and not (p.enabled and ((p.reset_at >= p.changed_at) is true))
 returning true;
@@ -11921,7 +11922,9 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
        array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
-                              round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
+                              round(extract(epoch from p.changed_at) * 1000000),
+                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+                              round(extract(epoch from p.category_off_at) * 1000000))
                from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
        exists (select from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from "notifyq".user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
@@ -12169,7 +12172,7 @@ select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
        case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
        'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
   from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
-          from unnest($3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[])
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
                with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
@@ -12177,7 +12180,8 @@ on conflict (tenant, ref, category, channel) do update
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
  where case when excluded.enabled then p.enabled and ((p.reset_at >= p.changed_at) is true)
             else p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null end
-   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ((p.reset_at >= p.changed_at) is true)))
+   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ((p.reset_at >= p.changed_at) is true)
+                            and (nullif(greatest(p.source_at, p.changed_at), 'epoch') < $3::text::timestamptz) is not true))
 returning 1;
 
 -- name: users.inFlightSQL
@@ -12325,7 +12329,9 @@ select "notifyq".lock_notices($1::text[], false)::text;
 
 -- name: users.lockChosenSQL
 select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
-                              round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
+                              round(extract(epoch from p.changed_at) * 1000000),
+                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+                              round(extract(epoch from p.category_off_at) * 1000000))
                from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) from unnest($2::text[]) x (id)
  cross join lateral (select * from "notifyq".users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u;
 
@@ -12884,7 +12890,9 @@ select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
        case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
-                              round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
+                              round(extract(epoch from p.changed_at) * 1000000),
+                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+                              round(extract(epoch from p.category_off_at) * 1000000))
                from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) end
   from unnest($2::text[]) with ordinality x (id, n)
  cross join lateral (select * from "notifyq".users u where u.tenant = $1 and u.id = x.id offset 0) u;
@@ -12915,8 +12923,12 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0));
 
 -- name: users.tenantOptOutEntriesSQL
-select distinct u.value::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
- where jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}') and r.tenant = $1::text and num_nulls(r.new_users) = 0;
+select e.id, e.entry, e.at from (
+    select u.value ->> 'id' as id, u.value::text as entry, min(r.created_at) as first_at, max(r.created_at) as at,
+           bool_or(jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) over (partition by u.value ->> 'id') as opts_out
+      from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
+     where r.tenant = $1::text and num_nulls(r.new_users) = 0
+     group by u.value) e where e.opts_out order by e.first_at, e.entry;
 
 -- name: users.tenantUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id > $2 order by u.id limit $3;
@@ -12994,9 +13006,13 @@ select u.id, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.cha
 select true from "notifyq".user_notices n where n.ref = $1::uuid and n.content is not null and num_nulls(n.group_name) = 1 limit 1;
 
 -- name: users.usersOptOutEntriesSQL
-select distinct u.value::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
- where jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}') and array[r.tenant] && array[$1::text]
-   and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and u.value ->> 'id' = any($2::text[]);
+select e.id, e.entry, e.at from (
+    select u.value ->> 'id' as id, u.value::text as entry, min(r.created_at) as first_at, max(r.created_at) as at,
+           bool_or(jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) over (partition by u.value ->> 'id') as opts_out
+      from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
+     where array[r.tenant] && array[$1::text]
+       and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and u.value ->> 'id' = any($2::text[])
+     group by u.value) e where e.opts_out order by e.first_at, e.entry;
 
 -- name: users.waitingForUserSQL
 with recursive 
