@@ -512,8 +512,9 @@ func TestTenantsAndPrioritiesTakeTurns(t *testing.T) {
 	a.request("low", "ann", newAnn, `"tenant": "dune", "priority": "LOW"`)
 	a.run(0)
 
+	// A notice has the time of its request, so only the transactions' IDs show the order in which they were applied.
 	var order json.RawMessage
-	sql := "select json_agg(key order by created_at) from (select * from " + a.db.Schema + ".user_notices order by created_at limit 7) n"
+	sql := "select to_json(array(select key from " + a.db.Schema + ".user_notices order by age(xmin) desc limit 7))"
 	require.NoError(t, a.pool.QueryRow(t.Context(), sql).Scan(&order))
 	require.JSONEq(t, `["bulk0", "high", "bulk1", "normal", "bulk2", "low", "bulk3"]`, string(order))
 }

@@ -251,14 +251,18 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 				require.NoError(t, err, name)
 
 				// Their callers allow bitmap scans, for a GIN index.
-				usesGIN := name == "users.requestedUsersSQL" || name == "users.requestedAddressesSQL"
+				ginCondition, usesGIN := map[string]string{
+					"users.requestedAddressesSQL": ".*tenant.*new_users",
+					"users.usersOptOutEntriesSQL": ".*tenant.*new_users",
+					"users.signUpTenantsSQL":      ".*new_users",
+				}[name]
 				_, err = q.Exec(ctx, "select set_config('enable_bitmapscan', $1::boolean::text, true)", usesGIN)
 				require.NoError(t, err)
 
 				plan, err := dbtest.Explain(ctx, conn, text, make([]any, len(described.ParamOIDs))...)
 				require.NoError(t, err, name)
 				if usesGIN {
-					assert.Regexp(t, `Bitmap Index Scan by .*tenant.*new_users`, plan.String(), "analyzed %t", analyzed)
+					assert.Regexp(t, "Bitmap Index Scan by "+ginCondition, plan.String(), "%s, analyzed %t", name, analyzed)
 					continue
 				}
 
@@ -269,7 +273,10 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 
 				for _, scan := range plan.Scans() {
 					column := first[scan.Index]
-					if name == "users.hasManyNoticesSQL" { // it reads a fixed number of the tenant's entries
+					switch name {
+					case "users.hasManyNoticesSQL": // it reads a fixed number of the tenant's entries
+						column = "tenant"
+					case "users.tenantOptOutEntriesSQL": // a purge needs all of the tenant's sign-ups
 						column = "tenant"
 					}
 
