@@ -8,6 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants.
@@ -21,21 +22,8 @@ type TenantKeys struct{ client *Client }
 // TenantKeys returns a handle for tenants' API keys. It requires an unscoped client.
 func (c *Client) TenantKeys() TenantKeys { return TenantKeys{client: c} }
 
-// TenantKey describes an API key, without its secret.
-type TenantKey struct {
-	Tenant string
-
-	// Name identifies the key in logs and in the audit log, and is unique across tenants. It has up to 64 lowercase letters,
-	// digits and ._- characters.
-	Name string
-
-	// Scopes has one or more of "schedule", "read", "reveal", "operate" and "users".
-	Scopes []string
-
-	CreatedAt  time.Time
-	ExpiresAt  time.Time // zero if the key is valid until it is revoked
-	ReplacedAt time.Time // zero unless a rotation has replaced the key
-}
+// TenantKey describes an API key, without its secret. See [notifyqtype.TenantKey].
+type TenantKey = notifyqtype.TenantKey
 
 func tenantKey(k *store.APIKey) TenantKey {
 	return TenantKey{

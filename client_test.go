@@ -78,9 +78,9 @@ func TestListCursorFitsOnlyItsOwnFilters(t *testing.T) {
 	tenant, other := "acme", "other"
 	lists := []store.Filter{{}, {Tenant: &tenant}, {Tenant: &other}, {RecipientKey: &tenant}, {Channel: &tenant}, {Status: new(int16)}}
 	for i, from := range lists {
-		cursor := new(ListParams).listCursor(from).encode(cursorID)
+		cursor := listCursor(new(ListParams), from).encode(cursorID)
 		for j, to := range lists {
-			_, err := new(ListParams).listCursor(to).decode(cursor)
+			_, err := listCursor(new(ListParams), to).decode(cursor)
 			require.Equal(t, i == j, err == nil, "from list %d to list %d", i, j)
 		}
 	}
@@ -113,7 +113,7 @@ func released[K any](f cursorFormat[K], last K, text string) releasedCursor {
 
 func releasedCursors() []releasedCursor {
 	return []releasedCursor{
-		released(new(ListParams).listCursor(store.Filter{Tenant: new("acme")}), cursorID, "AQGYxfIAAHAAgAAAAAAAAAErRC3UBaAZsA"),
+		released(listCursor(new(ListParams), store.Filter{Tenant: new("acme")}), cursorID, "AQGYxfIAAHAAgAAAAAAAAAErRC3UBaAZsA"),
 		released(parkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
 		released(policyCursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
@@ -163,7 +163,7 @@ func FuzzWebhookDeliveryCursor(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, cursor string) {
-		parsed, err := (&WebhookDeliveryFilter{Cursor: cursor}).parse(1)
+		parsed, err := parseDeliveryFilter(&WebhookDeliveryFilter{Cursor: cursor}, 1)
 		if err != nil {
 			require.ErrorIs(t, err, ErrInvalid)
 			return

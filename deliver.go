@@ -695,7 +695,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 		Class:       engine.Class(classOf(err)),
 		Error:       cleanError(err.Error()),
 		ErrorCode:   cleanText(CodeOf(err), maxCodeBytes),
-		Scope:       ScopeOf(err).kind(),
+		Scope:       scopeKind(ScopeOf(err)),
 		NotAccepted: IsNotSent(err) || IsRejected(err),
 		Postponed:   errors.Is(err, declared.ErrPostponed),
 	}

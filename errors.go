@@ -10,88 +10,58 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/references"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Errors returned by this package. Test for them with [errors.Is].
+// Errors returned by this package. See [notifyqtype.ErrInvalid].
 var (
-	// ErrInvalid means that an argument failed validation. Use errors.As with *InvalidError for the details.
-	ErrInvalid = errors.New("invalid")
-	// ErrKeyReused means that the idempotency key belongs to a different request. Nothing was stored.
-	ErrKeyReused = errors.New("idempotency key was already used for a different request")
-	// ErrNotFound means that the ID, key or name does not exist or belongs to another tenant.
-	ErrNotFound = errors.New("not found")
-	// ErrNotCancellable means that the job is no longer pending. The current job is returned with the error.
-	ErrNotCancellable = errors.New("only a pending notification can be cancelled")
-	// ErrNotRedrivable means that the job is neither failed nor dead-lettered, has expired, was erased or is sensitive, or
-	// that its fallback has started. The current job is returned with the error.
-	ErrNotRedrivable = errors.New("only a failed or dead-lettered notification that has neither expired nor been erased can be redriven")
-	// ErrNotParked means that the event is pending or already published, or that no event of the topic has failed.
-	ErrNotParked = errors.New("only a parked event can be redriven")
-	// ErrRedriveOver means that the redrive is already done or cancelled. The redrive is returned with the error.
-	ErrRedriveOver = errors.New("the redrive has ended")
-	// ErrNotCopy means that the database holds nothing back, because it is no copy or was already released.
-	ErrNotCopy = errors.New("the database is not a copy, or was already released")
-	// ErrSchema means that the database schema is missing, too old, or not accessible to the database role.
-	ErrSchema = schema.ErrIncompatible
-	// ErrLeaseLost is the context.Cause of a delivery's context when the worker abandons the attempt, so that another
-	// worker can claim the job.
-	ErrLeaseLost = errors.New("lease lost")
+	ErrInvalid        = notifyqtype.ErrInvalid
+	ErrKeyReused      = notifyqtype.ErrKeyReused
+	ErrNotFound       = notifyqtype.ErrNotFound
+	ErrNotCancellable = notifyqtype.ErrNotCancellable
+	ErrNotRedrivable  = notifyqtype.ErrNotRedrivable
+	ErrNotParked      = notifyqtype.ErrNotParked
+	ErrRedriveOver    = notifyqtype.ErrRedriveOver
+	ErrNotCopy        = notifyqtype.ErrNotCopy
+	ErrSchema         = notifyqtype.ErrSchema
 )
 
-// Errors of the actions on one event.
+// ErrLeaseLost is the context.Cause of a delivery's context when the worker abandons the attempt, so that another
+// worker can claim the job.
+var ErrLeaseLost = errors.New("lease lost")
+
+// Errors of the actions on one event. See [notifyqtype.ErrNotDiscardable].
 var (
-	// ErrNotDiscardable means that the event is published, or has not failed, is not parked and blocks no key.
-	ErrNotDiscardable = errors.New("only an unpublished event that has failed, is parked or blocks its key can be discarded")
-	// ErrEventInFlight means that a relay is sending the event. Try again when the attempt has ended, within RelayConfig.Lease.
-	ErrEventInFlight = errors.New("a relay is sending the event")
+	ErrNotDiscardable = notifyqtype.ErrNotDiscardable
+	ErrEventInFlight  = notifyqtype.ErrEventInFlight
 )
 
-// ErrNotPending means that [Client.SendNow] found the job expired or in another status. The current job is returned with the error.
-var ErrNotPending = errors.New("only a pending notification can be sent now")
+// ErrNotPending means that [Client.SendNow] found the job expired or in another status. See [notifyqtype.ErrNotPending].
+var ErrNotPending = notifyqtype.ErrNotPending
 
-// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog]. The notification was not stored
-// and replaced nothing, and the caller's transaction is still usable.
-var ErrBacklogFull = errors.New("the tenant's backlog is full")
+// ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog]. See [notifyqtype.ErrBacklogFull].
+var ErrBacklogFull = notifyqtype.ErrBacklogFull
 
-// ErrCapReached means that the tenant has reached one of its [Caps], which the error's text names. The caller's transaction is
-// still usable. Nothing was stored, except by [Suppressions.AddMany], which stores the entries that fit.
-var ErrCapReached = store.ErrCapReached
+// ErrCapReached means that the tenant has reached one of its [Caps], which the error's text names. See
+// [notifyqtype.ErrCapReached].
+var ErrCapReached = notifyqtype.ErrCapReached
 
-// ErrTenantPurging means that [Client.PurgeTenant] is deleting the tenant, so the call should not be retried. Nothing was stored,
-// and the caller's transaction is still usable.
-var ErrTenantPurging = store.ErrTenantPurging
+// ErrTenantPurging means that [Client.PurgeTenant] is deleting the tenant, so the call should not be retried. See
+// [notifyqtype.ErrTenantPurging].
+var ErrTenantPurging = notifyqtype.ErrTenantPurging
 
-// ErrTenantMoved means that the tenant is now in another database, where the call must be repeated; see [docs/reference/shards.md].
-// Nothing was stored, and the caller's transaction is still usable.
-//
-// Every change that names the tenant returns it, and so does its dry run. [Client.Erase] and [TenantKeys.Revoke] first remove what
-// this database still has. Events and delivery reports are accepted. A call that names only a job's ID gets [ErrNotFound]. A database
-// role that cannot read the table tenant_limits gets the result for an unknown tenant.
-//
-// [docs/reference/shards.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/shards.md
-var ErrTenantMoved = store.ErrTenantMoved
+// ErrTenantMoved means that the tenant is now in another database, where the call must be repeated; see
+// [docs/reference/shards.md]. See [notifyqtype.ErrTenantMoved].
+var ErrTenantMoved = notifyqtype.ErrTenantMoved
 
-// Errors of [TenantKeys].
+// Errors of [TenantKeys]. See [notifyqtype.ErrKeyNameTaken].
 var (
-	// ErrKeyNameTaken means that an API key of any tenant has the name, or that a key for all tenants once had it.
-	ErrKeyNameTaken = errors.New("the name belongs to another API key")
-	// ErrKeysNotGranted means that the database role may not execute the function change_tenant_key.
-	ErrKeysNotGranted = store.ErrKeysNotGranted
+	ErrKeyNameTaken   = notifyqtype.ErrKeyNameTaken
+	ErrKeysNotGranted = notifyqtype.ErrKeysNotGranted
 )
 
-// InvalidError describes a validation failure. It names the field and the violated rule, but never includes the value,
-// which may be personal data.
-type InvalidError struct {
-	Field string
-	Rule  string
-}
-
-func (e *InvalidError) Error() string {
-	return fmt.Sprintf("notifyq: invalid %s: %s", e.Field, e.Rule)
-}
-
-// Is reports whether target is [ErrInvalid].
-func (e *InvalidError) Is(target error) bool { return target == ErrInvalid }
+// InvalidError describes a validation failure. See [notifyqtype.InvalidError].
+type InvalidError = notifyqtype.InvalidError
 
 func invalid(field, rule string) error { return &InvalidError{Field: field, Rule: rule} }
 

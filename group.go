@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Group controls the jobs that have the same Notification.Group, in one tenant or in all. See [docs/guides/campaigns.md].
@@ -62,33 +63,11 @@ func (g Group) InAllTenants() Group {
 	return g
 }
 
-// GroupCancellation is the result of [Group.Cancel].
-type GroupCancellation struct {
-	Cancelled int // pending jobs that the call cancelled
+// GroupCancellation is the result of [Group.Cancel]. See [notifyqtype.GroupCancellation].
+type GroupCancellation = notifyqtype.GroupCancellation
 
-	// InFlight counts the processing jobs and digests, which may still be sent. Only a digest that also has items from outside
-	// the group can get a further attempt.
-	InFlight int
-
-	// More reports that the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest in the background.
-	More bool
-
-	// InboxItems counts the scheduled and paused inbox items that the call removed.
-	InboxItems int
-
-	Tenants int    // tenants that have jobs in the group; set only with [Group.InAllTenants]
-	Warning string // as in [GroupPause]
-}
-
-// GroupPause is the result of [Group.SetPaused].
-type GroupPause struct {
-	Paused  bool // true after a resumption if a pause in all tenants remains
-	Tenants int  // tenants that have jobs in the group; set only with [Group.InAllTenants]
-
-	// Warning says that nothing matched, or that the call did less than you may expect. It suggests a name that differs
-	// only in case. For an unscoped client, it also names up to three other tenants that have the group.
-	Warning string
-}
+// GroupPause is the result of [Group.SetPaused]. See [notifyqtype.GroupPause].
+type GroupPause = notifyqtype.GroupPause
 
 // SetPaused is like [Group.Pause] or [Group.Resume], but returns what matched. See also [Client.WithWarnings].
 func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupPause, error) {
@@ -290,40 +269,8 @@ func (g Group) apply(
 	}, nil
 }
 
-// GroupProgress counts a group's jobs by status. It excludes jobs that retention has deleted.
-type GroupProgress struct {
-	Total        int
-	Pending      int
-	Processing   int
-	Sent         int
-	Failed       int
-	DeadLettered int
-	Cancelled    int
-
-	// Digested counts the items that are part of a digest. Cancelled includes them.
-	Digested int
-
-	// InboxItems counts the inbox items that wait for their time or for the end of a pause. Total excludes them.
-	InboxItems int
-
-	// WaitingRequests counts the requests of the SQL function notify_json that have no jobs yet. Total excludes them.
-	// The count stops at 1,000. It is -1 if the database role cannot read the requests.
-	WaitingRequests int
-
-	PausedAt   time.Time // zero unless the group is paused
-	Cancelling bool      // workers are still marking the jobs of a large group as cancelled
-
-	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time.
-	//
-	// It is zero if the group is finished, paused or being cancelled, or if all its jobs are due and none finished
-	// recently. It is also zero, with a Warning, if jobs wait for a paused channel or tenant. It ignores fallbacks that
-	// wait for their primaries. A job on a [CategoryLimit]'s waitlist counts as due at the limit's next opening.
-	EstimatedEnd time.Time
-
-	PausedInAllTenants bool   // resuming the group in one tenant does not end the pause
-	Tenants            int    // tenants that have jobs in the group; set only with [Group.InAllTenants]
-	Warning            string // as in [GroupPause]; also set with ErrNotFound
-}
+// GroupProgress counts a group's jobs by status. See [notifyqtype.GroupProgress].
+type GroupProgress = notifyqtype.GroupProgress
 
 // Progress returns the group's progress, or [ErrNotFound] if the group has no jobs, waiting inbox items or requests, and is
 // not paused. It reads every job of the group, which takes a second or more for a million jobs.
@@ -419,21 +366,11 @@ func estimateEnd(p *store.GroupProgress) time.Time {
 	return p.Now.Add(wait).UTC()
 }
 
-// ListGroupsParams holds the filters and pagination options for [Client.ListGroups].
-type ListGroupsParams struct {
-	Tenant string // empty for every tenant that the client can see
-	Prefix string // the start of the name, case-sensitive; up to 255 bytes
-	Limit  int    // default 50, 1 to 1,000
-	Cursor string // next from the previous page
-}
+// ListGroupsParams holds the filters and pagination options for [Client.ListGroups]. See [notifyqtype.ListGroupsParams].
+type ListGroupsParams = notifyqtype.ListGroupsParams
 
-// GroupSummary describes one tenant's group. Use [Group.Progress] to count its jobs.
-type GroupSummary struct {
-	Name      string
-	Tenant    string
-	LastJobAt time.Time // when its newest job was created
-	PausedAt  time.Time // zero unless it is paused, in its tenant or in all
-}
+// GroupSummary describes one tenant's group. See [notifyqtype.GroupSummary].
+type GroupSummary = notifyqtype.GroupSummary
 
 var groupCursor = cursorFormat[store.GroupKey]{
 	marshal: func(g store.GroupKey) []byte { return []byte(g.Name + "\n" + g.Tenant) },

@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Get returns the job with the given ID, or [ErrNotFound]. Concurrent calls are batched into one query, which always
@@ -204,7 +205,7 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 func jobFromRow(row *store.Job) Job {
 	job := Job{
 		ID:                    row.ID,
-		Status:                statusFromNumber(row.Status),
+		Status:                store.StatusOf(row.Status),
 		Tenant:                row.Tenant,
 		IdempotencyKey:        visibleKey(row),
 		Recipient:             row.Recipient,
@@ -297,16 +298,9 @@ func visibleKey(row *store.Job) string {
 	return mask.Key(row.Key, "")
 }
 
-// JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action.
-type JobOperation struct {
-	At time.Time
-
-	// What is "cancel", "cancel_many", "redrive", "redrive_many", "send_now" or "reveal".
-	What string
-
-	// Operation holds the actor and the reason. It is empty for a tenant-scoped client.
-	Operation
-}
+// JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action. See
+// [notifyqtype.JobOperation].
+type JobOperation = notifyqtype.JobOperation
 
 // Operations returns a job's latest 100 audit log entries, oldest first, or [ErrNotFound]. Only the most recent bulk
 // redrive is included; Job.RedriveCount counts every redrive.
@@ -333,51 +327,11 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 	return operations, nil
 }
 
-// AuditEntry is an entry of the audit log.
-type AuditEntry struct {
-	At time.Time
+// AuditEntry is an entry of the audit log. See [notifyqtype.AuditEntry].
+type AuditEntry = notifyqtype.AuditEntry
 
-	// Action names what was done, such as "cancel", "reveal" or "set_limits".
-	Action string
-
-	// Operation holds the actor and the reason, which can contain personal data. It is empty for a tenant-scoped
-	// client.
-	Operation
-
-	// AllTenants reports that the action was not limited to one tenant. Otherwise it applied to Tenant, which is empty for
-	// jobs without a tenant.
-	AllTenants bool
-	Tenant     string
-
-	// Affected is the number of jobs, events, notices, suppressions or tenants that a bulk action changed. For
-	// "start_redrive", it is Redrive.Total.
-	Affected int
-
-	// Details has the action's filter and rate, or the values that it changed, as in "backlog: 500 to 100". It is text for
-	// people, and may be empty. A filter's recipient, user or error text is not recorded.
-	Details string
-
-	// The remaining fields name the action's subject. Those that do not apply are zero.
-	JobID     uuid.UUID
-	EventID   uuid.UUID
-	RedriveID uuid.UUID
-	Channel   Channel
-	Group     string
-	Category  string
-	Endpoint  string
-	Topic     string
-	KeyName   string // of an API key
-	User      string // whose data was revealed, exported or retracted; empty once they are erased
-}
-
-// AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.
-type AuditParams struct {
-	Tenant string // empty means all entries that the client can see
-	Action string
-	Actor  string // must be empty for a tenant-scoped client
-	Limit  int    // default 50, 1 to 1,000
-	Cursor string // next from the previous page
-}
+// AuditParams holds the filters and pagination options for [Client.AuditLog]. See [notifyqtype.AuditParams].
+type AuditParams = notifyqtype.AuditParams
 
 var auditAction = regexp.MustCompile(`^[a-z_]{0,40}$`)
 
@@ -468,27 +422,8 @@ func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
 	return e
 }
 
-// JobEvent is an outbox event that reports a job's outcome.
-type JobEvent struct {
-	ID           uuid.UUID
-	Topic        string
-	RedriveCount int // the job's RedriveCount when it finished
-	CreatedAt    time.Time
-
-	// PublishedAt and ParkedAt are when the event was published or parked. NextAttemptAt is set only while the event is
-	// pending: it is when the event is due or, if a relay has claimed it, when the lease expires.
-	PublishedAt   time.Time
-	ParkedAt      time.Time
-	NextAttemptAt time.Time
-
-	Reason   ParkedReason // why the event is parked
-	Failures int          // failed attempts since the event was created or redriven
-
-	// Endpoint names the webhook endpoint, if known, and LastError is the error from the last failed attempt. Both are
-	// empty for a tenant-scoped client.
-	Endpoint  string
-	LastError string
-}
+// JobEvent is an outbox event that reports a job's outcome. See [notifyqtype.JobEvent].
+type JobEvent = notifyqtype.JobEvent
 
 // JobEvents returns the retained events for a job's latest 100 outcomes, oldest first, or [ErrNotFound].
 func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
@@ -530,21 +465,21 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 	return events, nil
 }
 
-// DeliveryState is the result of a delivery to a job's recipient, according to its reports. It is empty until one arrives.
-type DeliveryState string
+// DeliveryState is the result of a delivery to a job's recipient, according to its reports. See [notifyqtype.DeliveryState].
+type DeliveryState = notifyqtype.DeliveryState
 
-// The delivery states, lowest first. A job shows the highest that was reported.
+// The delivery states, lowest first. See [notifyqtype.DeliveryState].
 const (
-	DeliveryDropped    DeliveryState = "dropped"
-	DeliveryDelivered  DeliveryState = "delivered"
-	DeliveryBounced    DeliveryState = "bounced" // hard or soft
-	DeliveryComplained DeliveryState = "complained"
+	DeliveryDropped    = notifyqtype.DeliveryDropped
+	DeliveryDelivered  = notifyqtype.DeliveryDelivered
+	DeliveryBounced    = notifyqtype.DeliveryBounced
+	DeliveryComplained = notifyqtype.DeliveryComplained
 )
 
-// Topics of the events that ClientConfig.ReportEvents turns on.
+// Topics of the events that ClientConfig.ReportEvents turns on. See [notifyqtype.TopicDropped].
 const (
-	TopicDropped    = "notification.dropped"
-	TopicDelivered  = "notification.delivered"
-	TopicBounced    = "notification.bounced"
-	TopicComplained = "notification.complained"
+	TopicDropped    = notifyqtype.TopicDropped
+	TopicDelivered  = notifyqtype.TopicDelivered
+	TopicBounced    = notifyqtype.TopicBounced
+	TopicComplained = notifyqtype.TopicComplained
 )

@@ -23,70 +23,14 @@ import (
 	tenantpolicy "github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// ListParams holds the filters and pagination options for [Client.List]. A job must match all filters. The zero value
-// lists all jobs visible to the client.
-type ListParams struct {
-	Status    Status
-	Recipient string // matched by its RecipientKey, in any case on email channels; Search also matches other spellings
-	Channel   Channel
-	Tenant    string
-	Limit     int    // default 50, 1 to 1,000
-	Cursor    string // Page.Next from the previous page
+// ListParams holds the filters and pagination options for [Client.List]. See [notifyqtype.ListParams].
+type ListParams = notifyqtype.ListParams
 
-	// Group selects the jobs of a [Group], and User those of a Notification.User. Both belong to a tenant, so an empty Tenant
-	// means the client's tenant or the default tenant.
-	Group string
-	User  string
-
-	// Category selects the jobs of a category, and DeliveryState those whose reports have led to that state.
-	Category      string
-	DeliveryState DeliveryState
-
-	// NoTenant and NoCategory select the jobs without one. An empty Tenant or Category matches every job.
-	NoTenant   bool
-	NoCategory bool
-
-	// Priority selects the jobs of one priority, unless it is zero.
-	Priority Priority
-
-	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
-	Since time.Time
-	Until time.Time
-
-	// ScheduledUntil selects jobs whose ScheduledAt is before this time. Retries and other waits do not change that.
-	ScheduledUntil time.Time
-
-	// Error selects unsent jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
-	Error string
-
-	// ErrorContains selects unsent jobs whose error contains this text, or whose ErrorCode equals it, in any case. It
-	// searches errors in the form of FailureKind.Error, without addresses and IDs. The maximum length is 300 bytes.
-	// With StatusSent, both error filters match Job.Warning instead.
-	ErrorContains string
-
-	// ProviderID selects jobs by the provider's message ID. These IDs are not indexed, so finding an old job takes many pages.
-	ProviderID string
-
-	// Search selects jobs by ID, idempotency key, user or any spelling of a recipient, and otherwise by key prefix or
-	// provider ID; see https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md. A user matches in up to 50
-	// tenants. Search cannot be combined with Recipient or ProviderID.
-	Search string
-}
-
-// Page is one page of jobs, newest first.
-type Page struct {
-	Jobs []Job
-
-	// Next is the cursor for the next page. Each call scans for a limited time, so a page can be short or empty even
-	// though more results follow.
-	Next string
-
-	// ScannedTo is the creation time that the scan has reached. Older jobs have not been examined yet. It is zero on the
-	// last page.
-	ScannedTo time.Time
-}
+// Page is one page of jobs, newest first. See [notifyqtype.Page].
+type Page = notifyqtype.Page
 
 // listScanTime is how long one page scans when no index covers the filter.
 const listScanTime = 100 * time.Millisecond
@@ -102,7 +46,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		return Page{}, err
 	}
 
-	before, err := p.listCursor(filter).decode(p.Cursor)
+	before, err := listCursor(&p, filter).decode(p.Cursor)
 	if err != nil {
 		return Page{}, err
 	}
@@ -140,7 +84,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 
 	page := Page{Jobs: c.visibleJobs(rows.Jobs)}
 	if rows.More {
-		page.Next = p.listCursor(filter).encode(rows.Last)
+		page.Next = listCursor(&p, filter).encode(rows.Last)
 		page.ScannedTo = store.TimeOf(rows.Last)
 	}
 
@@ -163,7 +107,7 @@ func (c *Client) listFilter(p *ListParams) (store.Filter, error) {
 		return store.Filter{}, err
 	}
 
-	filter, err := p.jobFilter(c.tenantName())
+	filter, err := jobFilter(p, c.tenantName())
 	if err != nil {
 		return store.Filter{}, err
 	}
@@ -192,10 +136,10 @@ func (c *Client) listFilter(p *ListParams) (store.Filter, error) {
 }
 
 // jobFilter converts the filters other than the tenant and the recipient.
-func (p *ListParams) jobFilter(clientTenant string) (store.Filter, error) {
+func jobFilter(p *ListParams, clientTenant string) (store.Filter, error) {
 	var status *int16
 	if p.Status != "" {
-		number, ok := p.Status.number()
+		number, ok := store.StatusNumber(p.Status)
 		if !ok {
 			return store.Filter{}, invalid("Status", "must be PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
 		}
@@ -221,9 +165,9 @@ func (p *ListParams) jobFilter(clientTenant string) (store.Filter, error) {
 	}
 
 	err = cmp.Or(
-		p.cleanSearch(),
-		p.checkDelivery(),
-		p.checkSource(clientTenant),
+		cleanSearch(p),
+		checkDelivery(p),
+		checkSource(p, clientTenant),
 		checkOptionalUser(p.User),
 		checkTime("ScheduledUntil", p.ScheduledUntil),
 	)
@@ -247,7 +191,7 @@ func (p *ListParams) jobFilter(clientTenant string) (store.Filter, error) {
 	}, nil
 }
 
-func (p *ListParams) checkSource(clientTenant string) error {
+func checkSource(p *ListParams, clientTenant string) error {
 	switch {
 	case p.NoTenant && (p.Tenant != "" || clientTenant != ""):
 		return invalid("NoTenant", "must not be combined with a tenant, or used by one")
@@ -259,7 +203,7 @@ func (p *ListParams) checkSource(clientTenant string) error {
 	return nil
 }
 
-func (p *ListParams) checkDelivery() error {
+func checkDelivery(p *ListParams) error {
 	states := []DeliveryState{DeliveryDelivered, DeliveryBounced, DeliveryComplained, DeliveryDropped}
 	if p.DeliveryState != "" && !slices.Contains(states, p.DeliveryState) {
 		return invalid("DeliveryState", "must be delivered, bounced, complained or dropped")
@@ -298,7 +242,7 @@ func errorFilter(similar, contains string) (store.ErrorFilter, error) {
 
 // listCursor returns the format of a job list's cursors: a version, the last ID read, and a checksum of both and the
 // filters. It is not signed, because a forged cursor reveals only jobs that the caller can already list.
-func (p *ListParams) listCursor(filter store.Filter) cursorFormat[uuid.UUID] {
+func listCursor(p *ListParams, filter store.Filter) cursorFormat[uuid.UUID] {
 	const (
 		version = 1
 		idEnd   = 1 + len(uuid.Nil)
@@ -308,7 +252,7 @@ func (p *ListParams) listCursor(filter store.Filter) cursorFormat[uuid.UUID] {
 		first: uuid.Max,
 		marshal: func(last uuid.UUID) []byte {
 			b := append([]byte{version}, last[:]...)
-			return append(b, p.cursorSum(filter, b)...)
+			return append(b, cursorSum(p, filter, b)...)
 		},
 		unmarshal: func(b []byte) (uuid.UUID, bool) {
 			if len(b) < idEnd {
@@ -319,7 +263,7 @@ func (p *ListParams) listCursor(filter store.Filter) cursorFormat[uuid.UUID] {
 	}
 }
 
-func (p *ListParams) cursorSum(filter store.Filter, b []byte) []byte {
+func cursorSum(p *ListParams, filter store.Filter, b []byte) []byte {
 	h := sha256.New()
 	h.Write(b)
 
@@ -362,7 +306,7 @@ func (p *ListParams) cursorSum(filter store.Filter, b []byte) []byte {
 const maxSearchBytes = 2048
 
 // cleanSearch trims and validates the filters that users paste.
-func (p *ListParams) cleanSearch() error {
+func cleanSearch(p *ListParams) error {
 	switch {
 	case p.Search != "" && (p.Recipient != "" || p.ProviderID != ""):
 		return invalid("Search", "must not be combined with a recipient or provider ID")
@@ -492,33 +436,11 @@ func (c *Client) findByKey(ctx context.Context, server *pgxpool.Pool, tenant *st
 	return c.store.JobsByKey(ctx, server, key)
 }
 
-// TenantParams holds the filter and pagination options for [Client.Tenants].
-type TenantParams struct {
-	Tenant string // empty means all tenants that the client can see
-	Limit  int    // default and maximum 100
-	Cursor string // next from the previous page
-}
+// TenantParams holds the filter and pagination options for [Client.Tenants]. See [notifyqtype.TenantParams].
+type TenantParams = notifyqtype.TenantParams
 
-// TenantSummary is the current state of one tenant.
-type TenantSummary struct {
-	Tenant string
-
-	// Backlog is the number of pending and processing jobs. If BacklogCapped is set, the tenant has more than that.
-	Backlog       int
-	BacklogCapped bool
-
-	// SentToday and SentThisMonth count jobs like [Client.Usage], in UTC. They omit the channels that sent nothing.
-	SentToday     map[Channel]int64
-	SentThisMonth map[Channel]int64
-
-	// QuotaUsedToday and QuotaUsedThisMonth are what counts against each channel's quota. They add the jobs in flight, the jobs
-	// with unknown outcomes and, with [TenantLimits.CountCopies], the cc and bcc addresses. They omit the channels without a quota.
-	QuotaUsedToday     map[Channel]int64
-	QuotaUsedThisMonth map[Channel]int64
-
-	// Limits are the limits in effect.
-	Limits StoredLimits
-}
+// TenantSummary is the current state of one tenant. See [notifyqtype.TenantSummary].
+type TenantSummary = notifyqtype.TenantSummary
 
 // backlogBudget is the number of jobs that the tenants of a page share for counting their backlogs.
 const backlogBudget = 1_000_000

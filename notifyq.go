@@ -2,64 +2,49 @@ package notifyq
 
 import (
 	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Limits and defaults for notifications. Scheduling returns an [*InvalidError] for the first limit that is exceeded.
-// Horizon is how far ahead a notification can be scheduled, unless [TenantLimits] sets another horizon.
+// Limits and defaults for notifications. See [notifyqtype.MaxIdempotencyKeyBytes].
 const (
-	MaxIdempotencyKeyBytes = 255
-	MaxRecipientBytes      = 320      // RFC 5321: 64 for the local part, 255 for the domain, and the @
-	MaxPayloadBytes        = 64 << 10 // default for channels other than EMAIL
-	MaxPayloadDepth        = 64       // the top-level value has depth 1
-	MaxChannelBytes        = 64
-	MaxTenantBytes         = 64
-	MaxUserBytes           = 255
-	MaxAttemptsLimit       = 1000
-	MaxBatch               = 10_000   // notifications per ScheduleMany call
-	MaxBatchPayloadBytes   = 64 << 20 // total payload size per ScheduleMany call
-	Horizon                = 365 * 24 * time.Hour
-	DefaultMaxAttempts     = MaxAttemptsLimit // retries are limited by RetryPolicy.GiveUpAfter instead
-	DefaultSchema          = "notifyq"
+	MaxIdempotencyKeyBytes = notifyqtype.MaxIdempotencyKeyBytes
+	MaxRecipientBytes      = notifyqtype.MaxRecipientBytes
+	MaxPayloadBytes        = notifyqtype.MaxPayloadBytes
+	MaxPayloadDepth        = notifyqtype.MaxPayloadDepth
+	MaxChannelBytes        = notifyqtype.MaxChannelBytes
+	MaxTenantBytes         = notifyqtype.MaxTenantBytes
+	MaxUserBytes           = notifyqtype.MaxUserBytes
+	MaxAttemptsLimit       = notifyqtype.MaxAttemptsLimit
+	MaxBatch               = notifyqtype.MaxBatch
+	MaxBatchPayloadBytes   = notifyqtype.MaxBatchPayloadBytes
+	Horizon                = notifyqtype.Horizon
+	DefaultMaxAttempts     = notifyqtype.DefaultMaxAttempts
+	DefaultSchema          = notifyqtype.DefaultSchema
 )
 
-// Channel identifies a delivery method and selects the provider. Applications can define their own channels. A name
-// starts with a letter and has up to 64 letters, digits, '_', '-' and '.'.
-type Channel string
+// Channel identifies a delivery method and selects the provider. See [notifyqtype.Channel].
+type Channel = notifyqtype.Channel
 
-// Predefined channels.
+// Predefined channels. See [notifyqtype.Channel].
 const (
-	ChannelEmail Channel = "EMAIL"
-	ChannelSMS   Channel = "SMS"
-	ChannelPush  Channel = "PUSH"
+	ChannelEmail = notifyqtype.ChannelEmail
+	ChannelSMS   = notifyqtype.ChannelSMS
+	ChannelPush  = notifyqtype.ChannelPush
 )
 
-// Priority orders due jobs. Workers claim higher priorities first, unless WorkerConfig.LowPriorityShare is set.
-type Priority int
+// Priority orders due jobs. See [notifyqtype.Priority].
+type Priority = notifyqtype.Priority
 
-// Priority levels. A zero Notification.Priority means PriorityNormal.
+// Priority levels. See [notifyqtype.Priority].
 const (
-	PriorityLow    Priority = 1
-	PriorityNormal Priority = 2
-	PriorityHigh   Priority = 3
+	PriorityLow    = notifyqtype.PriorityLow
+	PriorityNormal = notifyqtype.PriorityNormal
+	PriorityHigh   = notifyqtype.PriorityHigh
 )
-
-// String returns LOW, NORMAL or HIGH, as in the notification_jobs view.
-func (p Priority) String() string {
-	switch p {
-	case PriorityLow:
-		return "LOW"
-	case PriorityNormal:
-		return "NORMAL"
-	case PriorityHigh:
-		return "HIGH"
-	default:
-		return fmt.Sprintf("Priority(%d)", int(p))
-	}
-}
 
 // AmbiguousPolicy determines what happens when the outcome of an attempt is unknown, for example because the provider
 // did not respond or the worker crashed during the call.
@@ -146,105 +131,31 @@ type Notification struct {
 	Digest *Digest
 }
 
-// Values of Job.Reason, which explains why a job reached its terminal status. It can also be the text passed to [Skip],
-// or "payload_erased" for a sensitive job that an earlier release redrove.
+// Values of Job.Reason, which explains why a job reached its terminal status. See [notifyqtype.ReasonExpired].
 const (
-	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery; ErrorCode may name quiet hours
-	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
-	ReasonNotAllowed   = "not_allowed"   // FAILED: by WorkerConfig.AllowedRecipients or AllowedRecipientsByChannel
-	ReasonStateLost    = "state_lost"    // FAILED: the job is a fallback, and a row of its primary was deleted with SQL
-	ReasonExhausted    = "exhausted"     // DEAD_LETTERED: the last attempt failed
-	ReasonLeaseExpired = "lease_expired" // DEAD_LETTERED: the leases of the last attempts expired without a result
-	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown, and AmbiguousPark or MaxUnansweredCalls forbids a retry
-	ReasonErased       = "erased"        // CANCELLED: by EraseRecipient
-
-	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace, or by the parts of a split digest
-	ReasonRetracted       = "retracted"        // CANCELLED: by Retract or RetractForUser of package users
-	ReasonGroupCancelled  = "group_cancelled"  // CANCELLED: by Group.Cancel
-	ReasonCopied          = "copied"           // CANCELLED: by Client.CancelCopy
-	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight
-	ReasonFallbackStarted = "fallback_started" // CANCELLED: the job was still pending at its fallback's deadline
-	ReasonFallbackUnused  = "fallback_unused"  // CANCELLED: the job is a fallback that was not needed
-	ReasonUnreachable     = "unreachable"      // CANCELLED: by WorkerConfig.Resolve; ErrorCode says why
+	ReasonExpired         = notifyqtype.ReasonExpired
+	ReasonRefused         = notifyqtype.ReasonRefused
+	ReasonNotAllowed      = notifyqtype.ReasonNotAllowed
+	ReasonStateLost       = notifyqtype.ReasonStateLost
+	ReasonExhausted       = notifyqtype.ReasonExhausted
+	ReasonLeaseExpired    = notifyqtype.ReasonLeaseExpired
+	ReasonAmbiguous       = notifyqtype.ReasonAmbiguous
+	ReasonErased          = notifyqtype.ReasonErased
+	ReasonReplaced        = notifyqtype.ReasonReplaced
+	ReasonRetracted       = notifyqtype.ReasonRetracted
+	ReasonGroupCancelled  = notifyqtype.ReasonGroupCancelled
+	ReasonCopied          = notifyqtype.ReasonCopied
+	ReasonCancelRequested = notifyqtype.ReasonCancelRequested
+	ReasonFallbackStarted = notifyqtype.ReasonFallbackStarted
+	ReasonFallbackUnused  = notifyqtype.ReasonFallbackUnused
+	ReasonUnreachable     = notifyqtype.ReasonUnreachable
 )
 
-// Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs
-// view. Times come from the database clock and are in UTC; times that do not apply are zero.
-type Job struct {
-	ID             uuid.UUID // also the delivery key of every attempt
-	Status         Status
-	Tenant         string
-	IdempotencyKey string
-	Recipient      string
-	Channel        Channel
-	Priority       Priority
-	ScheduledAt    time.Time
-	NextAttemptAt  time.Time // zero once the job is finished
-	ExpiresAt      time.Time
-	AttemptCount   int // attempts started since the last redrive, excluding refunded attempts
-	MaxAttempts    int
-	LastError      string // error of the last failed attempt, or of a misconfigured provider
-	ErrorCode      string // the vendor's code for LastError; see [WithCode]
-	Reason         string // a Reason constant, or the reason supplied by an operator
-	ProviderID     string // message ID assigned by the provider
-	Provider       string // name of the provider last called, if the channel has several
+// Job is the current state of a notification, without its payload. See [notifyqtype.Job].
+type Job = notifyqtype.Job
 
-	// Warning describes a probable mistake, or a part of the request that was not followed. A result of Schedule can
-	// have one too. https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md gives examples.
-	Warning string
-
-	LockedBy       string // ID of the worker that holds the lease; informational only
-	LeasedUntil    time.Time
-	SentAt         time.Time
-	FailedAt       time.Time
-	DeadLetteredAt time.Time
-	CancelledAt    time.Time
-	ErasedAt       time.Time
-	RedriveCount   int
-	LastRedrivenAt time.Time
-
-	// ReconciliationGranted reports whether recovery allowed one extra attempt because the outcome of the final attempt
-	// was unknown.
-	ReconciliationGranted bool
-
-	CreatedAt time.Time
-	UpdatedAt time.Time
-	Group     string
-	Category  string
-	TimeZone  string
-	Sensitive bool
-	User      string // empty once the job is erased
-
-	// FallbackID identifies the job's [Fallback], and FallbackFor a fallback's primary. Otherwise they are uuid.Nil.
-	FallbackID  uuid.UUID
-	FallbackFor uuid.UUID
-
-	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.
-	FallbackStarted bool
-
-	// An item of a digest has Digest, and DigestID once its window has ended. The digest itself has Digest.Key and
-	// DigestSize, its number of items.
-	Digest     Digest
-	DigestID   uuid.UUID
-	DigestSize int
-
-	// DeliveryState comes from delivery reports and is independent of Status. DeliveryStateAt is that report's time.
-	DeliveryState   DeliveryState
-	DeliveryStateAt time.Time
-}
-
-// Attempt records one delivery attempt.
-type Attempt struct {
-	RedriveCount int // number of redrives before this attempt
-	Number       int // starts at 1, and restarts after each redrive
-	StartedAt    time.Time
-	EndedAt      time.Time
-	Class        string // sent, transient, permanent, ambiguous, timeout, panic or lease_expired
-	Error        string // sanitized and truncated to 2 KB
-	Worker       string
-	ErrorCode    string // the vendor's code for Error
-	Provider     string // set if the channel has several providers
-}
+// Attempt records one delivery attempt. See [notifyqtype.Attempt].
+type Attempt = notifyqtype.Attempt
 
 // Scheduled is the result of scheduling one notification.
 type Scheduled struct {
@@ -264,9 +175,5 @@ type Scheduled struct {
 	InFlight int
 }
 
-// Operation records who requested a change and why, for the audit log. Each field has up to 255 bytes without control
-// characters.
-type Operation struct {
-	Actor  string
-	Reason string
-}
+// Operation records who requested a change and why, for the audit log. See [notifyqtype.Operation].
+type Operation = notifyqtype.Operation

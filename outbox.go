@@ -8,13 +8,14 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Topics of the events that notifyq writes when a job finishes. Cancelling a job does not write an event.
+// Topics of the events that notifyq writes when a job finishes. See [notifyqtype.TopicSent].
 const (
-	TopicSent         = "notification.sent"
-	TopicFailed       = "notification.failed"
-	TopicDeadLettered = "notification.dead_lettered"
+	TopicSent         = notifyqtype.TopicSent
+	TopicFailed       = notifyqtype.TopicFailed
+	TopicDeadLettered = notifyqtype.TopicDeadLettered
 )
 
 // TopicRequestFinished is the topic of the event that has the outcome of an idempotency key: sent, unknown, failed or

@@ -15,60 +15,31 @@ import (
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// ParkedReason explains why an event is parked.
-type ParkedReason string
+// ParkedReason explains why an event is parked. See [notifyqtype.ParkedReason].
+type ParkedReason = notifyqtype.ParkedReason
 
-// Reasons for parking an event.
+// Reasons for parking an event. See [notifyqtype.ParkedReason].
 const (
-	ParkedExhausted ParkedReason = "exhausted" // the event reached its attempt limit
-	ParkedRefused   ParkedReason = "refused"   // the publisher returned a permanent error
-	ParkedDisabled  ParkedReason = "disabled"  // the event's endpoint is disabled
+	ParkedExhausted = notifyqtype.ParkedExhausted
+	ParkedRefused   = notifyqtype.ParkedRefused
+	ParkedDisabled  = notifyqtype.ParkedDisabled
 )
 
 // ParkedNoRelay is the reason of an ordered event or a forwarded request that has been due for 30 s, in which relays ran and none
-// took its topic. The event needs no redrive: it is published as soon as a relay takes the topic. Lists examine the oldest 200,000
-// events of such a topic.
-const ParkedNoRelay ParkedReason = "no_relay"
+// took its topic. See [notifyqtype.ParkedNoRelay].
+const ParkedNoRelay = notifyqtype.ParkedNoRelay
 
-// ParkedEvent is an event that is no longer retried. Redrive it to publish it again.
-//
-// The list of a topic also has events that are not parked. Their ParkedAt is zero, and their Reason is empty or [ParkedNoRelay].
-type ParkedEvent struct {
-	ID        uuid.UUID
-	Topic     string
-	Key       string
-	JobID     uuid.UUID // zero for application events
-	Endpoint  string    // empty if the publisher has no endpoints
-	Reason    ParkedReason
-	Failures  int
-	LastError string // sanitized and truncated to 4 KB
-	CreatedAt time.Time
-	ParkedAt  time.Time
+// ParkedEvent is an event that is no longer retried. See [notifyqtype.ParkedEvent].
+type ParkedEvent = notifyqtype.ParkedEvent
 
-	// Tenant and IdempotencyKey identify the notification in a request of package forward, and are empty for other events.
-	// The key is also empty if the body does not start with a valid one, or the database role may not read bodies.
-	Tenant         string
-	IdempotencyKey string
-}
+// ParkedParams holds the filter and pagination options for [Client.ListParked]. See [notifyqtype.ParkedParams].
+type ParkedParams = notifyqtype.ParkedParams
 
-// ParkedParams holds the filter and pagination options for [Client.ListParked].
-type ParkedParams struct {
-	Endpoint string // empty means all endpoints
-	Limit    int    // default 50, 1 to 1,000
-	Cursor   string // ParkedPage.Next from the previous page
-
-	// Topic lists all failing events of one topic instead: those that are parked, are retried after a failure, or have
-	// [ParkedNoRelay]. It is an exact name, and cannot be combined with Endpoint.
-	Topic string
-}
-
-// ParkedPage is one page of parked events, ordered by ID.
-type ParkedPage struct {
-	Events []ParkedEvent
-	Next   string
-}
+// ParkedPage is one page of parked events, ordered by ID. See [notifyqtype.ParkedPage].
+type ParkedPage = notifyqtype.ParkedPage
 
 // ListParked returns one page of parked events. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, error) {
@@ -194,33 +165,14 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 	return e
 }
 
-// BlockedKey is a key whose first ordered event has failed, is parked or has [ParkedNoRelay]. Its later events wait until that
-// event is published or discarded.
-type BlockedKey struct {
-	Tenant  string
-	Key     string
-	Waiting int // the number of later events, capped at 1,000
+// BlockedKey is a key whose first ordered event has failed, is parked or has [ParkedNoRelay]. See [notifyqtype.BlockedKey].
+type BlockedKey = notifyqtype.BlockedKey
 
-	// The remaining fields describe the first event.
-	EventID   uuid.UUID
-	Topic     string
-	Reason    ParkedReason // empty while the event is still retried
-	Failures  int
-	LastError string // sanitized and truncated to 4 KB
-	CreatedAt time.Time
-}
+// BlockedParams holds the pagination options for [Client.ListBlocked]. See [notifyqtype.BlockedParams].
+type BlockedParams = notifyqtype.BlockedParams
 
-// BlockedParams holds the pagination options for [Client.ListBlocked].
-type BlockedParams struct {
-	Limit  int    // default 50, 1 to 1,000
-	Cursor string // BlockedPage.Next from the previous page
-}
-
-// BlockedPage is one page of blocked keys, ordered by EventID.
-type BlockedPage struct {
-	Keys []BlockedKey
-	Next string
-}
+// BlockedPage is one page of blocked keys, ordered by EventID. See [notifyqtype.BlockedPage].
+type BlockedPage = notifyqtype.BlockedPage
 
 // ListBlocked returns one page of blocked keys. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) ListBlocked(ctx context.Context, p BlockedParams) (BlockedPage, error) {
@@ -331,31 +283,8 @@ func eventChangeError(change store.EventChange, wrongState error) error {
 	}
 }
 
-// RedriveEventsParams selects events for [Client.RedriveEvents]. The zero value redrives the first 100 parked events
-// immediately.
-type RedriveEventsParams struct {
-	// Endpoint and Reason are optional filters.
-	Endpoint string
-	Reason   ParkedReason
-
-	// Since excludes events that were parked before this time.
-	Since time.Time
-
-	// Limit is the maximum number of events to redrive, up to 1,000. The default is 100. To redrive more, repeat the
-	// call until Redriven.Remaining is 0.
-	Limit int
-
-	// PerSecond staggers the due times, like RedriveParams.PerSecond. The maximum is 1,000,000, and zero means no
-	// limit.
-	PerSecond float64
-
-	// Topic redrives all events of one topic instead, if they are parked or are retried after a failure. Endpoint, Reason, Since
-	// and Limit must be zero. One call redrives each event once, and Redriven.Remaining counts those that a relay was already
-	// sending. If it redrives none, it returns [ErrNotParked] or [ErrEventInFlight].
-	Topic string
-
-	Operation Operation
-}
+// RedriveEventsParams selects events for [Client.RedriveEvents]. See [notifyqtype.RedriveEventsParams].
+type RedriveEventsParams = notifyqtype.RedriveEventsParams
 
 // RedriveEvents redrives parked events in ID order. Concurrent calls redrive different events.
 func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
@@ -423,7 +352,7 @@ func (c *Client) redriveEvents(
 }
 
 func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
-	if err := cmp.Or(c.checkOutboxAccess(), p.checkTopic(), checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.checkOutboxAccess(), checkTopicRedrive(&p), checkOperation(p.Operation)); err != nil {
 		return Redriven{}, err
 	}
 
@@ -451,7 +380,7 @@ func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redri
 	return done, topicChangeError(total, fmt.Errorf("no event of the topic has failed: %w", ErrNotParked))
 }
 
-func (p *RedriveEventsParams) checkTopic() error {
+func checkTopicRedrive(p *RedriveEventsParams) error {
 	switch {
 	case p.Endpoint != "":
 		return invalid("Endpoint", notWithTopic)
@@ -493,25 +422,11 @@ func topicChangeError(change store.TopicChange, wrongState error) error {
 	return eventChangeError(store.EventChange{Found: true, Done: change.Done > 0, InFlight: change.InFlight > 0}, wrongState)
 }
 
-// DiscardEventsParams holds the arguments of [Client.DiscardEvents]. Set either DryRun or Confirmation.
-type DiscardEventsParams struct {
-	Topic        string // an exact name; required
-	DryRun       bool   // only count the events
-	Confirmation string // from a dry run of the last hour
-	Operation    Operation
-}
+// DiscardEventsParams holds the arguments of [Client.DiscardEvents]. See [notifyqtype.DiscardEventsParams].
+type DiscardEventsParams = notifyqtype.DiscardEventsParams
 
-// DiscardedEvents is the result of [Client.DiscardEvents]. A counted event that is neither discarded nor in flight was already
-// gone, or no longer failing. With ParkedOnly, it may also have been redriven.
-type DiscardedEvents struct {
-	Counted      int    // by the dry run
-	Confirmation string // stands for the counted events; empty if there are none
-	Discarded    int    // by this call
-	InFlight     int    // kept because a relay is sending them; repeat the call with the same Confirmation
-
-	ParkedOnly bool // the discard takes only parked requests of package forward
-	Waiting    int  // with ParkedOnly, the topic's failing requests that are kept because they are not parked
-}
+// DiscardedEvents is the result of [Client.DiscardEvents]. See [notifyqtype.DiscardedEvents].
+type DiscardedEvents = notifyqtype.DiscardedEvents
 
 // DiscardEvents deletes a topic's failing events, which ParkedParams.Topic lists. It takes two calls: a dry run counts the events,
 // and a call with its Confirmation deletes those of them that are still failing. No other event is deleted, even if it waited
@@ -649,14 +564,8 @@ func (c *Client) discardCounted(ctx context.Context, discard *store.Discard, op 
 	return total, nil
 }
 
-// EndpointStatus describes the health of an event endpoint.
-type EndpointStatus struct {
-	Name         string
-	Failures     int64     // since the last success
-	FailingSince time.Time // zero if the endpoint is healthy
-	DisabledAt   time.Time // zero if the endpoint is enabled
-	Reason       string    // why it was disabled: gone or failing
-}
+// EndpointStatus describes the health of an event endpoint. See [notifyqtype.EndpointStatus].
+type EndpointStatus = notifyqtype.EndpointStatus
 
 // Endpoints returns up to 1,000 endpoints that relays have used, ordered by name.
 func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
@@ -683,20 +592,8 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 	return list, nil
 }
 
-// EnableParams holds the arguments of [Client.EnableEndpoint].
-type EnableParams struct {
-	Name string
-
-	// PerSecond staggers the missed events; see RedriveEventsParams.PerSecond.
-	PerSecond float64
-
-	// Limit is the maximum number of events to redrive, up to 1,000,000. Zero means no limit. Repeat the call until it
-	// returns less than Limit. After a few seconds, a relay redrives any events still held for the endpoint, without
-	// staggering them.
-	Limit int
-
-	Operation Operation
-}
+// EnableParams holds the arguments of [Client.EnableEndpoint]. See [notifyqtype.EnableParams].
+type EnableParams = notifyqtype.EnableParams
 
 // EnableEndpoint enables an endpoint, redrives the events it missed and returns their number.
 //

@@ -22,87 +22,24 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Policy controls when the notifications of a category may be sent. Workers apply it before every attempt. The zero
-// value restricts nothing. See [docs/guides/limits.md].
-//
-// [docs/guides/limits.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/limits.md
-type Policy struct {
-	// Essential exempts the category from limits and quiet hours, including those in tenants' overrides.
-	// It also passes most suppressions; see [SuppressionReason].
-	// WorkerConfig.RateLimits still apply. An override cannot be essential.
-	Essential bool
+// Policy controls when the notifications of a category may be sent. See [notifyqtype.Policy].
+type Policy = notifyqtype.Policy
 
-	// Unsubscribe lets recipients opt out of the category: every delivery without a cc gets a Delivery.UnsubscribeURL. It requires
-	// WorkerConfig.UnsubscribeURL and excludes Essential. If the default policy sets it, it also applies to overrides.
-	Unsubscribe bool
+// CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window, across all
+// workers. See [notifyqtype.CategoryLimit].
+type CategoryLimit = notifyqtype.CategoryLimit
 
-	// Limits has at most 10 entries. A delivery must satisfy all of them.
-	Limits []CategoryLimit
+// ReasonCategoryLimit is the Reason of a job that a [CategoryLimit] dropped. See [notifyqtype.ReasonCategoryLimit].
+const ReasonCategoryLimit = notifyqtype.ReasonCategoryLimit
 
-	// QuietHours has at most 50 entries. They may overlap, but must not cover the whole week.
-	QuietHours []QuietHours
+// QuietHours is a recurring period of the recipient's local time in which no attempt starts. See [notifyqtype.QuietHours].
+type QuietHours = notifyqtype.QuietHours
 
-	// TimeZone is the IANA time zone for notifications that have none. It is required with QuietHours.
-	TimeZone string
-
-	// FallbackOnUndelivered keeps a [Fallback] waiting for this long after its primary was sent, so that a bounce or
-	// drop can start it. The value is a whole number of seconds, up to 31 days.
-	FallbackOnUndelivered time.Duration
-
-	// ExpireAfter acts as the ExpiresAt of jobs that have none, including those that already wait. See
-	// https://github.com/notifyq/notifyq/blob/main/docs/guides/campaigns.md and [Policies.CountExpired].
-	//
-	// The value is a whole number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the
-	// default policy.
-	//
-	// A client notices the first policy with an expiry within 10 s, and then warns of digest items that would expire
-	// early.
-	ExpireAfter time.Duration
-}
-
-// CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window,
-// across all workers.
-//
-// If many jobs wait for one recipient, an opening checks only the oldest: about twice Max, plus 16. The others are on a
-// waitlist, which a newer job cannot overtake. Their NextAttemptAt is the latest time of their next check. Jobs with a
-// fallback, fallbacks and retries that are assigned to a provider never join a waitlist, so every opening checks them.
-type CategoryLimit struct {
-	// Max is at least 1 and at most 10,000.
-	Max int
-
-	// Window is a whole number of seconds, from 1 s to 31 days.
-	Window time.Duration
-
-	// Channel limits one channel; empty counts all channels together. PUSH also limits each of its subchannels, such
-	// as PUSH.ios, separately.
-	Channel Channel
-
-	// Drop cancels a job over the limit with [ReasonCategoryLimit]. By default, the job waits.
-	Drop bool
-}
-
-// ReasonCategoryLimit is the Reason of a job that a [CategoryLimit] dropped.
-const ReasonCategoryLimit = "category_limit"
-
-// QuietHours is a recurring period of the recipient's local time in which no attempt starts.
-type QuietHours struct {
-	// From and Until are times of day, such as "21:00" and "08:00". If Until is earlier than From, the period ends on the
-	// next day. A whole day is "00:00" to "24:00".
-	From  string
-	Until string
-
-	// Days lists the days on which the period starts. Empty means every day.
-	Days []time.Weekday
-
-	// Channel restricts the period to one channel. Empty means all channels. PUSH also covers its subchannels, such as
-	// PUSH.ios.
-	Channel Channel
-}
-
-// toRules validates p and returns its stored form.
-func (p *Policy) toRules() (category.Rules, error) {
+// rulesOf validates p and returns its stored form.
+func rulesOf(p *Policy) (category.Rules, error) {
 	rules := category.Rules{
 		Essential:                    p.Essential,
 		Unsubscribe:                  p.Unsubscribe,
@@ -110,7 +47,7 @@ func (p *Policy) toRules() (category.Rules, error) {
 		FallbackOnUndeliveredSeconds: int64(p.FallbackOnUndelivered / time.Second),
 		ExpireAfterSeconds:           int64(p.ExpireAfter / time.Second),
 	}
-	if err := p.checkFields(); err != nil {
+	if err := checkPolicyFields(p); err != nil {
 		return rules, err
 	}
 
@@ -133,7 +70,7 @@ func (p *Policy) toRules() (category.Rules, error) {
 	}
 
 	for i, q := range p.QuietHours {
-		period, err := q.toPeriod(fmt.Sprintf("QuietHours[%d].", i))
+		period, err := quietPeriod(q, fmt.Sprintf("QuietHours[%d].", i))
 		if err != nil {
 			return rules, err
 		}
@@ -154,8 +91,8 @@ const (
 	maxFallbackOnUndelivered = 31 * 24 * time.Hour
 )
 
-// checkFields validates everything but the entries of Limits and QuietHours.
-func (p *Policy) checkFields() error {
+// checkPolicyFields validates everything but the entries of Limits and QuietHours.
+func checkPolicyFields(p *Policy) error {
 	switch {
 	case !isWholeSecondsUpTo(p.ExpireAfter, Horizon):
 		return invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
@@ -179,7 +116,7 @@ func isWholeSecondsUpTo(d, limit time.Duration) bool {
 	return d >= 0 && d <= limit && d%time.Second == 0
 }
 
-func (q QuietHours) toPeriod(field string) (category.Period, error) {
+func quietPeriod(q QuietHours, field string) (category.Period, error) {
 	p := category.Period{
 		From:    category.MinuteOfDay(q.From),
 		Until:   category.MinuteOfDay(q.Until),
@@ -240,18 +177,8 @@ type Policies struct{ client *Client }
 // that tenant's overrides instead. An override replaces the whole default, unless the default is essential.
 func (c *Client) Policies() Policies { return Policies{client: c} }
 
-// StoredPolicy is a category's default policy or, if Override is true, the override of Tenant.
-type StoredPolicy struct {
-	Policy
-	Category  string
-	Override  bool
-	Tenant    string
-	UpdatedAt time.Time
-
-	// InheritedExpireAfter is the default's ExpireAfter, if an override has none. Only [Policies.Get] sets it. It is not part
-	// of Policy, so an override that is read and stored again keeps following the default.
-	InheritedExpireAfter time.Duration
-}
+// StoredPolicy is a category's default policy or, if Override is true, the override of Tenant. See [notifyqtype.StoredPolicy].
+type StoredPolicy = notifyqtype.StoredPolicy
 
 // Set creates or replaces a category's policy. It applies within two seconds, also to waiting jobs. A warning names the
 // values that it removes. To change only some fields, use [Policies.Update].
@@ -279,7 +206,7 @@ func (ps Policies) toRow(name string, p *Policy) (store.Policy, error) {
 		return store.Policy{}, err
 	}
 
-	rules, err := p.toRules()
+	rules, err := rulesOf(p)
 	if err != nil {
 		return store.Policy{}, err
 	}
@@ -476,7 +403,7 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 
 	c := ps.client
 	filter := store.Filter{Tenant: ps.client.tenant, Status: new(store.StatusPending), Category: name}
-	format := new(ListParams).listCursor(filter)
+	format := listCursor(new(ListParams), filter)
 	page := store.Page{More: true}
 
 	page.Last, err = format.decode(cursor)

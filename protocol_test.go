@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // A small state machine that models the job protocol, so that every interleaving can be explored, which a real database
@@ -481,7 +483,7 @@ func (p *protocol) breaks(by move, from, to *world) string {
 			return why
 		}
 		if before := from.jobs[j].status; before != job.status && !allowed(by, before, job.status) {
-			return fmt.Sprintf("%s became %s", statusFromNumber(int16(before)), statusFromNumber(int16(job.status)))
+			return fmt.Sprintf("%s became %s", store.StatusOf(int16(before)), store.StatusOf(int16(job.status)))
 		}
 	}
 	return ""
@@ -492,7 +494,7 @@ func allowed(by move, from, to int8) bool {
 	if by.who == operator {
 		table = operatorTransitions
 	}
-	return slices.Contains(table[statusFromNumber(int16(from))], statusFromNumber(int16(to)))
+	return slices.Contains(table[store.StatusOf(int16(from))], store.StatusOf(int16(to)))
 }
 
 // wrong checks the invariants of a single job.
@@ -597,7 +599,7 @@ func (e *exploration) requireEverythingHappened(t *testing.T) {
 	for i := range e.states {
 		seen[e.states[i].world.jobs[0].status] = true
 	}
-	require.Len(t, seen, len(statuses))
+	require.Len(t, seen, len(store.Statuses))
 }
 
 // Removing any one safeguard must violate an invariant. Each case lists the shortest counterexample.

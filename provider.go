@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Provider delivers notifications to an external service, such as a mail server, an SMS gateway or a push service.
@@ -309,16 +310,16 @@ type codedError struct {
 
 func (e *codedError) Unwrap() error { return e.error }
 
-// Scope is the set of a channel's jobs that a failure affects. Workers hold back or slow down only that set.
-type Scope string
+// Scope is the set of a channel's jobs that a failure affects. See [notifyqtype.Scope].
+type Scope = notifyqtype.Scope
 
-// The scopes, narrowest first.
+// The scopes, narrowest first. See [notifyqtype.Scope].
 const (
-	ScopeMessage     Scope = "message"     // this notification only
-	ScopeRecipient   Scope = "recipient"   // one mailbox, phone number, device or chat
-	ScopeDestination Scope = "destination" // the recipient's mail domain or URL host
-	ScopeTenant      Scope = "tenant"      // one tenant's notifications, for example because of its sender
-	ScopeProvider    Scope = "provider"    // the whole account or service
+	ScopeMessage     = notifyqtype.ScopeMessage
+	ScopeRecipient   = notifyqtype.ScopeRecipient
+	ScopeDestination = notifyqtype.ScopeDestination
+	ScopeTenant      = notifyqtype.ScopeTenant
+	ScopeProvider    = notifyqtype.ScopeProvider
 )
 
 // WithScope states which jobs the failure err affects. Use it only if the response proves that.
@@ -355,8 +356,8 @@ type scopedError struct {
 
 func (e *scopedError) Unwrap() error { return e.error }
 
-// kind returns 0 for an unknown scope.
-func (s Scope) kind() store.ScopeKind {
+// scopeKind returns 0 for an unknown scope.
+func scopeKind(s Scope) store.ScopeKind {
 	switch s {
 	case ScopeMessage:
 		return breaker.ScopeMessage
@@ -387,7 +388,7 @@ func Suppress(err error, reason SuppressionReason) error {
 // wrapper has made err retryable.
 func SuppressionOf(err error) SuppressionReason {
 	marked, ok := errors.AsType[*suppressError](err)
-	if !ok || !IsPermanent(err) || marked.reason.check() != nil {
+	if !ok || !IsPermanent(err) || checkSuppressionReason(marked.reason) != nil {
 		return ""
 	}
 	return marked.reason

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Redrive requeues a failed or dead-lettered job for immediate delivery, with the same delivery key and a reset attempt
@@ -75,34 +76,11 @@ func whyNotRedrivable(job *store.Job) string {
 	}
 }
 
-// RedriveParams selects jobs for [Client.RedriveMany]. The zero value redrives the 100 oldest dead letters immediately.
-type RedriveParams struct {
-	// Status is StatusDeadLettered (the default) or StatusFailed.
-	Status Status
+// RedriveParams selects jobs for [Client.RedriveMany]. See [notifyqtype.RedriveParams].
+type RedriveParams = notifyqtype.RedriveParams
 
-	// Recipient and Tenant are optional filters. Recipient is matched by its RecipientKey.
-	Recipient string
-	Tenant    string
-
-	// Since excludes jobs that finished before this time, such as the start of an outage.
-	Since time.Time
-
-	// Limit is the maximum number of jobs to redrive, up to 1,000. The default is 100. To redrive more, repeat the call
-	// until Redriven.Remaining is 0.
-	Limit int
-
-	// PerSecond staggers the due times so that a large dead-letter queue does not overload the provider. A later call
-	// continues the schedule of the previous one. The maximum is 1,000,000. Zero makes all jobs due immediately.
-	PerSecond float64
-
-	Operation Operation
-}
-
-// Redriven is the result of a bulk redrive.
-type Redriven struct {
-	Retried   int
-	Remaining int // items that still match the parameters, counted up to 100,000
-}
+// Redriven is the result of a bulk redrive. See [notifyqtype.Redriven].
+type Redriven = notifyqtype.Redriven
 
 // The number of jobs or events that one call redrives.
 const (
@@ -222,7 +200,7 @@ func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk
 		return bulk, err
 	}
 
-	bulk.Status, _ = p.Status.number()
+	bulk.Status, _ = store.StatusNumber(p.Status)
 	bulk.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
 		return bulk, err
@@ -254,91 +232,23 @@ func redriveInterval(perSecond float64) (time.Duration, error) {
 	return time.Duration(float64(time.Second) / perSecond), nil
 }
 
-// StartRedriveParams selects jobs for [Client.StartRedrive]. A job must match all filters. The zero value redrives all
-// dead letters immediately.
-type StartRedriveParams struct {
-	// Status is StatusDeadLettered (the default) or StatusFailed.
-	Status Status
+// StartRedriveParams selects jobs for [Client.StartRedrive]. See [notifyqtype.StartRedriveParams].
+type StartRedriveParams = notifyqtype.StartRedriveParams
 
-	Channel Channel
+// Redrive is a background task that redrives any number of jobs. See [notifyqtype.Redrive].
+type Redrive = notifyqtype.Redrive
 
-	// Recipient is matched by its RecipientKey.
-	Recipient string
+// RedriveState is the state of a background redrive. See [notifyqtype.RedriveState].
+type RedriveState = notifyqtype.RedriveState
 
-	Tenant string
-
-	// Since (inclusive) and Until (exclusive) filter by the time the job finished.
-	Since time.Time
-	Until time.Time
-
-	// Error selects jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
-	Error string
-
-	// CreatedSince, CreatedUntil and ErrorContains select the same jobs as Since, Until and ErrorContains in
-	// [ListParams].
-	CreatedSince  time.Time
-	CreatedUntil  time.Time
-	ErrorContains string
-
-	// PerSecond limits the redrive rate, up to 1,000,000. Jobs are requeued shortly before they are due, so the
-	// remainder can still be paused or cancelled. Zero means no limit.
-	PerSecond float64
-
-	// DryRun counts the matching jobs without redriving them.
-	DryRun bool
-
-	Operation Operation
-}
-
-// Redrive is a background task that redrives any number of jobs. Any worker can run it, and another takes over after a
-// crash. It covers only jobs that finished before it started, so a job that fails again is not redriven twice.
-type Redrive struct {
-	ID    uuid.UUID // uuid.Nil after a dry run
-	State RedriveState
-
-	// Failure describes the error if State is RedriveFailed.
-	Failure string
-
-	// Total is the number of jobs that matched at the start. Counting stops after two seconds; More then reports that
-	// Total is a lower bound.
-	Total int
-	More  bool
-
-	// Done is the number of jobs requeued so far. It can end below Total if jobs expire, are erased or are redriven
-	// separately in the meantime.
-	Done int
-
-	Status    Status
-	Channel   Channel // empty means no filter, as for Tenant and Error
-	Tenant    string
-	Error     string
-	Since     time.Time
-	Until     time.Time
-	PerSecond float64
-
-	CreatedSince  time.Time
-	CreatedUntil  time.Time
-	ErrorContains string
-
-	StartedAt time.Time
-	EndedAt   time.Time // zero until it is done or cancelled
-	StartedBy Operation
-
-	// ChangedBy records the last pause, resume or cancellation. It is zero for a tenant-scoped client.
-	ChangedBy Operation
-}
-
-// RedriveState is the state of a background redrive.
-type RedriveState string
-
-// Redrive states. RedriveDone and RedriveCancelled are terminal.
+// Redrive states. See [notifyqtype.RedriveState].
 const (
-	RedriveCounted   RedriveState = "counted" // result of a dry run; nothing was started
-	RedriveRunning   RedriveState = "running"
-	RedrivePaused    RedriveState = "paused"
-	RedriveFailed    RedriveState = "failed" // stopped at a job; ResumeRedrive continues after that job
-	RedriveDone      RedriveState = "done"
-	RedriveCancelled RedriveState = "cancelled"
+	RedriveCounted   = notifyqtype.RedriveCounted
+	RedriveRunning   = notifyqtype.RedriveRunning
+	RedrivePaused    = notifyqtype.RedrivePaused
+	RedriveFailed    = notifyqtype.RedriveFailed
+	RedriveDone      = notifyqtype.RedriveDone
+	RedriveCancelled = notifyqtype.RedriveCancelled
 )
 
 // maxScanTime limits a count or a bulk cancellation, which blocks the caller.
@@ -462,7 +372,7 @@ func (c *Client) redriveFromRow(row *store.Redrive) Redrive {
 		Total:         row.Total,
 		More:          row.More,
 		Done:          row.Done,
-		Status:        statuses[row.Status],
+		Status:        store.Statuses[row.Status],
 		Channel:       Channel(row.Channel),
 		Error:         row.Kind,
 		Since:         utc(row.Since),

@@ -34,6 +34,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // RelayConfig configures a [Relay]. Only Publisher is required.
@@ -568,7 +569,7 @@ func eventOf(e *relay.Event) Event {
 
 // topicOf returns the event topic for a stored job status.
 func topicOf(status int16) string {
-	switch statusFromNumber(status) {
+	switch store.StatusOf(status) {
 	case StatusSent:
 		return TopicSent
 	case StatusFailed:
@@ -673,28 +674,8 @@ func resultOf(err error) relay.Class {
 // failureThresholds returns the keys of OutboxStats.Failing.
 func failureThresholds() []int32 { return []int32{1, 3, 10} }
 
-// OutboxStats is a snapshot of the outbox.
-type OutboxStats struct {
-	Pending   int64 // neither published nor parked
-	Parked    int64 // no longer retried
-	Held      int64 // the part of Parked that waits for a disabled endpoint
-	Published int64 // not deleted yet
-
-	// Estimated reports whether a count was capped at 100,000 or Published is an estimate.
-	Estimated bool
-
-	// OldestPending is the age of the oldest pending event, including events in backoff. OldestDue is the longest time
-	// a due event has waited to be claimed; use it to decide when to add relays. Each is zero if there is no such
-	// event. OldestDue also covers deliveries to tenants' webhook endpoints.
-	OldestPending time.Duration
-	OldestDue     time.Duration
-
-	// Failing counts the pending events that have failed at least 1, 3 and 10 times.
-	Failing map[int]int64
-
-	// DisabledEndpoints is the number of disabled endpoints.
-	DisabledEndpoints int64
-}
+// OutboxStats is a snapshot of the outbox. See [notifyqtype.OutboxStats].
+type OutboxStats = notifyqtype.OutboxStats
 
 // RelayStats holds a relay's counters since it started and its latest sample of the outbox.
 type RelayStats struct {

@@ -24,7 +24,7 @@ func after(class engine.Class, park bool, attempt, attempts int16) (Status, stri
 	if d.Retry {
 		return StatusPending, ""
 	}
-	return statusFromNumber(d.Status), d.Reason
+	return store.StatusOf(d.Status), d.Reason
 }
 
 func TestRetryDecisionForEachResult(t *testing.T) {
@@ -64,7 +64,7 @@ func TestRepeatedlyBlamedJobFails(t *testing.T) {
 	}
 	require.True(t, decide().Retry)
 	job.Blamed = 5
-	require.Equal(t, StatusFailed, statusFromNumber(decide().Status))
+	require.Equal(t, StatusFailed, store.StatusOf(decide().Status))
 }
 
 // In an outage a notification is tried every two minutes, and should not run out of attempts.

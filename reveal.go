@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"html"
@@ -21,25 +20,11 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Revealed holds a job, its payload and its message, including personal data.
-type Revealed struct {
-	Job     Job
-	Payload json.RawMessage // as stored; null if the job is sensitive or was erased
-
-	// Message is the payload as a provider gets it, without a working unsubscribe link. A template or digest is rendered again,
-	// with the client's templates; see Set.Attach in package templates. Message is nil if it cannot be shown, and for an item of
-	// a digest. It is only a preview unless Job.Status is SENT.
-	Message json.RawMessage
-
-	// TemplateState is "unchanged", "changed" or "unknown". It compares the client's templates with those that the job was sent
-	// with. It is empty if the job was not sent, has no template, is sensitive or was erased.
-	TemplateState string
-
-	// Notes are sentences to show with Message. They say why it is missing, or how it may differ from what was sent.
-	Notes []string
-}
+// Revealed holds a job, its payload and its message, including personal data. See [notifyqtype.Revealed].
+type Revealed = notifyqtype.Revealed
 
 // Reveal returns a job with its payload and message, and records the access in the audit log. op.Reason is required.
 //
@@ -82,11 +67,11 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 
 	switch {
 	case !revealed.Job.ErasedAt.IsZero():
-		revealed.addNote("The payload was erased with the recipient's data.")
+		addNote(&revealed, "The payload was erased with the recipient's data.")
 	case revealed.Job.Sensitive:
-		revealed.addNote("The message of a sensitive job is never shown.")
+		addNote(&revealed, "The message of a sensitive job is never shown.")
 	case revealed.Job.Digest.Window > 0:
-		revealed.addNote("This item is not sent as a message of its own. " + itemNote(&revealed.Job, state))
+		addNote(&revealed, "This item is not sent as a message of its own. "+itemNote(&revealed.Job, state))
 	default:
 		c.addMessage(ctx, &revealed, state) // after the commit, because a template cannot be interrupted
 	}
@@ -94,7 +79,7 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 	return revealed, nil
 }
 
-func (r *Revealed) addNote(text string) { r.Notes = append(r.Notes, text) }
+func addNote(r *Revealed, text string) { r.Notes = append(r.Notes, text) }
 
 func itemNote(item *Job, ofDigest store.RenderState) string {
 	id := item.DigestID.String()
@@ -127,9 +112,9 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 	sent := revealed.Job.Status == StatusSent
 	neverTried := job.AttemptCount == 0 && job.RedriveCount == 0 && job.LastError == ""
 	if !sent && neverTried {
-		revealed.addNote("This message has not been sent.")
+		addNote(revealed, "This message has not been sent.")
 	} else if !sent {
-		revealed.addNote("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
+		addNote(revealed, "This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
 	}
 
 	templated := content.IsTemplate(revealed.Payload) || (job.DigestSize > 0 && digest.HasTemplates(revealed.Payload))
@@ -156,13 +141,13 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 			set = plain()
 		}
 	} else if set == nil {
-		revealed.addNote("This process does not have the templates, so it cannot show the message. " +
+		addNote(revealed, "This process does not have the templates, so it cannot show the message. "+
 			"Set TEMPLATES_DIR, or attach the templates to the client.")
 		return
 	}
 
-	if err := revealed.renderAsWorker(ctx, set, state); err != nil {
-		revealed.addNote("The message cannot be rendered now: " + err.Error() + ".")
+	if err := renderAsWorker(ctx, revealed, set, state); err != nil {
+		addNote(revealed, "The message cannot be rendered now: "+err.Error()+".")
 	}
 }
 
@@ -171,7 +156,7 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known *store.Rendering) *store.Rendering {
 	job := &revealed.Job
 	if job.Status == StatusSent {
-		revealed.addNote("It is unknown whether a template has changed since this message was sent. " +
+		addNote(revealed, "It is unknown whether a template has changed since this message was sent. "+
 			"An earlier release sent it, or only a delivery report confirmed it.")
 	}
 
@@ -183,7 +168,7 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 	if known != nil {
 		assumed.Omitted = known.Omitted
 	} else if job.User != "" && job.DigestSize > 0 {
-		revealed.addNote("All items are shown, including any that are omitted from the real message because they were read or retracted.")
+		addNote(revealed, "All items are shown, including any that are omitted from the real message because they were read or retracted.")
 	}
 
 	if job.Category == "" {
@@ -194,14 +179,14 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 
 	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(job.Tenant, job.Category))
 	if err != nil {
-		revealed.addNote(unreadable)
+		addNote(revealed, unreadable)
 		return assumed
 	}
 	if p == nil {
 		return assumed
 	}
 	if p.Err != nil { // the stored policy is malformed
-		revealed.addNote(unreadable)
+		addNote(revealed, unreadable)
 	}
 
 	assumed.PolicyZone = &p.TimeZone
@@ -213,9 +198,9 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 }
 
 // renderAsWorker is render, but omits the link that an unsent mail will lose to its cc.
-func (r *Revealed) renderAsWorker(ctx context.Context, set core.Templates, state store.RenderState) error {
+func renderAsWorker(ctx context.Context, r *Revealed, set core.Templates, state store.RenderState) error {
 	before := *r
-	if err := r.render(ctx, set, state); err != nil {
+	if err := renderMessage(ctx, r, set, state); err != nil {
 		return err
 	}
 	if r.Job.Status == StatusSent || state.Rendering.LinkBytes == 0 || !suppression.HasCC(string(r.Job.Channel), r.Message) {
@@ -225,11 +210,11 @@ func (r *Revealed) renderAsWorker(ctx context.Context, set core.Templates, state
 	*r = before
 	state.Rendering.LinkBytes = 0
 	state.Rendering.HasCC = true
-	return r.render(ctx, set, state)
+	return renderMessage(ctx, r, set, state)
 }
 
-// render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
-func (r *Revealed) render(ctx context.Context, set core.Templates, state store.RenderState) error {
+// renderMessage sets r.Message, and compares it with the record. set is nil if the job needs no templates.
+func renderMessage(ctx context.Context, r *Revealed, set core.Templates, state store.RenderState) error {
 	record := state.Rendering
 
 	// The link keeps its recorded length, because a long message is shortened to fit.
@@ -239,13 +224,13 @@ func (r *Revealed) render(ctx context.Context, set core.Templates, state store.R
 		link = shownLink + strings.Repeat("x", padding)
 	}
 
-	payload, err := r.withoutItems(record.Omitted)
+	payload, err := withoutItems(r, record.Omitted)
 	if err != nil {
 		return err
 	}
 
 	if set != nil {
-		payload, err = r.renderTemplates(ctx, set, state, payload, link)
+		payload, err = renderTemplates(ctx, r, set, state, payload, link)
 		if err != nil {
 			return err
 		}
@@ -254,14 +239,14 @@ func (r *Revealed) render(ctx context.Context, set core.Templates, state store.R
 
 	differs := record.Checksum != nil && *record.Checksum != checksum(r.Message)
 	if differs && r.TemplateState != "changed" {
-		r.addNote("The sent message differed from this one, for example because of a Prepare hook, a template function or a changed brand.")
+		addNote(r, "The sent message differed from this one, for example because of a Prepare hook, a template function or a changed brand.")
 	}
 	return nil
 }
 
 // renderTemplates renders payload with the current templates. It sets r.TemplateState even if that fails.
-func (r *Revealed) renderTemplates(
-	ctx context.Context,
+func renderTemplates(
+	ctx context.Context, r *Revealed,
 	set core.Templates,
 	state store.RenderState,
 	payload []byte,
@@ -289,7 +274,7 @@ func (r *Revealed) renderTemplates(
 		KeepsSummary:   record.IsTranslatedSummary(),
 		Unread: func() (int, error) {
 			if state.Unread == nil {
-				r.addNote("The number of unread items was not recorded, and is shown as 1.")
+				addNote(r, "The number of unread items was not recorded, and is shown as 1.")
 				return 1, nil
 			}
 			return *state.Unread, nil
@@ -303,15 +288,15 @@ func (r *Revealed) renderTemplates(
 
 	if job.UsedZone && j.User != "" && record.Version == "" {
 		zone := cmp.Or(record.TimeZone, job.PolicyZone, "UTC or with their own offset")
-		r.addNote("Times are shown in " + zone + ", which may not be the user's time zone.")
+		addNote(r, "Times are shown in "+zone+", which may not be the user's time zone.")
 	}
-	r.compareVersions(record.Version, version)
+	compareVersions(r, record.Version, version)
 
 	return rendered, err
 }
 
 // compareVersions sets r.TemplateState if both versions of the templates are known.
-func (r *Revealed) compareVersions(recorded, current string) {
+func compareVersions(r *Revealed, recorded, current string) {
 	if recorded == "" || current == "" {
 		return
 	}
@@ -321,11 +306,11 @@ func (r *Revealed) compareVersions(recorded, current string) {
 	}
 
 	r.TemplateState = "changed"
-	r.addNote("The template has changed since this message was sent. What is shown uses the current template.")
+	addNote(r, "The template has changed since this message was sent. What is shown uses the current template.")
 }
 
 // withoutItems returns the payload without some items of its digest. A digest has copies of its items, so their jobs may be gone.
-func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
+func withoutItems(r *Revealed, omitted []uuid.UUID) ([]byte, error) {
 	if len(omitted) == 0 {
 		return r.Payload, nil
 	}
@@ -340,7 +325,7 @@ func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
 		return r.Payload, nil
 	}
 
-	r.addNote(fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
+	addNote(r, fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
 	return digest.Rewrite(string(r.Job.Channel), r.Job.Digest.Key, items)
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/producer"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Every scheduling method builds a batch, validates it and inserts it. Items whose key already exists are resolved
@@ -468,26 +469,8 @@ type Fallback struct {
 	ExpiresAt time.Time
 }
 
-// Digest makes a notification an item of a summary. A worker combines a recipient's items into a new job, the digest.
-// See [docs/guides/digests.md].
-//
-// A digest for a browser or chat webhook has the newest item's subscription. The default summary puts a Telegram link's
-// address after its label.
-//
-// A digest's ID derives from its items. Its CreatedAt is the end of its window, or its last item's time if that is
-// later. Its ScheduledAt is when it was built, for example after quiet hours. A worker builds up to 100 digests in one
-// transaction, and sends them without waiting for the remaining windows to be closed.
-//
-// As for any job, repeated worker crashes can exhaust an item's low MaxAttempts. Redrive the item then.
-//
-// [docs/guides/digests.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/digests.md
-type Digest struct {
-	// Key optionally separates a recipient's digests, such as one for each discussion. It has at most 255 bytes.
-	Key string
-
-	// Window is the longest that the item waits for others after its scheduled time, from 1 second to 90 days.
-	Window time.Duration
-}
+// Digest makes a notification an item of a summary. See [notifyqtype.Digest].
+type Digest = notifyqtype.Digest
 
 // DigestItem is a notification that is part of a digest.
 type DigestItem struct {
@@ -496,8 +479,8 @@ type DigestItem struct {
 	Payload     json.RawMessage
 }
 
-// ReasonDigested is the Reason of a CANCELLED job that became part of the digest Job.DigestID.
-const ReasonDigested = store.ReasonDigested
+// ReasonDigested is the Reason of a CANCELLED job that became part of the digest Job.DigestID. See [notifyqtype.ReasonDigested].
+const ReasonDigested = notifyqtype.ReasonDigested
 
 // DecodeItems decodes each item's payload into a T. Its error is [Permanent], because a digest's items never change.
 func DecodeItems[T any](items []DigestItem) ([]T, error) {

@@ -372,4 +372,4 @@ func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
 func (coreClient) Jobs(rows []store.Job) []Job { return fromRows(rows, jobFromRow) }
 
-func (coreClient) Rules(p *Policy) (category.Rules, error) { return p.toRules() }
+func (coreClient) Rules(p *Policy) (category.Rules, error) { return rulesOf(p) }

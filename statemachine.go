@@ -1,29 +1,22 @@
 package notifyq
 
-import "github.com/notifyq/notifyq/internal/store"
-
-// Status is the state of a job. The values match the notification_jobs view.
-type Status string
-
-// Job statuses. SENT, FAILED, DEAD_LETTERED and CANCELLED are terminal.
-const (
-	StatusPending      Status = "PENDING"       // waiting for its due time, a retry or a rate-limit slot
-	StatusProcessing   Status = "PROCESSING"    // claimed by one worker under a lease
-	StatusSent         Status = "SENT"          // the provider accepted it
-	StatusFailed       Status = "FAILED"        // the provider returned a permanent error, or the job expired
-	StatusDeadLettered Status = "DEAD_LETTERED" // retries are exhausted, or the outcome is unknown under AmbiguousPark
-	StatusCancelled    Status = "CANCELLED"     // cancelled by a caller, an operator or the pre-send checks
+import (
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// statuses maps stored status numbers to statuses.
-var statuses = [...]Status{
-	store.StatusPending:      StatusPending,
-	store.StatusProcessing:   StatusProcessing,
-	store.StatusSent:         StatusSent,
-	store.StatusFailed:       StatusFailed,
-	store.StatusDeadLettered: StatusDeadLettered,
-	store.StatusCancelled:    StatusCancelled,
-}
+// Status is the state of a job. See [notifyqtype.Status].
+type Status = notifyqtype.Status
+
+// Job statuses. See [notifyqtype.Status].
+const (
+	StatusPending      = notifyqtype.StatusPending
+	StatusProcessing   = notifyqtype.StatusProcessing
+	StatusSent         = notifyqtype.StatusSent
+	StatusFailed       = notifyqtype.StatusFailed
+	StatusDeadLettered = notifyqtype.StatusDeadLettered
+	StatusCancelled    = notifyqtype.StatusCancelled
+)
 
 // The tables below list every change of status. TestTransitionsMatchTheDatabase compares them with what the statements do.
 
@@ -72,37 +65,10 @@ var replayTransitions = map[Status][]Status{
 	StatusCancelled:    {StatusSent},
 }
 
-// Terminal reports whether s is a final status, which only a redrive, a delivery report or [Client.Replay] can change.
-func (s Status) Terminal() bool {
-	return s.valid() && len(automaticTransitions[s]) == 0
-}
-
-func (s Status) valid() bool {
-	_, ok := s.number()
-	return ok
-}
-
-// number returns the stored representation of s.
-func (s Status) number() (int16, bool) {
-	for i, known := range statuses {
-		if s == known {
-			return int16(i), true
-		}
-	}
-	return 0, false
-}
-
-func statusFromNumber(n int16) Status {
-	if n < 0 || int(n) >= len(statuses) {
-		return ""
-	}
-	return statuses[n]
-}
-
 // sourcesOf returns the stored statuses from which table allows a transition to target. The SQL uses them as a guard.
 func sourcesOf(table map[Status][]Status, target Status) []int16 {
 	var sources []int16
-	for i, from := range statuses {
+	for i, from := range store.Statuses {
 		for _, to := range table[from] {
 			if to == target {
 				sources = append(sources, int16(i))

@@ -27,7 +27,7 @@ func TestReferenceListsTransitions(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("| From | By a worker | By a caller | By a delivery report | By a [replay](../guides/restore.md) |\n")
 	table.WriteString("|---|---|---|---|---|\n")
-	for _, from := range statuses {
+	for _, from := range store.Statuses {
 		fmt.Fprintf(&table, "| `%s` |", from)
 		for _, transitions := range []map[Status][]Status{automaticTransitions, operatorTransitions, reportTransitions, replayTransitions} {
 			var targets []string
@@ -47,8 +47,9 @@ func TestReferenceListsTransitions(t *testing.T) {
 
 func TestOnlyPendingAndProcessingAreNotTerminal(t *testing.T) {
 	t.Parallel()
-	for _, s := range statuses {
+	for _, s := range store.Statuses {
 		require.Equal(t, s != StatusPending && s != StatusProcessing, s.Terminal(), s)
+		require.Equal(t, len(automaticTransitions[s]) == 0, s.Terminal(), s)
 	}
 	require.False(t, Status("").Terminal())
 	require.False(t, Status("sent").Terminal())
@@ -63,15 +64,15 @@ func TestGuardsOfCancelAndRedrive(t *testing.T) {
 
 func TestStatesAndTheirNumbersMatch(t *testing.T) {
 	t.Parallel()
-	for i, s := range statuses {
-		n, ok := s.number()
+	for i, s := range store.Statuses {
+		n, ok := store.StatusNumber(s)
 		require.True(t, ok)
 		require.EqualValues(t, i, n)
-		require.Equal(t, s, statusFromNumber(n))
+		require.Equal(t, s, store.StatusOf(n))
 	}
-	require.Empty(t, statusFromNumber(-1))
-	require.Empty(t, statusFromNumber(int16(len(statuses))))
-	_, ok := Status("BOGUS").number()
+	require.Empty(t, store.StatusOf(-1))
+	require.Empty(t, store.StatusOf(int16(len(store.Statuses))))
+	_, ok := store.StatusNumber(Status("BOGUS"))
 	require.False(t, ok)
 }
 
@@ -342,7 +343,7 @@ const insertJobSQL = `
 // observe applies op to a job in each status, and returns the transitions that it made.
 func (db observedDB) observe(op jobOperation) []transition {
 	var ids []uuid.UUID
-	for status := range statuses {
+	for status := range store.Statuses {
 		ids = append(ids, uuid.Must(uuid.NewV7()))
 		db.exec(fmt.Sprintf(insertJobSQL, ids[status], status))
 	}
@@ -362,7 +363,7 @@ func (db observedDB) observe(op jobOperation) []transition {
 	observed, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (transition, error) {
 		var from, to int16
 		err := row.Scan(&from, &to)
-		return transition{statusFromNumber(from), statusFromNumber(to)}, err
+		return transition{store.StatusOf(from), store.StatusOf(to)}, err
 	})
 	require.NoError(db.t, err)
 	require.NotEmpty(db.t, observed, "%s changed no status", op.name)

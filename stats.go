@@ -7,40 +7,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Stats is a snapshot of the queue.
-type Stats struct {
-	// Jobs is the number of jobs in each status. Every status has an entry.
-	Jobs map[Status]int64
-
-	// Estimated reports whether any count is approximate. The number of sent jobs is estimated above one million. For a
-	// tenant it is a lower bound, based on the latest 100,000 jobs.
-	Estimated bool
-
-	// QueueLag is how long the oldest due job has waited to be claimed, ignoring paused channels and jobs that wait for
-	// their tenant's limits. A slow or failing provider from Route.LookUp counts only for its tenant. Use QueueLag to decide
-	// when to add workers. On a read replica it includes the replication lag; see WithReadAge.
-	QueueLag time.Duration
-
-	// DeadRows is PostgreSQL's estimate of the dead tuples in the queue table. SnapshotAge is the age, in transactions,
-	// of the oldest snapshot that may prevent their removal. If both keep growing, vacuum is blocked.
-	//
-	// Both are zero for a tenant-scoped client, and -1 if the replica served the call while the primary was
-	// unavailable.
-	DeadRows    int64
-	SnapshotAge int64
-
-	// Outbox holds the event statistics. It is zero for a tenant-scoped client.
-	Outbox OutboxStats
-}
+// Stats is a snapshot of the queue. See [notifyqtype.Stats].
+type Stats = notifyqtype.Stats
 
 // Stats returns job and event counts and the queue lag. Its cost is bounded however many jobs have finished; see
 // Stats.Estimated.
@@ -77,14 +54,14 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	}
 
 	stats := Stats{
-		Jobs:        make(map[Status]int64, len(statuses)),
+		Jobs:        make(map[Status]int64, len(store.Statuses)),
 		Estimated:   rows.Estimated,
 		QueueLag:    rows.Lag,
 		DeadRows:    rows.DeadRows,
 		SnapshotAge: rows.SnapshotAge,
 	}
 
-	for i, status := range statuses {
+	for i, status := range store.Statuses {
 		stats.Jobs[status] = rows.ByStatus[int16(i)]
 	}
 
@@ -145,31 +122,11 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 	return diagnose.ReadyLag(partitions, nil, lag), nil
 }
 
-// OutcomesParams selects the time series returned by [Client.Outcomes]. The zero value selects the last three hours in
-// one-minute steps.
-type OutcomesParams struct {
-	Since   time.Time     // defaults to three hours before Until
-	Until   time.Time     // defaults to now
-	Step    time.Duration // whole minutes, default 1; the range can have at most 1,500 steps
-	Channel Channel       // empty means all channels
-}
+// OutcomesParams selects the time series returned by [Client.Outcomes]. See [notifyqtype.OutcomesParams].
+type OutcomesParams = notifyqtype.OutcomesParams
 
-// Outcomes counts a channel's delivery results in one time step. Workers flush their counts every 10 s, so the
-// latest minute is incomplete and a crashed worker loses its last counts. Jobs that finish without an attempt, such as
-// expired jobs, are not counted.
-type Outcomes struct {
-	At      time.Time // start of the step
-	Channel Channel
-
-	Sent         int
-	Retried      int // failed attempts whose jobs were scheduled for a retry
-	Failed       int
-	DeadLettered int
-
-	// MeanLate and MostLate are the mean and maximum delay between the due time and the start of delivery.
-	MeanLate time.Duration
-	MostLate time.Duration
-}
+// Outcomes counts a channel's delivery results in one time step. See [notifyqtype.Outcomes].
+type Outcomes = notifyqtype.Outcomes
 
 // The maximum number of steps and the default time range of Outcomes.
 const (
@@ -185,7 +142,7 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	}
 
 	p.Step = cmp.Or(p.Step, time.Minute)
-	if err := p.check(time.Now()); err != nil {
+	if err := checkOutcomesParams(&p, time.Now()); err != nil {
 		return nil, err
 	}
 
@@ -216,8 +173,8 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	return all, nil
 }
 
-// check validates p against the local clock. The query itself uses the database clock.
-func (p *OutcomesParams) check(now time.Time) error {
+// checkOutcomesParams validates p against the local clock. The query itself uses the database clock.
+func checkOutcomesParams(p *OutcomesParams, now time.Time) error {
 	if err := cmp.Or(checkTime("Since", p.Since), checkTime("Until", p.Until)); err != nil {
 		return err
 	}
@@ -249,39 +206,15 @@ func (p *OutcomesParams) check(now time.Time) error {
 	return nil
 }
 
-// FailuresParams filters [Client.Failures]. The zero value selects all failures visible to the client.
-type FailuresParams struct {
-	Status Status // StatusDeadLettered or StatusFailed; empty means both
-	Tenant string
-}
+// FailuresParams filters [Client.Failures]. See [notifyqtype.FailuresParams].
+type FailuresParams = notifyqtype.FailuresParams
 
-// Failures summarizes recent failures, grouped by error.
-type Failures struct {
-	Kinds []FailureKind // up to 1,000 groups, most frequent first
+// Failures summarizes recent failures, grouped by error. See [notifyqtype.Failures].
+type Failures = notifyqtype.Failures
 
-	// LookedAt is the number of failures examined: the latest 10,000 by job ID, or fewer under a short statement
-	// timeout.
-	LookedAt int
-}
-
-// FailureKind is a group of failures with the same status and channel whose errors differ only in numbers, IDs and
-// addresses.
-type FailureKind struct {
-	Status  Status
-	Channel Channel
-
-	// Error is the common error text, with * in place of the variable parts. It can be used as
-	// StartRedriveParams.Error. For jobs without an error, it is their Reason.
-	Error string
-
-	Count    int
-	LatestAt time.Time
-	JobID    uuid.UUID // the most recent failure
-
-	// Redrivable counts the jobs that a redrive by Error would requeue. It excludes those that have expired, for example, or whose
-	// group was cancelled.
-	Redrivable int
-}
+// FailureKind is a group of failures with the same status and channel whose errors differ only in numbers, IDs and addresses. See
+// [notifyqtype.FailureKind].
+type FailureKind = notifyqtype.FailureKind
 
 const (
 	maxFailures = 10_000 // rows examined
@@ -299,7 +232,7 @@ func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, erro
 		if p.Status != StatusDeadLettered && p.Status != StatusFailed {
 			return Failures{}, invalid("Status", "must be DEAD_LETTERED or FAILED")
 		}
-		number, _ := p.Status.number()
+		number, _ := store.StatusNumber(p.Status)
 		numbers = []int16{number}
 	}
 
@@ -335,7 +268,7 @@ func groupFailures(rows []store.FailureRow) Failures {
 			indexes[k] = index
 
 			out.Kinds = append(out.Kinds, FailureKind{
-				Status:  statuses[r.Status],
+				Status:  store.Statuses[r.Status],
 				Channel: Channel(r.Channel),
 				Error:   k.kind,
 			})

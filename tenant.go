@@ -15,113 +15,19 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// TenantLimits restricts what one tenant can schedule, store and send. See [docs/guides/tenants.md].
-//
-// A field that is zero takes its value from the default limits; see [Limits.UpdateDefaults]. If it is zero there too,
-// there is no limit, or the standard horizon or weight.
-//
-// # Precision
-//
-//   - Only jobs that were due before a change, and that start within two seconds of it, can exceed a new or lowered
-//     quota.
-//   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left.
-//   - With CountCopies, a job that does not fit is checked again within five minutes, when the period ends, and when
-//     the limits change. A change checks up to 10,000 such jobs, among the next 100,000 of each channel and priority. A
-//     job that was sent before the option was set takes one unit.
-//   - An idle tenant can start with a burst of half a second's rate plus one job. A job that another limit stops does
-//     not count against the rate or a quota.
-//   - Near the backlog limit, one client stores the tenant's batches one at a time. Above 1,000 jobs, finished jobs
-//     free their room after up to a second, plus two seconds per million jobs.
-//   - While a long transaction blocks vacuum and half of the backlog is free, a job that is redriven or commits late
-//     counts after up to 25 s.
-//   - [Client.Explain] estimates the wait for the rate from up to 10,000 jobs ahead on the channel. With more, it says
-//     "at least".
-//
-// # Database work
-//
-//   - Once any tenant has had a limit, a claim that includes a tenant's newly due jobs takes one more read.
-//   - A backlog or horizon counts the backlog in each call. That takes one more round trip, except for a single job in
-//     the caller's transaction, and up to three near the limit.
-//   - A rate or quota takes one transaction for each group of jobs that a worker starts.
-//
-// [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
-type TenantLimits struct {
-	// RatePerSecond limits sending across all channels and workers. It must be between 0.001 and 1,000,000.
-	RatePerSecond float64
+// TenantLimits restricts what one tenant can schedule, store and send. See [notifyqtype.TenantLimits].
+type TenantLimits = notifyqtype.TenantLimits
 
-	// Quotas limits sending on up to 100 channels. A quota for PUSH is shared with its subchannels, such as PUSH.ios, and
-	// applies in addition to their own quotas.
-	Quotas map[Channel]Quota
+// Caps limits what a tenant stores. See [notifyqtype.Caps].
+type Caps = notifyqtype.Caps
 
-	// Backlog limits the number of pending and processing jobs, and can be up to 10,000,000. At the limit, scheduling returns
-	// [ErrBacklogFull]. Concurrent transactions do not see each other's jobs, so together they can exceed it.
-	Backlog int
+// Quota limits the notifications sent on one channel per UTC day and calendar month. See [notifyqtype.Quota].
+type Quota = notifyqtype.Quota
 
-	// BacklogReserve keeps that much of Backlog for PriorityHigh jobs: any other job is refused unless it leaves that much
-	// room. It must be less than Backlog.
-	BacklogReserve int
-
-	// Horizon is how far ahead a job can be scheduled, in whole seconds, up to 3,650 days. The default is [Horizon].
-	Horizon time.Duration
-
-	// Weight is the tenant's share of sending, relative to other tenants with due jobs of the same channel and priority. It
-	// must be between 1, the default, and 100.
-	Weight int
-
-	// Paused stops sending. The tenant can still schedule jobs.
-	Paused bool
-
-	// CountCopies makes quotas count each distinct cc and bcc address as well as the recipient. Usage still counts jobs.
-	CountCopies bool
-
-	// Caps limits what the tenant stores.
-	Caps Caps
-
-	// Exempt lists up to 400 default limits that do not apply to the tenant, by their names in the HTTP API. Examples are
-	// "backlog", "contentBytes", "countCopies" and "quotas.EMAIL.daily". The tenant's own values still apply.
-	Exempt []string
-}
-
-// Caps limits what a tenant stores. Each can be up to 1,000,000,000,000,000. A call that would add more returns
-// [ErrCapReached].
-//
-// An unscoped client can exceed PausedGroups with [Group.InTenant], and Suppressions with Suppression.Tenant. What it
-// adds still counts.
-//
-// Caps other than InboxItems are exact, unless the caller's transaction is stricter than READ COMMITTED. Each write
-// counts the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
-//
-// InboxItems is approximate, so that notices do not wait for each other. A process counts again after storing the
-// margin that [docs/reference/tenants.md] gives. If the tenant has over 200 notices, it repeats a refusal for up to five seconds
-// without counting, unless the cap changes or the notice is essential. Transactions that are open at the same time do not
-// count each other's items.
-//
-// [docs/reference/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/tenants.md
-type Caps struct {
-	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
-	Policies         int64 // overrides of category policies
-	PausedGroups     int64
-	Redrives         int64 // background redrives that the tenant started, until they are done or cancelled
-	Suppressions     int64 // unexpired entries with the reason [SuppressionManual]; opt-outs and bounces are never refused
-	WebhookEndpoints int64
-	Users            int64 // of package users; each has a limited number of addresses and devices
-	InboxItems       int64 // of all users, including read and archived items
-}
-
-// Quota limits the notifications sent on one channel per UTC day and calendar month. Zero means no limit, and the maximum
-// is 1,000,000,000,000.
-type Quota struct {
-	Daily   int64
-	Monthly int64
-
-	// Reserve keeps that many notifications of each period for PriorityHigh jobs: any other job waits once no more than that
-	// is left. It requires Daily or Monthly, and must be less than each of them that is set.
-	Reserve int64
-}
-
-func (q Quota) validReserve() bool {
+func hasValidReserve(q Quota) bool {
 	return q.Reserve == 0 || (q.Reserve > 0 && q.Reserve < store.Quota(q).Smallest())
 }
 
@@ -134,7 +40,7 @@ const (
 	maxDailyBudget    = 1_000_000_000
 )
 
-func (l *TenantLimits) check() error {
+func checkLimits(l *TenantLimits) error {
 	switch {
 	case !isValidRate(l.RatePerSecond):
 		return invalid("RatePerSecond", "must be between 0.001 and 1000000, or 0 for no limit")
@@ -148,13 +54,13 @@ func (l *TenantLimits) check() error {
 		return invalid("Weight", "must be between 1 and 100, or 0 for the default")
 	}
 
-	if err := l.checkQuotas(); err != nil {
+	if err := checkQuotas(l); err != nil {
 		return err
 	}
-	return l.checkOptions()
+	return checkLimitOptions(l)
 }
 
-func (l *TenantLimits) checkQuotas() error {
+func checkQuotas(l *TenantLimits) error {
 	const maxQuota = 1_000_000_000_000
 
 	channels := 0
@@ -165,7 +71,7 @@ func (l *TenantLimits) checkQuotas() error {
 			return invalid("Quotas", "must have valid channel names")
 		case min(q.Daily, q.Monthly) < 0 || max(q.Daily, q.Monthly) > maxQuota:
 			return invalid("Quotas", fmt.Sprintf("must be between 1 and %d, or 0 for no limit", int64(maxQuota)))
-		case !q.validReserve():
+		case !hasValidReserve(q):
 			return invalid("Quotas", "must have a reserve that is less than each of its channel's quotas, or 0 for no reserve")
 		case q != Quota{}:
 			channels++
@@ -179,7 +85,7 @@ func (l *TenantLimits) checkQuotas() error {
 	return nil
 }
 
-func (l *TenantLimits) checkOptions() error {
+func checkLimitOptions(l *TenantLimits) error {
 	const (
 		maxCap    = 1_000_000_000_000_000
 		maxExempt = 400
@@ -222,8 +128,8 @@ func isQuotaName(name string) bool {
 	return field == "daily" || field == "monthly" || field == "reserve"
 }
 
-// checkDefaults rejects the fields that have a meaning only for one tenant.
-func (l *TenantLimits) checkDefaults() error {
+// checkDefaultLimits rejects the fields that have a meaning only for one tenant.
+func checkDefaultLimits(l *TenantLimits) error {
 	switch {
 	case l.Paused:
 		return invalid("Paused", "must not be set in the default limits; pause a tenant or a channel")
@@ -234,7 +140,7 @@ func (l *TenantLimits) checkDefaults() error {
 }
 
 // removeReserves removes the unchanged reserves of the limits that a change has removed.
-func (l *TenantLimits) removeReserves(old store.TenantLimits) {
+func removeReserves(l *TenantLimits, old store.TenantLimits) {
 	if l.Backlog == 0 && l.BacklogReserve == old.BacklogReserve {
 		l.BacklogReserve = 0
 	}
@@ -246,7 +152,7 @@ func (l *TenantLimits) removeReserves(old store.TenantLimits) {
 }
 
 // replacementRow returns the row to store in place of a locked row.
-func (l *TenantLimits) replacementRow(old store.TenantLimits) store.TenantLimits {
+func replacementRow(l *TenantLimits, old store.TenantLimits) store.TenantLimits {
 	row := store.TenantLimits{
 		Tenant:         old.Tenant,
 		Rate:           l.RatePerSecond,
@@ -317,14 +223,8 @@ type Limits struct{ client *Client }
 // Limits returns a handle for tenant limits. A tenant-scoped client can only read its own tenant's limits.
 func (c *Client) Limits() Limits { return Limits{client: c} }
 
-// StoredLimits is the current limits of one tenant.
-type StoredLimits struct {
-	TenantLimits              // the tenant's own
-	Effective    TenantLimits // with the defaults applied; Exempt is nil
-	Tenant       string
-	PausedAt     time.Time // zero if the tenant is not paused
-	UpdatedAt    time.Time // zero if limits were never set
-}
+// StoredLimits is the current limits of one tenant. See [notifyqtype.StoredLimits].
+type StoredLimits = notifyqtype.StoredLimits
 
 // Set replaces all of a tenant's limits, including Paused. The zero TenantLimits removes them. A warning names the
 // removed limits; see [Client.WithWarnings].
@@ -386,16 +286,16 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			}
 
 			change(&limits)
-			limits.removeReserves(old)
+			removeReserves(&limits, old)
 
 			if err := c.store.CheckTenantPause(ctx, q, old, limits.Paused, c.options.AsOf); err != nil {
 				return StoredLimits{}, err
 			}
-			if err := limits.check(); err != nil {
+			if err := checkLimits(&limits); err != nil {
 				return StoredLimits{}, err
 			}
 			if tenant == store.DefaultLimits {
-				if err := limits.checkDefaults(); err != nil {
+				if err := checkDefaultLimits(&limits); err != nil {
 					return StoredLimits{}, err
 				}
 			}
@@ -432,7 +332,7 @@ func (ls Limits) replace(
 	ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation,
 ) (StoredLimits, error) {
 	s := ls.client.store
-	stored, err := s.SetTenantLimits(ctx, q, limits.replacementRow(old))
+	stored, err := s.SetTenantLimits(ctx, q, replacementRow(limits, old))
 	if err != nil {
 		return StoredLimits{}, err
 	}
@@ -565,34 +465,17 @@ func checkLimitedTenant(tenant string) error {
 	return checkText("Tenant", tenant, MaxTenantBytes)
 }
 
-// Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one.
-// Further jobs wait. See [docs/guides/limits.md] and [Client.ChannelStates].
-//
-// Workers take turns to admit jobs under a budget. A worker that freezes during its turn delays every channel with a
-// budget for about 5 s. The first budget takes the day's earlier jobs from the workers' statistics, which can lack each
-// worker's last 10 s. While any budget exists, all channels are counted exactly. Erasure, purges and retention do not
-// change the count of sent jobs, but deleting a job with an unknown outcome frees its unit.
-//
-// [Client.Health] names the tenant that used the most, and its main category among the newest 20,000 finished jobs. It
-// suggests a cancellation from the newest 10,000 due jobs of each channel and priority, if the largest waiting share
-// exceeds a quarter of the budget or 1,000 jobs. A smaller share must be below PriorityHigh, and from that tenant and
-// category.
-//
-// [docs/guides/limits.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/limits.md
-type Budget struct {
-	Daily int64 // between 1 and 1,000,000,000
-
-	// Reserve keeps that much of Daily for PriorityHigh jobs. It must be less than Daily.
-	Reserve int64
-}
+// Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one. See
+// [notifyqtype.Budget].
+type Budget = notifyqtype.Budget
 
 // SetBudget sets or replaces a channel's budget. Up to 100 channels can have one. A tenant-scoped client gets
 // [ErrInvalid].
 func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Operation) error {
-	return c.changeBudget(ctx, channel, b, op, b.check())
+	return c.changeBudget(ctx, channel, b, op, checkBudget(b))
 }
 
-func (b Budget) check() error {
+func checkBudget(b Budget) error {
 	if b.Daily < 1 || b.Daily > maxDailyBudget {
 		return invalid("Daily", "must be between 1 and 1000000000")
 	}
@@ -675,32 +558,14 @@ func (c *Client) auditBudget(ctx context.Context, q store.Querier, channel strin
 	})
 }
 
-// DailyUsage is the number of a tenant's jobs that became SENT on one channel and day.
-type DailyUsage struct {
-	Day     time.Time // midnight UTC
-	Tenant  string
-	Channel Channel
-	Sent    int64
-}
+// DailyUsage is the number of a tenant's jobs that became SENT on one channel and day. See [notifyqtype.DailyUsage].
+type DailyUsage = notifyqtype.DailyUsage
 
-// UsageParams holds the filter and pagination options for [Client.Usage].
-type UsageParams struct {
-	Tenant  string  // empty means all tenants that the client can see
-	Channel Channel // empty means all channels
+// UsageParams holds the filter and pagination options for [Client.Usage]. See [notifyqtype.UsageParams].
+type UsageParams = notifyqtype.UsageParams
 
-	// From and To select the first and last day, inclusive, by their dates in UTC. The zero time means no bound.
-	From time.Time
-	To   time.Time
-
-	Limit  int    // default and maximum 1,000
-	Cursor string // UsagePage.Next from the previous page
-}
-
-// UsagePage is one page of usage, ordered by day, tenant and channel.
-type UsagePage struct {
-	Items []DailyUsage
-	Next  string
-}
+// UsagePage is one page of usage, ordered by day, tenant and channel. See [notifyqtype.UsagePage].
+type UsagePage = notifyqtype.UsagePage
 
 const (
 	maxUsagePage = 1000
@@ -716,7 +581,7 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 		return page, c.scopeErr
 	}
 
-	filter, err := p.filter()
+	filter, err := usageFilter(p)
 	if err != nil {
 		return page, err
 	}
@@ -744,7 +609,7 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 	return page, nil
 }
 
-func (p UsageParams) filter() (store.UsageFilter, error) {
+func usageFilter(p UsageParams) (store.UsageFilter, error) {
 	if p.To.IsZero() {
 		p.To = time.Date(maxUsageYear, 12, 31, 0, 0, 0, 0, time.UTC)
 	}

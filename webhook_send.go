@@ -16,26 +16,14 @@ import (
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// MaxWebhookDataBytes limits [WebhookEvent.Data]. Each subscribed endpoint stores a copy.
-const MaxWebhookDataBytes = 256 << 10
+// MaxWebhookDataBytes limits [WebhookEvent.Data]. See [notifyqtype.MaxWebhookDataBytes].
+const MaxWebhookDataBytes = notifyqtype.MaxWebhookDataBytes
 
-// WebhookEvent is an application's event for a tenant's endpoints. They receive it in this body:
-//
-//	{"eventId":"019b…","type":"invoice.paid","timestamp":"2026-01-02T03:04:05.678Z","data":{"invoice":17},"tenant":"acme"}
-type WebhookEvent struct {
-	// Topic must be listed in TenantWebhooks.Topics.
-	Topic string
-
-	// Data is a JSON object of at most 256 KiB, and arrives as it is written. Erasure does not reach it, so send IDs instead of
-	// personal data.
-	Data []byte
-
-	// ID is generated if it is uuid.Nil. An endpoint that has an event with this ID in its log gets no second one, even if the
-	// topic or the data differs.
-	ID uuid.UUID
-}
+// WebhookEvent is an application's event for a tenant's endpoints. See [notifyqtype.WebhookEvent].
+type WebhookEvent = notifyqtype.WebhookEvent
 
 // SendTx sends an event to the tenant's endpoints that subscribe to its topic. Each gets it at least once if tx commits, and
 // never if tx rolls back. The commit wakes the workers, as it does after [Client.ScheduleTx].

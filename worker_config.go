@@ -163,7 +163,7 @@ type WorkerConfig struct {
 	// [Skip]. It occupies a delivery slot, has a timeout as long as the provider's, and must be safe for concurrent
 	// use. See https://github.com/notifyq/notifyq/blob/main/docs/guides/hooks.md.
 	//
-	// If the payload is still a template afterwards, or a digest of templates, the job waits with [CauseUnrendered].
+	// If the payload is still a template afterwards, or a digest of templates, the job waits with [notifyqtype.CauseUnrendered].
 	Prepare func(ctx context.Context, d *Delivery) error
 
 	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and

@@ -8,6 +8,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/policy/holdtext"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // maxHolds limits the holds that the page lists.
@@ -22,21 +23,21 @@ type channelRow struct {
 
 // channelStates names the problems that determine a channel's state.
 var channelStates = map[notifyq.ProblemCode]string{
-	notifyq.ProblemNoWorker:       "no worker",
-	notifyq.ProblemChannelPaused:  "paused",
-	notifyq.ProblemCircuitOpen:    "circuit open",
-	notifyq.ProblemChannelLagging: "lagging",
-	notifyq.ProblemChannelFailing: "failing",
-	notifyq.ProblemJobsHeld:       "jobs held",
-	notifyq.ProblemFailedOver:     "failed over",
-	notifyq.ProblemJobsStalled:    "stalled",
-	notifyq.ProblemWritesBlocked:  "blocked",
+	notifyqtype.ProblemNoWorker:       "no worker",
+	notifyqtype.ProblemChannelPaused:  "paused",
+	notifyqtype.ProblemCircuitOpen:    "circuit open",
+	notifyqtype.ProblemChannelLagging: "lagging",
+	notifyqtype.ProblemChannelFailing: "failing",
+	notifyqtype.ProblemJobsHeld:       "jobs held",
+	notifyqtype.ProblemFailedOver:     "failed over",
+	notifyqtype.ProblemJobsStalled:    "stalled",
+	notifyqtype.ProblemWritesBlocked:  "blocked",
 
-	notifyq.ProblemBudgetExhausted: "budget used",
+	notifyqtype.ProblemBudgetExhausted: "budget used",
 }
 
 // tenantStates are further states in a tenant's view. For an operator, one tenant's limits do not describe the channel.
-var tenantStates = map[notifyq.ProblemCode]string{notifyq.ProblemTenantPaused: "paused", notifyq.ProblemTenantLimited: "limited"}
+var tenantStates = map[notifyq.ProblemCode]string{notifyqtype.ProblemTenantPaused: "paused", notifyqtype.ProblemTenantLimited: "limited"}
 
 // ChannelsKnown reports whether the channels could be read.
 func (o *overview) ChannelsKnown() bool {

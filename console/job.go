@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/mailpreview"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // jobPage is the template data for one job.
@@ -110,14 +111,14 @@ func (p *jobPage) Tone() string {
 // WaitsForOperator reports whether the job is waiting for its group to be resumed, or for the decision about a copy of the database.
 func (p *jobPage) WaitsForOperator() bool {
 	return slices.ContainsFunc(p.Causes, func(c shownCause) bool {
-		return c.Code == notifyq.CauseGroupPaused || c.Code == notifyq.CauseDatabaseCopied
+		return c.Code == notifyqtype.CauseGroupPaused || c.Code == notifyqtype.CauseDatabaseCopied
 	})
 }
 
 // Condition describes when a pending job becomes due, or returns "" if only its due time matters.
 func (p *jobPage) Condition() string {
 	switch {
-	case slices.ContainsFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseDatabaseCopied }):
+	case slices.ContainsFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyqtype.CauseDatabaseCopied }):
 		return "When the copy of the database is released"
 	case heldIndefinitely(&p.Job):
 		return "When the group is resumed"
@@ -300,9 +301,9 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 // addCause puts a cause into its section of the page.
 func (p *jobPage) addCause(c shownCause) {
 	switch c.Code {
-	case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
+	case notifyqtype.CauseEventWaiting, notifyqtype.CauseEventParked, notifyqtype.CauseReceiverDisabled:
 		p.Events = append(p.Events, c)
-	case notifyq.CauseBounced, notifyq.CauseComplained, notifyq.CauseDropped, notifyq.CauseDelivered:
+	case notifyqtype.CauseBounced, notifyqtype.CauseComplained, notifyqtype.CauseDropped, notifyqtype.CauseDelivered:
 		p.addDelivery(c)
 	default:
 		p.Causes = append(p.Causes, c)
@@ -388,28 +389,28 @@ func (m *shownMessage) addSource(label string, payload json.RawMessage) {
 func (req *request) withLink(cause *notifyq.Cause, job *notifyq.Job) shownCause {
 	shown := shownCause{Cause: *cause}
 	isCode := cause.Reason == job.Reason && !jobtext.IsFreeText(job.Reason)
-	if cause.Code == notifyq.CauseCancelled && cause.By == "" && isCode { // the timeline has the reason in words
+	if cause.Code == notifyqtype.CauseCancelled && cause.By == "" && isCode { // the timeline has the reason in words
 		shown.Reason = ""
 	}
 
 	switch cause.Code { //nolint:exhaustive // other causes need no link
-	case notifyq.CauseGroupPaused:
+	case notifyqtype.CauseGroupPaused:
 		return shownCause{Cause: *cause, Link: "groups" + groupQuery(job.Tenant, job.Group), To: "View the group"}
-	case notifyq.CauseQuietHours, notifyq.CauseCategoryLimit:
+	case notifyqtype.CauseQuietHours, notifyqtype.CauseCategoryLimit:
 		return shownCause{Cause: *cause, Link: "policies", To: "View category policies"}
-	case notifyq.CauseTenantPaused, notifyq.CauseTenantRate, notifyq.CauseTenantQuota:
+	case notifyqtype.CauseTenantPaused, notifyqtype.CauseTenantRate, notifyqtype.CauseTenantQuota:
 		return shownCause{Cause: *cause, Link: "tenants" + tenantQuery(job.Tenant), To: "View the tenant's limits"}
-	case notifyq.CauseSuppressed:
+	case notifyqtype.CauseSuppressed:
 		return shownCause{Cause: *cause, Link: "suppressions", To: "View suppressions"}
-	case notifyq.CauseDigested:
+	case notifyqtype.CauseDigested:
 		return shownCause{Cause: *cause, Link: "jobs/" + job.DigestID.String(), To: "View the digest"}
-	case notifyq.CauseChannelPaused, notifyq.CauseChannelBudget, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
+	case notifyq.CauseChannelPaused, notifyqtype.CauseChannelBudget, notifyq.CauseNoWorker, notifyqtype.CauseWorkerGone, notifyqtype.CauseBehind:
 		shown.Link = "channels"
 		shown.To = "Channels and workers"
-	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
+	case notifyqtype.CauseEventParked, notifyqtype.CauseReceiverDisabled:
 		shown.Link = parkedEventsURL(cause.By)
 		shown.To = "View parked events"
-	case notifyq.CauseProviderLeftAlone, notifyq.CauseCircuitOpen, notifyq.CauseThrottled:
+	case notifyq.CauseProviderLeftAlone, notifyqtype.CauseCircuitOpen, notifyqtype.CauseThrottled:
 		if cause.JobID != uuid.Nil && cause.JobID != job.ID {
 			shown.Link = "jobs/" + cause.JobID.String()
 			shown.To = "View the error"

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Of each severity, the overview shows problemsShown problems and folds up to problemsFolded more.
@@ -90,7 +91,7 @@ func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 
 func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	isOwnEndpoint := viewer.Tenant != nil && p.Endpoint != ""
-	if p.Code == notifyq.ProblemSecretUnreadable || isOwnEndpoint {
+	if p.Code == notifyqtype.ProblemSecretUnreadable || isOwnEndpoint {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
 	if p.Topic != "" {
@@ -98,34 +99,34 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	}
 
 	switch p.Code {
-	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked, notifyq.ProblemReportsRejected, notifyq.ProblemTemplateMissing:
+	case notifyqtype.ProblemUnchecked, notifyqtype.ProblemWritesBlocked, notifyqtype.ProblemReportsRejected, notifyqtype.ProblemTemplateMissing:
 		return ""
-	case notifyq.ProblemJobsFailed:
+	case notifyqtype.ProblemJobsFailed:
 		return failureGroupURL(p.Status, p.Channel, p.JobID, p.Error)
-	case notifyq.ProblemBounceRate, notifyq.ProblemComplaintRate:
+	case notifyqtype.ProblemBounceRate, notifyqtype.ProblemComplaintRate:
 		return reputationLink(p)
-	case notifyq.ProblemChannelFailing:
+	case notifyqtype.ProblemChannelFailing:
 		return activityURL("", p.Channel)
-	case notifyq.ProblemUnresolved, notifyq.ProblemUnrendered:
+	case notifyqtype.ProblemUnresolved, notifyqtype.ProblemUnrendered:
 		return activityURL(notifyq.StatusPending, p.Channel)
-	case notifyq.ProblemJobsStalled:
+	case notifyqtype.ProblemJobsStalled:
 		return activityURL(notifyq.StatusProcessing, p.Channel)
-	case notifyq.ProblemTenantPaused, notifyq.ProblemTenantLimited:
+	case notifyqtype.ProblemTenantPaused, notifyqtype.ProblemTenantLimited:
 		return "tenants" + tenantQuery(p.Tenant)
-	case notifyq.ProblemPolicyUnusable, notifyq.ProblemLinkMissing:
+	case notifyqtype.ProblemPolicyUnusable, notifyqtype.ProblemLinkMissing:
 		return "policies"
-	case notifyq.ProblemPayloadIgnored, notifyq.ProblemCategoryMismatch:
+	case notifyqtype.ProblemPayloadIgnored, notifyqtype.ProblemCategoryMismatch:
 		return "jobs/" + p.JobID.String()
-	case notifyq.ProblemRedriveFailed:
+	case notifyqtype.ProblemRedriveFailed:
 		return "redrives"
-	case notifyq.ProblemEndpointDisabled, notifyq.ProblemEventsParked:
+	case notifyqtype.ProblemEndpointDisabled, notifyqtype.ProblemEventsParked:
 		return parkedEventsURL(p.Endpoint)
-	case notifyq.ProblemKeysBlocked:
+	case notifyqtype.ProblemKeysBlocked:
 		return blockedKeysURL
-	case notifyq.ProblemPublishersCompete, notifyq.ProblemNoRelay, notifyq.ProblemWorkersOutdated, notifyq.ProblemSuppressionKeyLost,
-		notifyq.ProblemRequestsMisrouted, notifyq.ProblemDatabaseCopied:
+	case notifyqtype.ProblemPublishersCompete, notifyqtype.ProblemNoRelay, notifyqtype.ProblemWorkersOutdated, notifyqtype.ProblemSuppressionKeyLost,
+		notifyq.ProblemRequestsMisrouted, notifyqtype.ProblemDatabaseCopied:
 		return "" // no page has more than the advice
-	case notifyq.ProblemEventsFailing, notifyq.ProblemEventsLagging:
+	case notifyqtype.ProblemEventsFailing, notifyqtype.ProblemEventsLagging:
 		return "receivers"
 	default:
 		return waitingLink(p, viewer)
@@ -135,9 +136,9 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 // waitingLink returns the link for a problem that delays pending jobs.
 func waitingLink(p *notifyq.Problem, viewer Viewer) string {
 	switch {
-	case viewer.Tenant != nil, p.Code == notifyq.ProblemChannelLagging:
+	case viewer.Tenant != nil, p.Code == notifyqtype.ProblemChannelLagging:
 		return activityURL(notifyq.StatusPending, p.Channel)
-	case p.Code == notifyq.ProblemCircuitOpen && p.JobID != uuid.Nil:
+	case p.Code == notifyqtype.ProblemCircuitOpen && p.JobID != uuid.Nil:
 		return "jobs/" + p.JobID.String()
 	default:
 		return "channels"
@@ -151,7 +152,7 @@ func (req *request) channelProblem(channel notifyq.Channel) string {
 	}
 
 	for _, p := range req.overview().Health.Problems {
-		if p.Channel == channel && channelStates[p.Code] != "" && p.Code != notifyq.ProblemChannelFailing {
+		if p.Channel == channel && channelStates[p.Code] != "" && p.Code != notifyqtype.ProblemChannelFailing {
 			return p.Text
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
@@ -14,18 +15,18 @@ func TestProblemsLinkToPagesThatTheViewerMayOpen(t *testing.T) {
 	job := uuid.New()
 	pending, failed := "activity?channel=SMS&status=PENDING", "activity?channel=SMS&like="+failureToken(job, "")+"&status=FAILED"
 	for code, want := range map[notifyq.ProblemCode]struct{ operator, tenant string }{
-		notifyq.ProblemUnchecked:      {},
-		notifyq.ProblemNoWorker:       {"channels", pending},
-		notifyq.ProblemChannelPaused:  {"channels", pending},
-		notifyq.ProblemCircuitOpen:    {"jobs/" + job.String(), pending},
-		notifyq.ProblemChannelLagging: {pending, pending},
-		notifyq.ProblemJobsFailed:     {failed, failed},
+		notifyqtype.ProblemUnchecked:      {},
+		notifyqtype.ProblemNoWorker:       {"channels", pending},
+		notifyqtype.ProblemChannelPaused:  {"channels", pending},
+		notifyqtype.ProblemCircuitOpen:    {"jobs/" + job.String(), pending},
+		notifyqtype.ProblemChannelLagging: {pending, pending},
+		notifyqtype.ProblemJobsFailed:     {failed, failed},
 	} {
 		p := &notifyq.Problem{Code: code, Channel: "SMS", Status: notifyq.StatusFailed, JobID: job}
 		require.Equal(t, want.operator, problemLink(p, Viewer{}), code)
 		require.Equal(t, want.tenant, problemLink(p, Viewer{Tenant: new("acme")}), code)
 	}
-	own := &notifyq.Problem{Code: notifyq.ProblemEndpointDisabled, Tenant: "acme", Endpoint: "crm"}
+	own := &notifyq.Problem{Code: notifyqtype.ProblemEndpointDisabled, Tenant: "acme", Endpoint: "crm"}
 	require.Equal(t, "webhooks/crm?tenant=acme", problemLink(own, Viewer{Tenant: new("acme")}))
 }
 
@@ -34,10 +35,10 @@ func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {
 	for want, health := range map[badge]notifyq.Health{
 		{"active", "good"}: {},
 		{"unknown", "off"}: {Unchecked: []string{"holds"}},
-		{"blocked", "bad"}: {Problems: []notifyq.Problem{{Code: notifyq.ProblemWritesBlocked, Level: notifyq.HealthCritical}}},
+		{"blocked", "bad"}: {Problems: []notifyq.Problem{{Code: notifyqtype.ProblemWritesBlocked, Level: notifyq.HealthCritical}}},
 		{"failing", "bad"}: {Problems: []notifyq.Problem{
-			{Code: notifyq.ProblemChannelFailing, Level: notifyq.HealthCritical, Channel: "SMS"},
-			{Code: notifyq.ProblemJobsHeld, Level: notifyq.HealthWarning, Channel: "SMS"},
+			{Code: notifyqtype.ProblemChannelFailing, Level: notifyq.HealthCritical, Channel: "SMS"},
+			{Code: notifyqtype.ProblemJobsHeld, Level: notifyq.HealthWarning, Channel: "SMS"},
 		}},
 	} {
 		health.Channels = []notifyq.ChannelState{{Channel: "SMS", Workers: 1}}
@@ -48,7 +49,7 @@ func TestChannelIsActiveOnlyIfEveryCheckPassed(t *testing.T) {
 func TestPausedTenantDoesNotSeeActiveChannels(t *testing.T) {
 	t.Parallel()
 	o := &overview{Health: notifyq.Health{
-		Problems: []notifyq.Problem{{Code: notifyq.ProblemTenantPaused, Level: notifyq.HealthWarning, Tenant: "acme"}},
+		Problems: []notifyq.Problem{{Code: notifyqtype.ProblemTenantPaused, Level: notifyq.HealthWarning, Tenant: "acme"}},
 		Channels: []notifyq.ChannelState{{Channel: "SMS", Workers: 1}},
 	}}
 	require.Equal(t, "paused", o.channelRows(Viewer{Tenant: new("acme")})[0].State.Text)

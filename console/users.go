@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/person"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var (
@@ -308,7 +309,7 @@ func (p *userPage) Badge(o person.Outcome) badge {
 		return badge{Text: actionLabel(o.Code), Class: "good"}
 	case status == "SKIPPED", status == "UNKNOWN":
 		return badge{Text: actionLabel(strings.ToLower(o.Status)), Class: "warn"}
-	case status == notifyq.StatusCancelled && o.Code != string(notifyq.CauseCancelled): // such as an item that its digest omitted
+	case status == notifyq.StatusCancelled && o.Code != string(notifyqtype.CauseCancelled): // such as an item that its digest omitted
 		return badge{Text: actionLabel(o.Code), Class: "off"}
 	}
 
@@ -342,7 +343,7 @@ func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID
 	reasons := map[uuid.UUID]string{}
 	for i := range notices {
 		for _, o := range notices[i].Outcomes {
-			if o.Code != string(notifyq.CauseCancelled) || o.JobID == uuid.Nil {
+			if o.Code != string(notifyqtype.CauseCancelled) || o.JobID == uuid.Nil {
 				continue
 			}
 			if job, err := u.client.Get(u.ctx(), o.JobID); err == nil {

@@ -7,42 +7,43 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // waitLabels names the causes that delay a job. A job with another cause waits only for its due time or its turn.
 var waitLabels = map[notifyq.CauseCode]string{
-	notifyq.CauseCancelling: "Being cancelled",
-	notifyq.CauseStateLost:  "State lost",
-	notifyq.CauseExpired:    "Expired",
-	notifyq.CauseWorkerGone: "Its worker is not responding",
+	notifyqtype.CauseCancelling: "Being cancelled",
+	notifyqtype.CauseStateLost:  "State lost",
+	notifyqtype.CauseExpired:    "Expired",
+	notifyqtype.CauseWorkerGone: "Its worker is not responding",
 
-	notifyq.CauseDatabaseCopied: "Came with a copy of the database",
+	notifyqtype.CauseDatabaseCopied: "Came with a copy of the database",
 
-	notifyq.CauseGroupPaused:   "Group paused",
-	notifyq.CauseTenantPaused:  "Tenant paused",
-	notifyq.CauseChannelPaused: "Channel paused",
-	notifyq.CauseNoWorker:      "No worker for this channel",
+	notifyqtype.CauseGroupPaused:  "Group paused",
+	notifyqtype.CauseTenantPaused: "Tenant paused",
+	notifyq.CauseChannelPaused:    "Channel paused",
+	notifyq.CauseNoWorker:         "No worker for this channel",
 
 	notifyq.CauseProviderLeftAlone: "Provider failing",
-	notifyq.CauseCircuitOpen:       "Circuit open",
-	notifyq.CauseThrottled:         "Throttled by the provider",
+	notifyqtype.CauseCircuitOpen:   "Circuit open",
+	notifyqtype.CauseThrottled:     "Throttled by the provider",
 
-	notifyq.CauseTenantRate:    "Tenant rate limit reached",
-	notifyq.CauseTenantQuota:   "Tenant quota used",
-	notifyq.CauseChannelBudget: "Channel budget used",
-	notifyq.CauseRateLimited:   "Recipient rate limit reached",
-	notifyq.CauseCategoryLimit: "Category limit reached",
-	notifyq.CauseQuietHours:    "Quiet hours",
-	notifyq.CauseUserTiming:    "The user's choice of time",
+	notifyqtype.CauseTenantRate:    "Tenant rate limit reached",
+	notifyqtype.CauseTenantQuota:   "Tenant quota used",
+	notifyqtype.CauseChannelBudget: "Channel budget used",
+	notifyqtype.CauseRateLimited:   "Recipient rate limit reached",
+	notifyqtype.CauseCategoryLimit: "Category limit reached",
+	notifyqtype.CauseQuietHours:    "Quiet hours",
+	notifyqtype.CauseUserTiming:    "The user's choice of time",
 
-	notifyq.CausePolicyUnusable: "Category policy cannot be applied",
-	notifyq.CauseNoPolicy:       "Rules could not be read",
-	notifyq.CauseUnresolved:     "Waiting for the user's address",
-	notifyq.CauseUnrendered:     "Waiting for its template",
-	notifyq.CauseSnoozed:        "Snoozed by the application",
-	notifyq.CauseAwaitingReport: "Waiting for a delivery report",
-	notifyq.CauseDigestWindow:   "Waiting for its digest",
-	notifyq.CauseFallback:       "Fallback, not started",
+	notifyqtype.CausePolicyUnusable: "Category policy cannot be applied",
+	notifyqtype.CauseNoPolicy:       "Rules could not be read",
+	notifyqtype.CauseUnresolved:     "Waiting for the user's address",
+	notifyqtype.CauseUnrendered:     "Waiting for its template",
+	notifyqtype.CauseSnoozed:        "Snoozed by the application",
+	notifyqtype.CauseAwaitingReport: "Waiting for a delivery report",
+	notifyqtype.CauseDigestWindow:   "Waiting for its digest",
+	notifyqtype.CauseFallback:       "Fallback, not started",
 }
 
 // rowsOf returns the rows of a list, with the reasons why its unfinished jobs wait.
@@ -85,11 +86,11 @@ func (j jobRow) WaitsFor() string {
 	pending := j.Status == notifyq.StatusPending
 	switch {
 	case pending && heldIndefinitely(&j.Job) && j.Group == "":
-		return waitLabels[notifyq.CauseDatabaseCopied]
+		return waitLabels[notifyqtype.CauseDatabaseCopied]
 	case pending && heldIndefinitely(&j.Job):
-		return waitLabels[notifyq.CauseGroupPaused]
+		return waitLabels[notifyqtype.CauseGroupPaused]
 	case pending && waitsForPrimary(&j.Job):
-		return waitLabels[notifyq.CauseFallback]
+		return waitLabels[notifyqtype.CauseFallback]
 	default:
 		return ""
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // row returns a job's row in the activity list.
@@ -51,10 +52,10 @@ func TestListsNameTheRateForJobsBehindTheNextToken(t *testing.T) {
 		first := b.schedule(notifyq.Notification{IdempotencyKey: "first", Tenant: "acme"})
 		for i := range 20 {
 			job := b.schedule(notifyq.Notification{IdempotencyKey: strconv.Itoa(i), Tenant: "acme"})
-			require.Equal(t, []notifyq.CauseCode{notifyq.CauseTenantRate}, b.causes(job))
+			require.Equal(t, []notifyq.CauseCode{notifyqtype.CauseTenantRate}, b.causes(job))
 		}
 		require.Equal(t, 20, strings.Count(b.get("activity"), "Tenant rate limit reached"))
-		require.Equal(t, []notifyq.CauseCode{notifyq.CauseNext}, b.causes(first))
+		require.Equal(t, []notifyq.CauseCode{notifyqtype.CauseNext}, b.causes(first))
 		require.NotContains(t, b.row(first), "rate limit")
 	}
 }
@@ -72,8 +73,8 @@ func TestListsNameAQuotaOnlyForJobsWithoutAReservation(t *testing.T) {
 	require.NoError(t, err)
 	blocked := b.schedule(notifyq.Notification{IdempotencyKey: "blocked", Tenant: "acme"})
 
-	require.NotContains(t, b.causes(reserved), notifyq.CauseTenantQuota)
-	require.Contains(t, b.causes(blocked), notifyq.CauseTenantQuota)
+	require.NotContains(t, b.causes(reserved), notifyqtype.CauseTenantQuota)
+	require.Contains(t, b.causes(blocked), notifyqtype.CauseTenantQuota)
 	require.NotContains(t, b.row(reserved), "quota")
 	require.Contains(t, b.row(blocked), "Tenant quota used")
 }
@@ -86,7 +87,7 @@ func TestListsFindACircuitAmongManyHolds(t *testing.T) {
 	job := b.schedule(notifyq.Notification{IdempotencyKey: "held", Tenant: "t999"})
 	b.exec(`insert into @holds (channel, open, kind, tenant, destination, recipient, cause, wide, job_id, since, probe_at, retry_at, expires_at)
 		select 'EMAIL', true, 4, 't' || i, '', 0, 'failing', false, $1, now(), now(), now(), now() + interval '1 hour' from generate_series(1, 1100) i`, job.ID)
-	require.Equal(t, []notifyq.CauseCode{notifyq.CauseCircuitOpen}, b.causes(job))
+	require.Equal(t, []notifyq.CauseCode{notifyqtype.CauseCircuitOpen}, b.causes(job))
 	require.Contains(t, b.row(job), "Circuit open")
 }
 
@@ -119,7 +120,7 @@ func TestListsDoNotBlameTheChannelOfAFallbackThatWaitsForItsPrimary(t *testing.T
 	_, err := b.client.SendNow(t.Context(), fallback.ID, notifyq.Operation{})
 	require.NoError(t, err)
 
-	require.Equal(t, []notifyq.CauseCode{notifyq.CauseFallback}, b.causes(fallback))
+	require.Equal(t, []notifyq.CauseCode{notifyqtype.CauseFallback}, b.causes(fallback))
 	require.Contains(t, b.row(fallback), "Fallback, not started")
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/jackc/tern/v2/migrate"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // DefaultLockTimeout is the default for Options.LockTimeout.
@@ -70,7 +71,7 @@ type Result struct {
 var (
 	// ErrSchema means that the schema is missing or too old, the role lacks privileges, or the database is unsuitable,
 	// for example because its encoding is not UTF-8.
-	ErrSchema = schema.ErrIncompatible
+	ErrSchema = notifyqtype.ErrSchema
 	// ErrLocked means that another migration or session held a lock for longer than LockTimeout.
 	ErrLocked = errors.New("another migration is running")
 	// ErrPooled means that the connection goes through a pooler that refuses transactions, or a parameter of the connection string.

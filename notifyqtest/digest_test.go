@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func hourly(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "post-1", Window: time.Hour} }
@@ -86,7 +87,7 @@ func TestDigestWindowStartsWithItsFirstItem(t *testing.T) {
 	first, err := w.client.Schedule(t.Context(), note("a", hourly))
 	require.NoError(t, err)
 	require.Equal(t, w.job(first.ID), first.Job)
-	require.Equal(t, notifyq.CauseDigestWindow, cause(first.ID).Code)
+	require.Equal(t, notifyqtype.CauseDigestWindow, cause(first.ID).Code)
 	w.expectDigests(50 * time.Minute)
 	w.schedule("b", hourly)
 	future := w.schedule("future", hourly, func(n *notifyq.Notification) { n.Delay = 24 * time.Hour })
@@ -94,7 +95,7 @@ func TestDigestWindowStartsWithItsFirstItem(t *testing.T) {
 
 	sent := w.job(w.provider.Deliveries()[0].Key)
 	require.Equal(t, 2, sent.DigestSize)
-	require.Equal(t, notifyq.CauseDigested, cause(first.ID).Code)
+	require.Equal(t, notifyqtype.CauseDigested, cause(first.ID).Code)
 	require.Equal(t, sent.ID, cause(first.ID).JobID)
 	require.Zero(t, w.job(first.ID).AttemptCount)
 	require.Equal(t, first.ID, w.schedule("a", hourly), "a replay adds no item")

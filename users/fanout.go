@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A fanOut is one transaction of Notify. Its number of statements does not depend on the number of users, until the jobs
@@ -453,7 +454,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 	}
 
 	if purging {
-		return store.ErrTenantPurging
+		return notifyqtype.ErrTenantPurging
 	}
 	return f.useDefinition(definition)
 }

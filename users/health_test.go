@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -25,7 +26,7 @@ func (a *app) incidents() (codes []notifyq.ProblemCode) {
 		require.Empty(a.t, health.Unchecked)
 
 		for _, p := range health.Problems {
-			if p.Level == notifyq.HealthCritical && p.Code != notifyq.ProblemNoWorker {
+			if p.Level == notifyq.HealthCritical && p.Code != notifyqtype.ProblemNoWorker {
 				codes = append(codes, p.Code)
 			}
 		}
@@ -33,7 +34,7 @@ func (a *app) incidents() (codes []notifyq.ProblemCode) {
 	return codes
 }
 
-var channelFailsForBoth = []notifyq.ProblemCode{notifyq.ProblemChannelFailing, notifyq.ProblemChannelFailing}
+var channelFailsForBoth = []notifyq.ProblemCode{notifyqtype.ProblemChannelFailing, notifyqtype.ProblemChannelFailing}
 
 // explainFailure returns the first cause of the newest failed job.
 func (a *app) explainFailure() string {

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/providers/ses"
 	"github.com/notifyq/notifyq/providers/twilio"
 	"github.com/notifyq/notifyq/templates"
@@ -55,7 +56,7 @@ func TestAMissingFileHoldsBackOnlyItsChannel(t *testing.T) {
 		health, err := a.queue.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 		require.NoError(t, err)
 		for _, p := range health.Problems {
-			if p.Code == notifyq.ProblemTemplateMissing && p.Category == "news" {
+			if p.Code == notifyqtype.ProblemTemplateMissing && p.Category == "news" {
 				channels = append(channels, p.Channel)
 			}
 		}

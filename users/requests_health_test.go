@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/sampler"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // awaitProblems waits until the client's problems, one on each line, match a pattern entirely.
@@ -25,7 +26,7 @@ func (a *app) awaitProblems(client *notifyq.Client, pattern string) {
 
 		var lines []string
 		for _, p := range health.Problems {
-			if p.Code != notifyq.ProblemNoWorker {
+			if p.Code != notifyqtype.ProblemNoWorker {
 				lines = append(lines, string(p.Code)+" "+p.Text)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -168,7 +169,7 @@ func TestAMailThatFailsForOneNameWaitsVisibly(t *testing.T) {
 	reported := func() bool {
 		health, err := a.queue.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 		require.NoError(t, err)
-		return slices.ContainsFunc(health.Problems, func(p notifyq.Problem) bool { return p.Code == notifyq.ProblemUnrendered })
+		return slices.ContainsFunc(health.Problems, func(p notifyq.Problem) bool { return p.Code == notifyqtype.ProblemUnrendered })
 	}
 	worker, err := notifyq.NewWorker(a.pool, a.worker) // the report is about running workers
 	require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -93,7 +94,7 @@ func TestSystemAPauseCoversSubchannels(t *testing.T) {
 	require.Equal(t, []string{"x PUSH-old", "x PUSHER"}, a.run(time.Hour))
 
 	require.Regexp(t, `^The PUSH channel was paused at .* PUSH covers PUSH\.ios\.$`, a.cause(held, notifyq.CauseChannelPaused))
-	paused := a.problems(notifyq.ProblemChannelPaused)
+	paused := a.problems(notifyqtype.ProblemChannelPaused)
 	require.Equal(t, "PUSH was paused by test. PUSH covers PUSH.ios. 1 job is due.", paused[ios])
 	require.Equal(t, "PUSH.web was paused by test. 1 job is due.", paused[web])
 	for _, client := range []*notifyq.Client{a.queue, a.queue.ForTenant("acme")} {
@@ -153,10 +154,10 @@ func TestSystemSubchannelsShareAQuota(t *testing.T) {
 	a.sendOn("PUSHER", "x")
 	require.Equal(t, []string{"code PUSH.web", "x PUSHER"}, a.run(0))
 	require.Equal(t, map[notifyq.Channel]int64{push: 10, ios: 2}, a.quotaUsed())
-	require.Contains(t, a.cause(last, notifyq.CauseTenantQuota), "its monthly PUSH quota of 10. PUSH covers PUSH.web.")
+	require.Contains(t, a.cause(last, notifyqtype.CauseTenantQuota), "its monthly PUSH quota of 10. PUSH covers PUSH.web.")
 	_, err = a.db.Pool.Exec(ctx, "update "+a.db.Schema+".notification_queue set next_attempt_at = next_attempt_at - interval '1 hour'")
 	require.NoError(t, err)
-	require.Contains(t, a.problems(notifyq.ProblemTenantLimited)[web], "its PUSH quota and has due jobs. PUSH covers PUSH.web.")
+	require.Contains(t, a.problems(notifyqtype.ProblemTenantLimited)[web], "its PUSH quota and has due jobs. PUSH covers PUSH.web.")
 }
 
 func TestSystemNestedQuotasCountCopiesAndUnknownOutcomesOnce(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -464,7 +465,7 @@ func TestSupportSeesTheChoiceAndItsEnd(t *testing.T) {
 		why, err := a.queue.Explain(t.Context(), jobs[i])
 		require.NoError(t, err)
 		cause := why.Causes[len(why.Causes)-1]
-		require.Equal(t, notifyq.CauseUserTiming, cause.Code)
+		require.Equal(t, notifyqtype.CauseUserTiming, cause.Code)
 		require.Contains(t, cause.Text, []string{"daily or weekly digest", "quiet hours"}[i])
 		require.WithinDuration(t, time.Now().Add(wait), cause.Until, time.Minute)
 	}
@@ -481,9 +482,9 @@ func TestSupportIsNotToldOfADigestThatTheUserHasGivenUp(t *testing.T) {
 	later := news("later", "ann")
 	later.SendAt = time.Now().Add(time.Hour)
 	job := a.notify(later).Jobs[0]
-	require.Contains(t, a.cause(job, notifyq.CauseUserTiming), "weekly digest")
+	require.Contains(t, a.cause(job, notifyqtype.CauseUserTiming), "weekly digest")
 	a.choose("ann", email, users.Immediately)
-	require.NotEmpty(t, a.cause(job, notifyq.CauseDigestWindow))
+	require.NotEmpty(t, a.cause(job, notifyqtype.CauseDigestWindow))
 }
 
 func TestTimingOutlivesPutAndEndsWithErasure(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // isLimited reports whether the tenant had scheduling limits when it last scheduled. This affects only speed.
@@ -116,9 +117,9 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 func (p *Producer) takeRoom(job *store.NewJob, limits *store.SchedulingLimits) error {
 	switch {
 	case limits.Moved:
-		return store.ErrTenantMoved
+		return notifyqtype.ErrTenantMoved
 	case limits.Purging:
-		return store.ErrTenantPurging
+		return notifyqtype.ErrTenantPurging
 	case job.GroupCancelled:
 		return nil
 	case limits.RoomFor(job) <= 0:

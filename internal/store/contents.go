@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // packedFlag is added to on_ambiguous if the payload column holds a manifest; see migration 015.
@@ -31,9 +32,9 @@ func (s *Store) StoreContent(ctx context.Context, q Querier, tenant, text string
 	case capReachedCode:
 		return "", &CapError{Cap: CapContentBytes}
 	case tenantPurgingCode:
-		return "", ErrTenantPurging
+		return "", notifyqtype.ErrTenantPurging
 	case tenantMovedCode:
-		return "", ErrTenantMoved
+		return "", notifyqtype.ErrTenantMoved
 	}
 	return hash, err
 }

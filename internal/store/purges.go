@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A purge deletes a tenant's data in small transactions, each of which stores where the next one continues. Meanwhile the tenant
@@ -27,9 +28,6 @@ type Purge struct {
 
 // Running reports whether the purge has started and not finished.
 func (p Purge) Running() bool { return p.FinishedAt.IsZero() && !p.StartedAt.IsZero() }
-
-// ErrTenantPurging means that a write was refused, because a purge would delete it.
-var ErrTenantPurging = errors.New("the tenant is being purged")
 
 var purgesSQL = register(`select p.tenant, p.jobs, p.started_at, p.finished_at from @tenant_purges p where p.tenant = any($1::text[])`)
 
@@ -58,9 +56,6 @@ func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (Purge, err
 	return found[0], nil
 }
 
-// ErrTenantMoved means that a call was refused, because the tenant's data is in another database.
-var ErrTenantMoved = errors.New("the tenant has moved to another database")
-
 var closedTenantsSQL = register(`
 select exists (select from @tenant_limits l where l.tenant = any($1::text[]) and l.moved_at is not null),
        exists (select from @tenant_purges p where p.tenant = any($1::text[]) and num_nonnulls(p.finished_at) = 0)`)
@@ -83,9 +78,9 @@ func (s *Store) CheckWritable(ctx context.Context, q Querier, tenants ...string)
 
 	switch {
 	case moved:
-		return ErrTenantMoved
+		return notifyqtype.ErrTenantMoved
 	case purging:
-		return ErrTenantPurging
+		return notifyqtype.ErrTenantPurging
 	}
 	return nil
 }
@@ -111,7 +106,7 @@ func (s *Store) CheckNotMoved(ctx context.Context, q Querier, tenants ...string)
 		return err
 	}
 	if len(moved) > 0 {
-		return ErrTenantMoved
+		return notifyqtype.ErrTenantMoved
 	}
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // NewWebhook is an application's event for a tenant's endpoints.
@@ -45,9 +47,9 @@ func (s *Store) SendWebhook(ctx context.Context, q Querier, event NewWebhook) (S
 	case err != nil:
 		return SentWebhook{}, err
 	case code == tenantMovedCode:
-		return SentWebhook{}, ErrTenantMoved
+		return SentWebhook{}, notifyqtype.ErrTenantMoved
 	case code == tenantPurgingCode:
-		return SentWebhook{}, ErrTenantPurging
+		return SentWebhook{}, notifyqtype.ErrTenantPurging
 	}
 
 	sent.ID = id.Bytes

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -10,6 +9,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Caps limits what a tenant stores. cap_room() counts each resource.
@@ -77,9 +78,6 @@ func (c *Caps) Of(name Cap) *int64 {
 	}
 }
 
-// ErrCapReached matches every *CapError.
-var ErrCapReached = errors.New("the tenant has reached a cap on what it stores")
-
 // CapError means that a write was refused. It changed nothing, unless Refused is set.
 type CapError struct {
 	Cap     Cap
@@ -104,7 +102,7 @@ func (e *CapError) Error() string {
 }
 
 // Is reports whether target is ErrCapReached.
-func (e *CapError) Is(target error) bool { return target == ErrCapReached }
+func (e *CapError) Is(target error) bool { return target == notifyqtype.ErrCapReached }
 
 // CapReached returns the error for a cap that has refused a write. It omits the cap's value if it cannot read it.
 func (s *Store) CapReached(ctx context.Context, q Querier, name Cap, tenant string) *CapError {

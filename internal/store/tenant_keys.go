@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -11,10 +10,8 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
-
-// ErrKeysNotGranted means that the role may not call change_tenant_key().
-var ErrKeysNotGranted = errors.New("the database role may not change tenants' API keys: run notifyq-api keys grant ROLE as the schema owner")
 
 // The actions of a KeyChange.
 const (
@@ -59,7 +56,7 @@ func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, change KeyChang
 		change.By.Reason,
 	).Scan(&result, &key.Scopes, timeScanner{&key.CreatedAt}, timeScanner{&key.ExpiresAt})
 	if Code(err) == noPrivilegeCode {
-		err = ErrKeysNotGranted
+		err = notifyqtype.ErrKeysNotGranted
 	}
 	return key, result, err
 }
@@ -89,7 +86,7 @@ func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role, reason st
 		return false, nil
 	}
 	if !owns {
-		return true, ErrKeysNotGranted
+		return true, notifyqtype.ErrKeysNotGranted
 	}
 
 	return true, InTx(ctx, pool, func(tx Querier) error {
@@ -140,7 +137,7 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 
 	if !mayChange {
 		if !mayRead {
-			return false, 0, ErrKeysNotGranted
+			return false, 0, notifyqtype.ErrKeysNotGranted
 		}
 		err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
 		return false, left, err

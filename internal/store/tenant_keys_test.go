@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // keysStage is a transaction with the default grants for a new role, a tenant's key, and two keys for all tenants.
@@ -65,17 +66,17 @@ func TestChangingTenantsKeysIsOptIn(t *testing.T) {
 	s := newKeysStage(t)
 	defer s.tx.Rollback(t.Context())
 	_, err := s.change(CreateKey, "acme", "new", "read")
-	require.ErrorIs(t, err, ErrKeysNotGranted)
+	require.ErrorIs(t, err, notifyqtype.ErrKeysNotGranted)
 	require.Equal(t, 1, s.left("acme"))
 
 	s.exec(`reset role; grant execute on function @change_tenant_key to public; set local role {role}`)
 	_, err = s.change(CreateKey, "acme", "new", "read")
-	require.ErrorIs(t, err, ErrKeysNotGranted, "as after a restore without privileges")
+	require.ErrorIs(t, err, notifyqtype.ErrKeysNotGranted, "as after a restore without privileges")
 	require.Equal(t, 1, s.left("acme"))
 
 	s.exec(`reset role; revoke execute on function @change_tenant_key from public; revoke select on @api_keys from {role}; set local role {role}`)
 	_, _, err = s.store.RevokeTenantKeys(t.Context(), s.tx, "acme", By{})
-	require.ErrorIs(t, err, ErrKeysNotGranted, "the role cannot count them")
+	require.ErrorIs(t, err, notifyqtype.ErrKeysNotGranted, "the role cannot count them")
 
 	s.exec(`reset role; grant execute on function @change_tenant_key to {role}; set local role {role}`)
 	require.Zero(t, s.left("acme")+s.left("*"))

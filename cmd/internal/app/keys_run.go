@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // keyTool implements the keys subcommands.
@@ -143,7 +144,7 @@ func (k *keyTool) revoke(ctx context.Context, opts *keyArgs) error {
 
 func (k *keyTool) grant(ctx context.Context, opts *keyArgs) error {
 	found, err := k.table.Grant(ctx, k.pool, opts.name, opts.reason)
-	if errors.Is(err, store.ErrKeysNotGranted) {
+	if errors.Is(err, notifyqtype.ErrKeysNotGranted) {
 		return keyRefusal("the role is not allowed to grant this; use the role that runs migrations")
 	}
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestTenantWebhooksIgnoreTheOperatorsAllowList(t *testing.T) {
@@ -100,7 +101,7 @@ func TestWorkerWithoutProviderSendsTheApplicationsWebhooks(t *testing.T) {
 	health, err := client.Health(t.Context(), notifyq.HealthParams{})
 	require.NoError(t, err)
 	for _, problem := range health.Problems {
-		require.NotEqual(t, notifyq.ProblemSettingsDiffer, problem.Code, problem)
+		require.NotEqual(t, notifyqtype.ProblemSettingsDiffer, problem.Code, problem)
 	}
 
 	require.Zero(t, worker.end())

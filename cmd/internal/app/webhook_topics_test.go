@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A team sends its own events to WEBHOOK_URL, but has not set WEBHOOK_TOPICS.
@@ -55,7 +56,7 @@ func TestSystemApplicationEventsWaitForWebhookTopics(t *testing.T) {
 	until(t, "Health names the topic and the setting", func() bool {
 		health, err := client.Health(t.Context(), notifyq.HealthParams{})
 		return err == nil && slices.ContainsFunc(health.Problems, func(p notifyq.Problem) bool {
-			return p.Code == notifyq.ProblemNoRelay && strings.Contains(p.Text, `"order.paid"`) && strings.Contains(p.Do, "WEBHOOK_TOPICS")
+			return p.Code == notifyqtype.ProblemNoRelay && strings.Contains(p.Text, `"order.paid"`) && strings.Contains(p.Do, "WEBHOOK_TOPICS")
 		})
 	})
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/dev/demo"
-	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func newProvider(t *testing.T, db *dbtest.DB, rate float64) *demo.Provider {
@@ -154,7 +154,7 @@ func TestMockWithRoleThatCannotCreateItsTable(t *testing.T) {
 func TestMockSettings(t *testing.T) {
 	t.Parallel()
 	_, err := demo.NewProvider(nil, demo.ProviderConfig{Schema: "a b"})
-	require.ErrorIs(t, err, schema.ErrIncompatible)
+	require.ErrorIs(t, err, notifyqtype.ErrSchema)
 	for _, rate := range []float64{-0.1, 1.1} {
 		_, err = demo.NewProvider(nil, demo.ProviderConfig{Schema: "notifyq", FailureRate: rate})
 		require.Error(t, err)

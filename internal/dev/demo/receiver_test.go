@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/dev/demo"
-	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
@@ -240,7 +240,7 @@ func TestBadSettings(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"", "a b", `x"; drop table y; --`, "pg_x"} {
 		_, err := demo.NewReceiver(nil, demo.ReceiverConfig{Schema: name})
-		require.ErrorIs(t, err, schema.ErrIncompatible)
+		require.ErrorIs(t, err, notifyqtype.ErrSchema)
 	}
 	_, err := demo.NewReceiver(nil, demo.ReceiverConfig{Schema: "notifyq", Secrets: []string{"hunter2"}})
 	require.EqualError(t, err, "secrets must be whsec_ followed by standard base64")

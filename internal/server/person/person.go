@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // ListParams selects users. The zero value selects the first 50 of the client's tenant.
@@ -162,7 +163,7 @@ type Outcome struct {
 // Undelivered reports whether o was sent, but has a bad delivery report.
 func Undelivered(o *Outcome) bool {
 	code := notifyq.CauseCode(o.Code)
-	return code == notifyq.CauseBounced || code == notifyq.CauseDropped || code == notifyq.CauseComplained
+	return code == notifyqtype.CauseBounced || code == notifyqtype.CauseDropped || code == notifyqtype.CauseComplained
 }
 
 // Directory is a users.Client, as the console uses it.

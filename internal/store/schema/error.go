@@ -1,13 +1,11 @@
 package schema
 
 import (
-	"errors"
 	"fmt"
 	"strings"
-)
 
-// ErrIncompatible matches every *Error in errors.Is.
-var ErrIncompatible = errors.New("the database schema is incompatible with this version of notifyq")
+	"github.com/notifyq/notifyq/notifyqtype"
+)
 
 // Problem is a reason why a schema can't be used.
 type Problem int
@@ -140,5 +138,5 @@ func shellWord(name string) string {
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
-// Is makes errors.Is(err, ErrIncompatible) hold.
-func (e *Error) Is(target error) bool { return target == ErrIncompatible }
+// Is makes errors.Is(err, notifyqtype.ErrSchema) hold.
+func (e *Error) Is(target error) bool { return target == notifyqtype.ErrSchema }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestValidName(t *testing.T) {
@@ -36,8 +38,8 @@ func TestErrorsMatchErrIncompatibleAndDescribeTheirProblem(t *testing.T) {
 	t.Parallel()
 	for problem := NameInvalid; problem <= ObjectMissing; problem++ {
 		err := fmt.Errorf("wrapped: %w", &Error{Problem: problem, Schema: "s", Object: "o", Right: "r", Role: "u"})
-		if !errors.Is(err, ErrIncompatible) {
-			t.Errorf("%v is not ErrIncompatible", err)
+		if !errors.Is(err, notifyqtype.ErrSchema) {
+			t.Errorf("%v is not notifyqtype.ErrSchema", err)
 		}
 		if strings.Contains(err.Error(), "problem") {
 			t.Errorf("problem %d has no text: %v", problem, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func (f *fixture) report(r notifyq.Report) notifyq.RecordedReports {
@@ -23,7 +24,7 @@ func (f *fixture) requireSuppressed(n notifyq.Notification, reason notifyq.Suppr
 	f.t.Helper()
 	job := f.await(f.schedule(n), notifyq.StatusCancelled)
 	require.Equal(f.t, string(reason), job.ErrorCode)
-	f.awaitCause(job.ID, notifyq.CauseSuppressed)
+	f.awaitCause(job.ID, notifyqtype.CauseSuppressed)
 }
 
 func TestDeliveryReportPreventsADuplicate(t *testing.T) {
@@ -36,7 +37,7 @@ func TestDeliveryReportPreventsADuplicate(t *testing.T) {
 	cfg := f.workerConfig()
 	cfg.ReportWait = time.Hour
 	f.startWorker(cfg)
-	f.awaitCause(id, notifyq.CauseAwaitingReport)
+	f.awaitCause(id, notifyqtype.CauseAwaitingReport)
 
 	f.report(notifyq.Report{Kind: notifyq.ReportDelivered, JobID: id})
 	job := f.await(id, notifyq.StatusSent)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -34,10 +35,10 @@ func TestCopyOfTheDatabaseSendsOnlyNewJobsUntilItIsReleased(t *testing.T) {
 
 	f.startWorker(f.workerConfig())
 	f.send(email(bob, "new"))
-	f.awaitCause(waiting, notifyq.CauseDatabaseCopied)
+	f.awaitCause(waiting, notifyqtype.CauseDatabaseCopied)
 	require.Equal(t, []string{"sent in production", "new"}, f.texts())
 
-	problem := f.awaitProblem(notifyq.ProblemDatabaseCopied)
+	problem := f.awaitProblem(notifyqtype.ProblemDatabaseCopied)
 	require.Equal(t, notifyq.HealthCritical, problem.Level)
 	require.Equal(t, "notifyq copy release", problem.Command)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestWorkersShareABacklogWithoutDuplicates(t *testing.T) {
@@ -122,7 +123,7 @@ func TestPrepareHookRewritesSkipsOrSnoozesAJob(t *testing.T) {
 	f.send(email(ann, "draft"))
 
 	require.Equal(t, "already paid", f.await(skipped, notifyq.StatusCancelled).Reason)
-	f.awaitCause(snoozed, notifyq.CauseSnoozed)
+	f.awaitCause(snoozed, notifyqtype.CauseSnoozed)
 	require.Equal(t, []string{"you owe $12"}, f.texts())
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/forward"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // publish commits events in one transaction.
@@ -113,7 +114,7 @@ func TestRejectedEventIsParkedUntilAnOperatorRedrivesIt(t *testing.T) {
 	cfg.MaxAttempts = 2
 	f.startRelay(cfg)
 	require.Equal(t, notifyq.ParkedExhausted, f.awaitParked().Reason)
-	require.Equal(t, 1, f.awaitProblem(notifyq.ProblemEventsParked).Count)
+	require.Equal(t, 1, f.awaitProblem(notifyqtype.ProblemEventsParked).Count)
 	require.Len(t, f.publisher.Events(), 2)
 
 	repaired.Store(true)

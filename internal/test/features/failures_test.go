@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var (
@@ -63,7 +64,7 @@ func TestFailingJobKeepsItsKeyThroughRetriesAndARedrive(t *testing.T) {
 
 	f.startWorker(f.workerConfig())
 	require.Equal(t, notifyq.ReasonExhausted, f.await(id, notifyq.StatusDeadLettered).Reason)
-	f.awaitCause(id, notifyq.CauseDeadLettered)
+	f.awaitCause(id, notifyqtype.CauseDeadLettered)
 
 	repair()
 	_, err := f.client.Redrive(t.Context(), id, byOperator)
@@ -90,7 +91,7 @@ func TestThrottledJobWaitsAsLongAsTheProviderAsks(t *testing.T) {
 	f.failFor(ann, notifyq.SlowDown(errBusy, time.Hour))
 	id := f.schedule(email(ann, "throttled"))
 	f.startWorker(f.workerConfig())
-	f.awaitCause(id, notifyq.CauseRetry)
+	f.awaitCause(id, notifyqtype.CauseRetry)
 
 	job := f.await(id, notifyq.StatusPending)
 	require.GreaterOrEqual(t, job.NextAttemptAt.Sub(job.CreatedAt), time.Hour)
@@ -142,7 +143,7 @@ func TestOutageOpensACircuitAndCostsNoAttempts(t *testing.T) {
 	id := f.schedule(email(ann, "receipt"))
 	f.startWorker(f.workerConfig())
 	f.awaitCause(id, notifyq.CauseProviderLeftAlone)
-	require.Equal(t, notifyq.ChannelEmail, f.awaitProblem(notifyq.ProblemCircuitOpen).Channel)
+	require.Equal(t, notifyq.ChannelEmail, f.awaitProblem(notifyqtype.ProblemCircuitOpen).Channel)
 
 	repair()
 	require.Equal(t, 1, f.await(id, notifyq.StatusSent).AttemptCount)
@@ -178,7 +179,7 @@ func TestFrozenWorkerLosesItsJobToAnother(t *testing.T) {
 	cfg := f.workerConfig()
 	cfg.BatchSize = 1 // no room to claim the job again
 	frozen, release := f.startBlockedWorker(cfg)
-	f.awaitCause(id, notifyq.CauseDelivering)
+	f.awaitCause(id, notifyqtype.CauseDelivering)
 
 	f.backdate(`update @notification_queue set leased_until = now() - interval '1 second'`)
 	cfg.RecoveryInterval = pollInterval

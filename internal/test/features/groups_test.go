@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestCampaignIsPausedResumedAndCancelledAsAWhole(t *testing.T) {
@@ -21,7 +22,7 @@ func TestCampaignIsPausedResumedAndCancelledAsAWhole(t *testing.T) {
 
 	f.startWorker(f.workerConfig())
 	f.send(email(bob, "receipt"))
-	f.awaitCause(opening, notifyq.CauseGroupPaused)
+	f.awaitCause(opening, notifyqtype.CauseGroupPaused)
 
 	require.NoError(t, sale.Resume(t.Context(), byOperator))
 	f.await(opening, notifyq.StatusSent)
@@ -72,7 +73,7 @@ func TestRecipientGetsOneSummaryOfTheirOwnItems(t *testing.T) {
 	item := f.await(second, notifyq.StatusCancelled)
 	require.Equal(t, notifyq.ReasonDigested, item.Reason)
 	require.Equal(t, 2, f.await(item.DigestID, notifyq.StatusSent).DigestSize)
-	f.awaitCause(other, notifyq.CauseDigestWindow)
+	f.awaitCause(other, notifyqtype.CauseDigestWindow)
 	require.Equal(t, []string{"- first comment\n- second comment"}, f.texts())
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // avoidMidnight waits for the next UTC day if budgets and quotas could otherwise reset during the test.
@@ -26,7 +27,7 @@ func TestRecipientAtTheRateLimitStillGetsALoginCode(t *testing.T) {
 	f.startWorker(cfg)
 
 	f.send(email(ann, "first offer"))
-	f.awaitCause(f.schedule(email(ann, "second offer")), notifyq.CauseRateLimited)
+	f.awaitCause(f.schedule(email(ann, "second offer")), notifyqtype.CauseRateLimited)
 	f.send(withPriority(notifyq.PriorityHigh, email(ann, "login code")))
 	f.send(email(bob, "Bob's offer"))
 	require.Equal(t, []string{"first offer", "login code", "Bob's offer"}, f.texts())
@@ -49,7 +50,7 @@ func TestJobOverItsCategoryLimitWaitsOrIsDropped(t *testing.T) {
 	waiting := f.schedule(inCategory("offers", email(ann, "second email")))
 	dropped := f.schedule(inCategory("offers", sms(annPhone, "second SMS")))
 	require.Equal(t, notifyq.ReasonCategoryLimit, f.await(dropped, notifyq.StatusCancelled).Reason)
-	f.awaitCause(waiting, notifyq.CauseCategoryLimit)
+	f.awaitCause(waiting, notifyqtype.CauseCategoryLimit)
 	require.Equal(t, []string{"first email", "first SMS"}, f.texts())
 }
 
@@ -68,7 +69,7 @@ func TestQuietHoursHoldAJobOnlyWhereItIsNight(t *testing.T) {
 
 	f.startWorker(f.workerConfig())
 	f.send(awake)
-	f.awaitCause(asleep, notifyq.CauseQuietHours)
+	f.awaitCause(asleep, notifyqtype.CauseQuietHours)
 	require.Equal(t, []string{"awake"}, f.texts())
 
 	require.NoError(t, f.client.Policies().Delete(t.Context(), "offers", byOperator))
@@ -86,8 +87,8 @@ func TestSpentBudgetStopsItsChannelUntilItIsRemoved(t *testing.T) {
 
 	over := f.schedule(sms(bobPhone, "over budget"))
 	f.send(email(bob, "other channel"))
-	f.awaitCause(over, notifyq.CauseChannelBudget)
-	require.Equal(t, notifyq.ChannelSMS, f.awaitProblem(notifyq.ProblemBudgetExhausted).Channel)
+	f.awaitCause(over, notifyqtype.CauseChannelBudget)
+	require.Equal(t, notifyq.ChannelSMS, f.awaitProblem(notifyqtype.ProblemBudgetExhausted).Channel)
 	require.Equal(t, []string{"within budget", "other channel"}, f.texts())
 
 	require.NoError(t, f.client.DeleteBudget(t.Context(), notifyq.ChannelSMS, byOperator))

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestPausedChannelOrTenantSendsNothingUntilResumed(t *testing.T) {
@@ -22,7 +23,7 @@ func TestPausedChannelOrTenantSendsNothingUntilResumed(t *testing.T) {
 	f.startWorker(f.workerConfig())
 	f.send(email(cleo, "not paused"))
 	require.Equal(t, byOperator.Actor, f.awaitCause(ofChannel, notifyq.CauseChannelPaused).By)
-	f.awaitCause(ofTenant, notifyq.CauseTenantPaused)
+	f.awaitCause(ofTenant, notifyqtype.CauseTenantPaused)
 
 	require.NoError(t, f.client.ResumeChannel(t.Context(), notifyq.ChannelSMS, byOperator))
 	f.await(ofChannel, notifyq.StatusSent)
@@ -72,8 +73,8 @@ func TestExplainShowsAJobsPlaceInTheQueue(t *testing.T) {
 
 	next := f.schedule(withPriority(notifyq.PriorityHigh, email(bob, "next")))
 	last := f.schedule(email(cleo, "last"))
-	f.awaitCause(next, notifyq.CauseNext)
-	f.awaitCause(last, notifyq.CauseBehind)
+	f.awaitCause(next, notifyqtype.CauseNext)
+	f.awaitCause(last, notifyqtype.CauseBehind)
 
 	release()
 	f.awaitCause(last, notifyq.CauseSent)
@@ -91,7 +92,7 @@ func TestFailuresThatHealthReportsAreRedrivenTogether(t *testing.T) {
 	f.await(first, notifyq.StatusFailed)
 	f.await(second, notifyq.StatusFailed)
 
-	problem := f.awaitProblem(notifyq.ProblemJobsFailed)
+	problem := f.awaitProblem(notifyqtype.ProblemJobsFailed)
 	require.Equal(t, 2, problem.Count)
 	require.Equal(t, "message refused", problem.Error)
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var errNoMailbox = notifyq.Suppress(errors.New("550 5.1.1 no such user"), notifyq.SuppressionBounce)
@@ -62,7 +63,7 @@ func TestRedriveSendsWhatARefusalHasStopped(t *testing.T) {
 			require.Equal(t, notifyq.ReasonSuppressed, stopped.Reason)
 			require.Equal(t, "bounce", stopped.ErrorCode)
 			require.Equal(t, []string{"first"}, f.texts())
-			require.Contains(t, f.awaitCause(stopped.ID, notifyq.CauseSuppressed).Command, "redrive")
+			require.Contains(t, f.awaitCause(stopped.ID, notifyqtype.CauseSuppressed).Command, "redrive")
 
 			repair()
 			redrive(f, refused.ID, stopped.ID)
@@ -220,10 +221,10 @@ func TestAdviceForARefusedPasswordResetWorks(t *testing.T) {
 
 	repair := f.failFor(ann, errNoMailbox)
 	f.startWorker(f.workerConfig())
-	require.Contains(t, f.awaitCause(reset("refused"), notifyq.CauseFailed).Do, "remove the suppression")
+	require.Contains(t, f.awaitCause(reset("refused"), notifyqtype.CauseFailed).Do, "remove the suppression")
 
 	repair()
-	stopped := f.awaitCause(reset("stopped"), notifyq.CauseSuppressed)
+	stopped := f.awaitCause(reset("stopped"), notifyqtype.CauseSuppressed)
 	require.Contains(t, stopped.Do, "remove the suppression")
 	require.Empty(t, stopped.Command)
 

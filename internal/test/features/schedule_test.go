@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestNotificationIsSentOnlyIfItsTransactionCommits(t *testing.T) {
@@ -100,7 +101,7 @@ func TestDelayedJobCanBeCancelledOrSentEarly(t *testing.T) {
 	mistake := f.schedule(tomorrow(email(bob, "mistake")))
 	f.startWorker(f.workerConfig())
 	f.send(email(cleo, "due now"))
-	f.awaitCause(reminder, notifyq.CauseNotDue)
+	f.awaitCause(reminder, notifyqtype.CauseNotDue)
 
 	_, err := f.client.Cancel(t.Context(), mistake, byOperator)
 	require.NoError(t, err)

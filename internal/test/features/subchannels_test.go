@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -47,7 +48,7 @@ func TestOptOutCoversSubchannels(t *testing.T) {
 	} {
 		job := f.awaitEnd(f.schedule(n))
 		require.Equal(t, notifyq.ReasonSuppressed, job.Reason, n.Recipient)
-		f.awaitCause(job.ID, notifyq.CauseSuppressed)
+		f.awaitCause(job.ID, notifyqtype.CauseSuppressed)
 	}
 	f.eventually(func(c *assert.CollectT) {
 		assert.Len(c, f.list(notifyq.ListParams{Status: notifyq.StatusCancelled}), 5, "with the fallback")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestTenantsShareNeitherJobsNorKeys(t *testing.T) {
@@ -52,7 +53,7 @@ func TestTenantAtItsLimitsDoesNotDelayOthers(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrBacklogFull)
 
 	f.send(inTenant("globex", email(bob, "other tenant")))
-	f.awaitCause(over, notifyq.CauseTenantQuota)
+	f.awaitCause(over, notifyqtype.CauseTenantQuota)
 	require.Equal(t, []string{"within quota", "other tenant"}, f.texts())
 
 	tenants, _, err := f.client.Tenants(t.Context(), notifyq.TenantParams{Tenant: "acme"})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // acmeRoute gives the tenant acme its own account. All others use the shared provider.
@@ -126,21 +127,21 @@ func TestAccountWithAnOpenCircuitConcernsOnlyItsTenant(t *testing.T) {
 				return slices.ContainsFunc(b.openCircuits(), func(h notifyq.Hold) bool { return h.Scope == notifyq.ScopeTenant })
 			}, patience, poll, "the operator can still see the hold")
 
-			problem := b.awaitProblem(acme, notifyq.ProblemJobsHeld)
+			problem := b.awaitProblem(acme, notifyqtype.ProblemJobsHeld)
 			require.Contains(t, problem.Text, "on its own account")
 			require.Contains(t, problem.Do, "account's address and credentials")
 
 			waiting := b.scheduleSpread("acme", 30)
-			cause := b.awaitCause(acme, waiting[10], notifyq.CauseCircuitOpen)
+			cause := b.awaitCause(acme, waiting[10], notifyqtype.CauseCircuitOpen)
 			require.Contains(t, cause.Text, "on its own account")
 			require.Equal(t, problem.Do, cause.Do)
 
 			b.ageBacklog()
-			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemChannelLagging).Text, "own account")
+			require.Contains(t, b.awaitProblem(acme, notifyqtype.ProblemChannelLagging).Text, "own account")
 			b.requireOperatorUndisturbed(worker)
 
 			b.expireBacklog()
-			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemJobsFailed).Text, "own account")
+			require.Contains(t, b.awaitProblem(acme, notifyqtype.ProblemJobsFailed).Text, "own account")
 			b.requireOperatorUndisturbed(worker)
 			require.Positive(t, worker.Stats().AccountFailures)
 		})
@@ -163,12 +164,12 @@ func TestSilentAccountConcernsOnlyItsTenant(t *testing.T) {
 	waiting := b.scheduleSpread("acme", 20)
 	b.ageBacklog()
 
-	for _, code := range []notifyq.ProblemCode{notifyq.ProblemJobsStalled, notifyq.ProblemChannelLagging} {
+	for _, code := range []notifyq.ProblemCode{notifyqtype.ProblemJobsStalled, notifyqtype.ProblemChannelLagging} {
 		problem := b.awaitProblem(acme, code)
 		require.Contains(t, problem.Text, "own account")
 		require.Contains(t, problem.Do, "its server is responding")
 	}
-	for id, code := range map[uuid.UUID]notifyq.CauseCode{called[0]: notifyq.CauseDelivering, waiting[10]: notifyq.CauseBehind} {
+	for id, code := range map[uuid.UUID]notifyq.CauseCode{called[0]: notifyqtype.CauseDelivering, waiting[10]: notifyqtype.CauseBehind} {
 		cause := b.awaitCause(acme, id, code)
 		require.Contains(t, cause.Text, "own account")
 		require.Contains(t, cause.Do, "its server is responding")
@@ -176,7 +177,7 @@ func TestSilentAccountConcernsOnlyItsTenant(t *testing.T) {
 	b.requireOperatorUndisturbed(worker)
 
 	b.expireBacklog()
-	require.Contains(t, b.awaitCause(acme, waiting[10], notifyq.CauseFailed).Text, "own account")
+	require.Contains(t, b.awaitCause(acme, waiting[10], notifyqtype.CauseFailed).Text, "own account")
 	b.requireOperatorUndisturbed(worker)
 }
 
@@ -196,9 +197,9 @@ func TestJobsThatAnAccountEndsConcernOnlyItsTenant(t *testing.T) {
 			require.Eventually(t, func() bool { return worker.Stats().AccountFailures == 3 }, patience, poll)
 			b.awaitCount(status, 3)
 
-			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemJobsFailed).Text, "own account")
-			require.Contains(t, b.awaitProblem(acme, notifyq.ProblemChannelFailing).Text, "own account")
-			require.Contains(t, b.awaitCause(acme, ids[0], notifyq.CauseFailed, notifyq.CauseDeadLettered).Text, "own account")
+			require.Contains(t, b.awaitProblem(acme, notifyqtype.ProblemJobsFailed).Text, "own account")
+			require.Contains(t, b.awaitProblem(acme, notifyqtype.ProblemChannelFailing).Text, "own account")
+			require.Contains(t, b.awaitCause(acme, ids[0], notifyqtype.CauseFailed, notifyqtype.CauseDeadLettered).Text, "own account")
 			b.requireOperatorUndisturbed(worker)
 
 			failures, err := b.client.Failures(t.Context(), notifyq.FailuresParams{})
@@ -285,7 +286,7 @@ func TestSharedOutageShowsBesideManyFailingAccounts(t *testing.T) {
 	b.exec(`update @holds set kind = 5, tenant = '', destination = '' where provider = 'shared'`)
 	b.health(b.client, "warning jobs_held")
 	b.health(b.client.ForTenant("acme"))
-	b.awaitCause(b.client.ForTenant("acme"), waiting[0], notifyq.CauseNext)
+	b.awaitCause(b.client.ForTenant("acme"), waiting[0], notifyqtype.CauseNext)
 }
 
 func TestFailingLookupConcernsTheOperator(t *testing.T) {
@@ -303,10 +304,10 @@ func TestFailingLookupConcernsTheOperator(t *testing.T) {
 
 	const advice = `Route\.LookUp.*worker\.lookup_failed`
 	for _, c := range []*notifyq.Client{b.client, acme} {
-		problem := b.awaitProblem(c, notifyq.ProblemJobsHeld)
+		problem := b.awaitProblem(c, notifyqtype.ProblemJobsHeld)
 		require.Contains(t, problem.Text, "cannot be looked up")
 		require.Regexp(t, advice, problem.Do)
-		require.Regexp(t, advice, b.awaitCause(c, ids[4], notifyq.CauseCircuitOpen).Do)
+		require.Regexp(t, advice, b.awaitCause(c, ids[4], notifyqtype.CauseCircuitOpen).Do)
 	}
 	b.health(b.client.ForTenant("bolt"))
 }
@@ -330,7 +331,7 @@ func TestWorkerWithoutLookUpConcernsTheOperator(t *testing.T) {
 				h, err := b.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 				require.NoError(t, err)
 				return slices.ContainsFunc(h.Problems, func(p notifyq.Problem) bool {
-					return p.Code == notifyq.ProblemSettingsDiffer && strings.Contains(p.Text, "LookUp")
+					return p.Code == notifyqtype.ProblemSettingsDiffer && strings.Contains(p.Text, "LookUp")
 				})
 			}, patience, poll)
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func (b *bundle) requireNotAllowed(id uuid.UUID) {
@@ -68,7 +69,7 @@ func TestAllowedRecipientsRefuseHandoffsUntilARedrive(t *testing.T) {
 	b.requireNotAllowed(id)
 	b.requireOutcomes(id, "failed/not_allowed")
 	require.Equal(t, 1, b.count("@outbox_events where job_id = $1 and status = 3", id))
-	_, cause := b.causes(id, notifyq.CauseFailed)
+	_, cause := b.causes(id, notifyqtype.CauseFailed)
 	require.Contains(t, cause.Text, "allowed recipients")
 
 	primary, fallback := b.scheduleWithFallback(toCustomer)

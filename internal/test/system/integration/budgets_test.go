@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func (b *bundle) setBudget(channel notifyq.Channel, daily, reserve int64) {
@@ -77,7 +78,7 @@ func TestBudgetChangesReachARunningWorker(t *testing.T) {
 	b.setBudget("EMAIL", 5, 2)
 	b.scheduleMany(20)
 	b.awaitCount(notifyq.StatusSent, 3)
-	require.WithinDuration(t, today.Add(24*time.Hour), b.awaitDelay(b.schedule(), notifyq.CauseChannelBudget), 0)
+	require.WithinDuration(t, today.Add(24*time.Hour), b.awaitDelay(b.schedule(), notifyqtype.CauseChannelBudget), 0)
 	b.await(b.schedule(withPriority(notifyq.PriorityHigh)), notifyq.StatusSent)
 	b.setBudget("EMAIL", 10, 0)
 	b.awaitCount(notifyq.StatusSent, 10)
@@ -158,7 +159,7 @@ func TestBudgetProblemsNameTheSourceOnlyToOperators(t *testing.T) {
 	require.Regexp(t, `^notifyq cancel -channel EMAIL -scheduled-until \S+ -tenant bolt -category loop -priority NORMAL$`, p.Command)
 	require.Zero(t, b.budgetProblem(b.client.ForTenant("acme")))
 	require.Equal(t, notifyq.Problem{
-		Code: notifyq.ProblemBudgetExhausted, Level: notifyq.HealthWarning, Channel: "EMAIL",
+		Code: notifyqtype.ProblemBudgetExhausted, Level: notifyq.HealthWarning, Channel: "EMAIL",
 		Text: "Due EMAIL jobs wait for the channel's daily budget.", Do: "If this takes too long, contact your notifyq operator.",
 	}, b.budgetProblem(b.client.ForTenant("calm")))
 	states, err := b.client.ChannelStates(t.Context())

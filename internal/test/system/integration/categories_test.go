@@ -14,6 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func asNews(n *notifyq.Notification) { n.Category = "news" }
@@ -147,7 +148,7 @@ func TestCategorySlotIsUsedOnlyByStartedJobs(t *testing.T) {
 	b.await(b.schedule(asNews, func(n *notifyq.Notification) { n.Group = "skip" }), notifyq.StatusCancelled)
 	b.await(b.schedule(asNews), notifyq.StatusSent)
 	for _, id := range b.scheduleMany(5, asNews) {
-		b.awaitPolicyCause(id, notifyq.CauseRateLimited)
+		b.awaitPolicyCause(id, notifyqtype.CauseRateLimited)
 	}
 	require.Equal(t, 1, b.count("@category_usage"))
 }
@@ -172,7 +173,7 @@ func TestCategoryPolicyAppliesToRetries(t *testing.T) {
 	b.run(failing(notifyq.WithScope(errors.New("busy"), notifyq.ScopeMessage)))
 	b.awaitJob(id, func(j notifyq.Job) bool { return j.AttemptCount > 2 }) // its own slot does not count against it
 	b.setNews(quietNights)
-	b.awaitPolicyCause(id, notifyq.CauseQuietHours)
+	b.awaitPolicyCause(id, notifyqtype.CauseQuietHours)
 	require.NoError(t, b.client.PauseChannel(t.Context(), "EMAIL", operator))
 	b.setNews(notifyq.Policy{})
 	require.Equal(t, 1, b.count(`@notification_queue where next_attempt_at <= now() and tried_since between now() - interval '5 minutes' and now() + interval '1 minute'`),
@@ -191,22 +192,22 @@ func TestCategoryQuietHoursOverridesAndEssential(t *testing.T) {
 	cfg := b.config(accepting())
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 4, Window: time.Hour}}
 	b.start(cfg)
-	b.awaitPolicyCause(unknownZone, notifyq.CausePolicyUnusable)
+	b.awaitPolicyCause(unknownZone, notifyqtype.CausePolicyUnusable)
 	in := func(tenant, zone string) uuid.UUID {
 		return b.schedule(asNews, func(n *notifyq.Notification) { n.Tenant, n.TimeZone = tenant, zone })
 	}
 	for zone, wait := range map[string]time.Duration{"": 8 * time.Hour, "Asia/Kolkata": 150 * time.Minute} {
-		job := b.awaitPolicyCause(in("", zone), notifyq.CauseQuietHours)
+		job := b.awaitPolicyCause(in("", zone), notifyqtype.CauseQuietHours)
 		require.WithinRange(t, job.NextAttemptAt, midnight.Add(wait), midnight.Add(wait+30*time.Second))
 		require.Zero(t, job.AttemptCount)
 	}
 	b.await(in("", "Asia/Tokyo"), notifyq.StatusSent)
 	b.await(in("acme", ""), notifyq.StatusSent)
-	b.awaitPolicyCause(in("acme", ""), notifyq.CauseCategoryLimit)
+	b.awaitPolicyCause(in("acme", ""), notifyqtype.CauseCategoryLimit)
 
 	b.setNews(notifyq.Policy{Essential: true})
 	b.awaitCount(notifyq.StatusSent, 6)
-	b.awaitPolicyCause(in("", ""), notifyq.CauseRateLimited)
+	b.awaitPolicyCause(in("", ""), notifyqtype.CauseRateLimited)
 }
 
 func TestCategoryChangeReachesWaitingJobs(t *testing.T) {
@@ -215,8 +216,8 @@ func TestCategoryChangeReachesWaitingJobs(t *testing.T) {
 	b.setNews(quietNights)
 	ids := b.scheduleMany(1100, asNews)
 	b.run(accepting())
-	first := b.awaitPolicyCause(ids[0], notifyq.CauseQuietHours)
-	b.awaitPolicyCause(ids[1099], notifyq.CauseQuietHours)
+	first := b.awaitPolicyCause(ids[0], notifyqtype.CauseQuietHours)
+	b.awaitPolicyCause(ids[1099], notifyqtype.CauseQuietHours)
 	outdated := one[string](b, `select waits_for from @notification_queue where id = $1`, ids[0])
 	b.setNews(quietNights)
 	require.Equal(t, first, b.job(ids[0]), "an unchanged policy must wake no job")

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func pairExpiringIn(primary, fallback time.Duration) requestEdit {
@@ -98,15 +99,15 @@ func TestSystemHealthReportsAFailureWhoseFallbackEndsHoursLater(t *testing.T) {
 		arrange(s)
 		primary, _ := s.requestPair(time.Hour, atMostOnce, pairExpiringIn(150*time.Minute, 150*time.Minute))
 		s.expectCalls(0, "EMAIL")
-		require.Empty(t, s.problems(s.client, notifyq.ProblemJobsFailed), "the fallback may still be sent")
+		require.Empty(t, s.problems(s.client, notifyqtype.ProblemJobsFailed), "the fallback may still be sent")
 		s.expectCalls(3 * time.Hour)
 		for _, c := range []*notifyq.Client{s.client, s.client.ForTenant("shop")} {
-			failed := s.problems(c, notifyq.ProblemJobsFailed)
+			failed := s.problems(c, notifyqtype.ProblemJobsFailed)
 			require.Len(t, failed, 1)
 			require.Equal(t, []any{1, primary, ""}, []any{failed[0].Count, failed[0].JobID, failed[0].Command})
 		}
 		s.advance(2 * time.Hour)
-		require.Empty(t, s.problems(s.client, notifyq.ProblemJobsFailed))
+		require.Empty(t, s.problems(s.client, notifyqtype.ProblemJobsFailed))
 	})
 }
 
@@ -137,9 +138,9 @@ func TestSystemMissingProviderOfOtherTenantsIsNoOutage(t *testing.T) {
 	s.currentIdleWorker()
 	s.exec(`update @holds set expires_at = now() + interval '1 hour'`)
 
-	require.Empty(t, s.problems(s.client.ForTenant("shop"), notifyq.ProblemJobsHeld))
-	require.Equal(t, notifyq.CauseNotDue, s.firstCause(later).Code)
-	require.NotEmpty(t, s.problems(s.client, notifyq.ProblemJobsHeld))
-	require.NotEmpty(t, s.problems(s.client.ForTenant("a"), notifyq.ProblemJobsHeld))
+	require.Empty(t, s.problems(s.client.ForTenant("shop"), notifyqtype.ProblemJobsHeld))
+	require.Equal(t, notifyqtype.CauseNotDue, s.firstCause(later).Code)
+	require.NotEmpty(t, s.problems(s.client, notifyqtype.ProblemJobsHeld))
+	require.NotEmpty(t, s.problems(s.client.ForTenant("a"), notifyqtype.ProblemJobsHeld))
 	require.Equal(t, notifyq.CauseProviderLeftAlone, s.firstCause(stuck).Code)
 }

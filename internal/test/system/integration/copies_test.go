@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/migrate"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -60,7 +61,7 @@ func (b *bundle) reportsCopy(c *notifyq.Client) bool {
 	require.Empty(b.t, health.Unchecked)
 
 	for _, problem := range health.Problems {
-		if problem.Code == notifyq.ProblemDatabaseCopied {
+		if problem.Code == notifyqtype.ProblemDatabaseCopied {
 			return true
 		}
 	}
@@ -270,10 +271,10 @@ func TestWorkersFinishTheDecisionAboutALargeCopy(t *testing.T) {
 			require.True(t, b.reportsCopy(b.client.ForTenant("acme")))
 			b.logs.await(t, "worker.database_copied")
 
-			codes, cause := b.causes(ids[0], notifyq.CauseDatabaseCopied)
-			require.NotContains(t, codes, notifyq.CauseNotDue)
+			codes, cause := b.causes(ids[0], notifyqtype.CauseDatabaseCopied)
+			require.NotContains(t, codes, notifyqtype.CauseNotDue)
 			require.Equal(t, "notifyq copy release", cause.Command)
-			b.causes(later, notifyq.CauseDatabaseCopied)
+			b.causes(later, notifyqtype.CauseDatabaseCopied)
 
 			own := b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour })
 			if want == notifyq.StatusSent {

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/publishers/webhook"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -182,7 +183,7 @@ func (s *service) handleLossOf(table string) {
 		s.awaitRow("@worker_options where name = 'request_events'")
 	case "suppression_secret":
 		s.requireTraffic()
-		require.True(s.t, s.hasProblem(notifyq.ProblemSuppressionKeyLost))
+		require.True(s.t, s.hasProblem(notifyqtype.ProblemSuppressionKeyLost))
 		s.hashListAgain()
 	case "user_categories":
 		require.ErrorIs(s.t, errorOf(s.notify()), notifyq.ErrInvalid)
@@ -214,7 +215,7 @@ func (s *service) requireTraffic() {
 	s.awaitRow("@outbox_events where job_id = $1 and published_at is not null", mail)
 	s.awaitRow("@webhook_deliveries where job_id = $1 and topic = 'request.finished' and published_at is not null", mail)
 
-	require.False(s.t, s.hasProblem(notifyq.ProblemUnchecked))
+	require.False(s.t, s.hasProblem(notifyqtype.ProblemUnchecked))
 }
 
 func (s *service) post(channel, recipient, text string) uuid.UUID {

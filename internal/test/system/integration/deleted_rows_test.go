@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // deleteJobs removes what remains of damaged jobs, so that the invariants hold at the end of the test.
@@ -245,7 +246,7 @@ func TestJobWithoutStateIsExplainedAndNeverRequeued(t *testing.T) {
 	b.exec(`delete from @notification_queue`)
 
 	for _, id := range []uuid.UUID{sent, waiting} {
-		b.onlyCause(b.client, id, notifyq.CauseStateLost)
+		b.onlyCause(b.client, id, notifyqtype.CauseStateLost)
 		require.ErrorContains(t, errorOf(b.client.SendNow(t.Context(), id, operator)), "was deleted")
 		require.Error(t, errorOf(b.client.Redrive(t.Context(), id, operator)))
 	}
@@ -273,7 +274,7 @@ func TestFallbackOfAJobWithoutStateFails(t *testing.T) {
 		require.Equal(t, notifyq.ReasonStateLost, job.Reason)
 		require.Zero(t, job.AttemptCount)
 
-		_, cause := b.causes(fallback, notifyq.CauseFailed)
+		_, cause := b.causes(fallback, notifyqtype.CauseFailed)
 		require.Contains(t, cause.Text, "was deleted")
 		b.deleteJobs(primary)
 	}
@@ -290,7 +291,7 @@ func TestResumingReleasesTheJobsOfADeletedPause(t *testing.T) {
 		b.awaitJob(id, func(j notifyq.Job) bool { return j.NextAttemptAt.Year() == 9999 })
 
 		b.exec(`delete from @groups`)
-		_, cause := b.causes(id, notifyq.CauseGroupPaused)
+		_, cause := b.causes(id, notifyqtype.CauseGroupPaused)
 		require.Contains(t, cause.Do, "resume the group")
 
 		// A needless resumption takes no lock, even if its group's jobs surround a held one.

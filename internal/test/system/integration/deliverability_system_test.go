@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func mailOf(tenant, group, category string) func(*notifyq.Notification) {
@@ -42,7 +43,7 @@ func (b *bundle) alarms(c *notifyq.Client) (texts []string) {
 	require.NoError(b.t, err)
 	require.Empty(b.t, h.Unchecked)
 	for _, p := range h.Problems {
-		if p.Code == notifyq.ProblemBounceRate || p.Code == notifyq.ProblemComplaintRate {
+		if p.Code == notifyqtype.ProblemBounceRate || p.Code == notifyqtype.ProblemComplaintRate {
 			texts = append(texts, p.Text)
 		}
 	}

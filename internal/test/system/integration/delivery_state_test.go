@@ -19,6 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func reportOf(id uuid.UUID, kind notifyq.ReportKind) notifyq.Report {
@@ -249,7 +250,7 @@ func TestOverlappingReportBatchesDoNotDeadlock(t *testing.T) {
 	health, err := b.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 	require.NoError(t, err)
 	require.Equal(t, notifyq.ReportRates{Sent: 400, Bounced: 200, Complained: 200}, health.Channels[0].Reports)
-	for _, code := range []notifyq.ProblemCode{notifyq.ProblemBounceRate, notifyq.ProblemComplaintRate} {
+	for _, code := range []notifyq.ProblemCode{notifyqtype.ProblemBounceRate, notifyqtype.ProblemComplaintRate} {
 		require.True(t, slices.ContainsFunc(health.Problems, func(p notifyq.Problem) bool { return p.Code == code }), code)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // onlyCause requires that a job has one cause, with the given code.
@@ -40,7 +41,7 @@ func TestDiagnosisAdvisesNoResendAfterAFallback(t *testing.T) {
 	b.await(fallback, notifyq.StatusSent)
 	b.workers(func(w notifyq.KnownWorker) bool { return w.Alive }) // a worker registers in the background
 	for _, c := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
-		cause := b.onlyCause(c, primary, notifyq.CauseFailed)
+		cause := b.onlyCause(c, primary, notifyqtype.CauseFailed)
 		require.Contains(t, cause.Text, "took its place and was sent.")
 		require.Equal(t, "notifyq explain "+fallback.String(), cause.Command)
 		b.health(c)
@@ -82,7 +83,7 @@ func TestHealthBlamesNoChannelForUnusedFallbacks(t *testing.T) {
 		primary, fallback := b.scheduleWithFallback(ownedBy("acme"))
 		primaries, fallbacks = append(primaries, primary), append(fallbacks, fallback)
 	}
-	b.onlyCause(b.client, fallbacks[0], notifyq.CauseFallback) // although SMS has no worker
+	b.onlyCause(b.client, fallbacks[0], notifyqtype.CauseFallback) // although SMS has no worker
 
 	b.exec(`update @notification_queue set next_attempt_at = now() + interval '1 hour' * case channel when 'SMS' then -1 else 1 end`)
 	b.end(notifyq.StatusFailed, notifyq.ReasonExpired, fallbacks[1:]...)
@@ -123,7 +124,7 @@ func TestHealthAndRedrivesAgreeOnWithdrawnJobs(t *testing.T) {
 	require.NoError(t, err)
 	p := b.health(b.client, "warning jobs_failed").Problems[0]
 	require.Equal(t, []any{1, invoice}, []any{p.Count, p.JobID})
-	cause := b.onlyCause(b.client, campaign[0], notifyq.CauseDeadLettered)
+	cause := b.onlyCause(b.client, campaign[0], notifyqtype.CauseDeadLettered)
 	require.Contains(t, cause.Text, "its group was cancelled")
 	require.Empty(t, cause.Do+cause.Command)
 
@@ -146,10 +147,10 @@ func TestExplainFollowsTheEvidenceOnACancelledJob(t *testing.T) {
 	b.awaitJob(id, func(j notifyq.Job) bool { return j.Status == notifyq.StatusPending && j.AttemptCount == 1 })
 	_, err := b.client.Cancel(t.Context(), id, operator)
 	require.NoError(t, err)
-	require.Contains(t, b.onlyCause(b.client, id, notifyq.CauseCancelled).Text, "An attempt may have sent")
+	require.Contains(t, b.onlyCause(b.client, id, notifyqtype.CauseCancelled).Text, "An attempt may have sent")
 
 	b.exec(`update @notification_attempts set effect = 'sent'`)
-	require.Contains(t, b.onlyCause(b.client, id, notifyq.CauseCancelled).Text, "A delivery report shows that an attempt sent")
+	require.Contains(t, b.onlyCause(b.client, id, notifyqtype.CauseCancelled).Text, "A delivery report shows that an attempt sent")
 }
 
 func TestExplainShowsTheOutcomeOfADigest(t *testing.T) {
@@ -161,7 +162,7 @@ func TestExplainShowsTheOutcomeOfADigest(t *testing.T) {
 	b.exec(`update @notification_queue set next_attempt_at = now()`)
 	b.start(b.config(accepting()))
 	b.await(b.await(item, notifyq.StatusCancelled).DigestID, notifyq.StatusSent)
-	require.Contains(t, b.onlyCause(b.client.ForTenant("acme"), item, notifyq.CauseDigested).Text, "The digest was sent.")
+	require.Contains(t, b.onlyCause(b.client.ForTenant("acme"), item, notifyqtype.CauseDigested).Text, "The digest was sent.")
 }
 
 func TestTenantSeesOnlyTheOutagesOfItsProviders(t *testing.T) {
@@ -186,8 +187,8 @@ func TestTenantSeesOnlyTheOutagesOfItsProviders(t *testing.T) {
 		b.health(affected, "warning jobs_held")
 		b.onlyCause(affected, pending[c.affected], notifyq.CauseProviderLeftAlone)
 		b.health(spared)
-		b.onlyCause(spared, pending[c.spared], notifyq.CauseNext)
-		b.onlyCause(b.client, pending[c.spared], notifyq.CauseNext)
+		b.onlyCause(spared, pending[c.spared], notifyqtype.CauseNext)
+		b.onlyCause(b.client, pending[c.spared], notifyqtype.CauseNext)
 	}
 	unknown := b.onlyCause(b.client.ForTenant("new"), pending["new"], notifyq.CauseProviderLeftAlone)
 	require.NotContains(t, fmt.Sprint(unknown), "acme")

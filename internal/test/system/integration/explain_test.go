@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // causes returns the codes of a job's explanation, once the first is want.
@@ -45,7 +46,7 @@ func TestExplainReportsWhatDelaysAJob(t *testing.T) {
 		codes, _ = b.causes(last, notifyq.CauseChannelPaused)
 		return len(codes) == 2
 	}, patience, poll)
-	require.Equal(t, []notifyq.CauseCode{notifyq.CauseChannelPaused, notifyq.CauseBehind}, codes)
+	require.Equal(t, []notifyq.CauseCode{notifyq.CauseChannelPaused, notifyqtype.CauseBehind}, codes)
 	_, paused := b.causes(last, notifyq.CauseChannelPaused)
 	require.Equal(t, "ann", paused.By)
 	require.Equal(t, "the provider moves", paused.Reason)
@@ -56,7 +57,7 @@ func TestExplainReportsWhatDelaysAJob(t *testing.T) {
 	require.NoError(t, b.client.ResumeChannel(t.Context(), notifyq.ChannelEmail, operator))
 	b.causes(last, notifyq.CauseSent)
 
-	codes, later := b.causes(b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour }), notifyq.CauseNotDue)
+	codes, later := b.causes(b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour }), notifyqtype.CauseNotDue)
 	require.Len(t, codes, 1)
 	require.WithinDuration(t, time.Now().Add(time.Hour), later.Until, time.Minute)
 	b.CheckInvariants(t)
@@ -71,7 +72,7 @@ func TestExplainReportsTheOwningWorkerAndItsLiveness(t *testing.T) {
 	b.start(cfg)
 	id := b.schedule()
 	slow.next(t)
-	_, has := b.causes(id, notifyq.CauseDelivering)
+	_, has := b.causes(id, notifyqtype.CauseDelivering)
 	require.Equal(t, "slowpoke", has.By)
 	respondAll(t, results, 1, nil)
 	b.causes(id, notifyq.CauseSent)
@@ -81,7 +82,7 @@ func TestExplainReportsTheOwningWorkerAndItsLiveness(t *testing.T) {
 		values (gen_random_uuid(), 1, false, false, 'w', '', '{EMAIL}', '{}', '{}', '{}')`)
 	lost := b.schedule(onChannel("OTHER"))
 	b.hold(lost)
-	_, gone := b.causes(lost, notifyq.CauseWorkerGone)
+	_, gone := b.causes(lost, notifyqtype.CauseWorkerGone)
 	require.Equal(t, "w", gone.By)
 	require.WithinDuration(t, time.Now().Add(time.Hour), gone.Until, time.Minute)
 }
@@ -114,14 +115,14 @@ func TestExplainReportsTheProviderTheLimitAndTheNextAttempt(t *testing.T) {
 	b.start(sms)
 	one, two := b.schedule(onChannel(notifyq.ChannelSMS)), b.schedule(onChannel(notifyq.ChannelSMS))
 	b.await(one, notifyq.StatusSent)
-	_, limited := b.causes(two, notifyq.CauseRateLimited)
+	_, limited := b.causes(two, notifyqtype.CauseRateLimited)
 	states, err := b.client.ChannelStates(t.Context())
 	require.NoError(t, err)
 	for _, s := range states {
 		require.Equal(t, s.Channel == notifyq.ChannelSMS, s.Limited == 1, s.Channel)
 	}
 	require.WithinDuration(t, time.Now().Add(time.Hour), limited.Until, 2*time.Minute)
-	_, retry := b.causes(b.schedule(onChannel("CALL"), withAttempts(3), func(n *notifyq.Notification) { n.Recipient = "another" }), notifyq.CauseRetry)
+	_, retry := b.causes(b.schedule(onChannel("CALL"), withAttempts(3), func(n *notifyq.Notification) { n.Recipient = "another" }), notifyqtype.CauseRetry)
 	require.Contains(t, retry.Text, "1 of 3 attempts failed")
 }
 
@@ -131,13 +132,13 @@ func TestExplainReportsWhatEndedAJob(t *testing.T) {
 	cancelled := b.schedule()
 	_, err := b.client.Cancel(t.Context(), cancelled, operator)
 	require.NoError(t, err)
-	_, c := b.causes(cancelled, notifyq.CauseCancelled)
+	_, c := b.causes(cancelled, notifyqtype.CauseCancelled)
 	require.Equal(t, "ann", c.By)
 	for id, want := range map[uuid.UUID]notifyq.CauseCode{
-		b.endedAs(notifyq.StatusFailed, notifyq.ReasonExpired):         notifyq.CauseFailed,
-		b.endedAs(notifyq.StatusFailed, notifyq.ReasonRefused):         notifyq.CauseFailed,
-		b.endedAs(notifyq.StatusDeadLettered, notifyq.ReasonExhausted): notifyq.CauseDeadLettered,
-		b.endedAs(notifyq.StatusDeadLettered, notifyq.ReasonAmbiguous): notifyq.CauseDeadLettered,
+		b.endedAs(notifyq.StatusFailed, notifyq.ReasonExpired):         notifyqtype.CauseFailed,
+		b.endedAs(notifyq.StatusFailed, notifyq.ReasonRefused):         notifyqtype.CauseFailed,
+		b.endedAs(notifyq.StatusDeadLettered, notifyq.ReasonExhausted): notifyqtype.CauseDeadLettered,
+		b.endedAs(notifyq.StatusDeadLettered, notifyq.ReasonAmbiguous): notifyqtype.CauseDeadLettered,
 	} {
 		b.causes(id, want)
 	}
@@ -192,7 +193,7 @@ func TestExplainReportsARateLimitThatOutlastsTheJob(t *testing.T) {
 	b.start(cfg)
 	b.await(b.schedule(), notifyq.StatusSent)
 	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(10 * time.Minute) })
-	_, limited := b.causes(id, notifyq.CauseRateLimited)
+	_, limited := b.causes(id, notifyqtype.CauseRateLimited)
 	require.Contains(t, limited.Text, "but the job expires before that")
 	require.Equal(t, b.job(id).ExpiresAt, limited.Until)
 }

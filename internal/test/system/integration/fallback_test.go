@@ -19,6 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func elseSMS(n *notifyq.Notification) {
@@ -128,7 +129,7 @@ func TestFallbackIsDueAtTheDeadlineOrExpiry(t *testing.T) {
 	require.NoError(t, err)
 	j, cause := why.Job, why.Causes[len(why.Causes)-1]
 	require.Equal(t, []any{"t", "g", "c", "UTC", true, at.Add(day)}, []any{j.Tenant, j.Group, j.Category, j.TimeZone, j.Sensitive, j.ExpiresAt})
-	require.Equal(t, []any{notifyq.CauseFallback, at.Add(time.Hour)}, []any{cause.Code, cause.Until})
+	require.Equal(t, []any{notifyqtype.CauseFallback, at.Add(time.Hour)}, []any{cause.Code, cause.Until})
 	b.start(b.fallbackConfig(nil))
 	b.reachDeadline(fallback)
 	require.Equal(t, `"sms"`, b.await(fallback, notifyq.StatusSent).ProviderID)

@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func memberOf(group string) func(*notifyq.Notification) {
@@ -51,8 +52,8 @@ func TestPausedGroupWaitsUntilItIsResumed(t *testing.T) {
 	b.start(cfg)
 	b.await(theirs, notifyq.StatusSent)
 	b.awaitPaused(len(ids))
-	codes, cause := b.causes(ids[0], notifyq.CauseGroupPaused)
-	require.NotContains(t, codes, notifyq.CauseNotDue)
+	codes, cause := b.causes(ids[0], notifyqtype.CauseGroupPaused)
+	require.NotContains(t, codes, notifyqtype.CauseNotDue)
 	require.Equal(t, "notifyq group resume -no-tenant g", cause.Command)
 	require.Zero(t, b.groupProgress("g").EstimatedEnd)
 	channels, err := b.client.ChannelStates(t.Context())

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestHealthReportsAMissingUnsubscribeURL(t *testing.T) {
@@ -15,7 +16,7 @@ func TestHealthReportsAMissingUnsubscribeURL(t *testing.T) {
 	b.idleWorker()
 	b.run(accepting())
 	id := b.schedule(func(n *notifyq.Notification) { n.Tenant, n.Category = "acme", "news" })
-	b.awaitPolicyCause(id, notifyq.CausePolicyUnusable)
+	b.awaitPolicyCause(id, notifyqtype.CausePolicyUnusable)
 	require.Contains(t, b.health(b.client, "warning policy_unusable").Problems[0].Text, "news")
 	b.health(b.client.ForTenant("acme"), "warning policy_unusable")
 	b.health(b.client.ForTenant("other"))

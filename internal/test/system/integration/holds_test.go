@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func addressed(tenant, recipient string) func(*notifyq.Notification) {
@@ -66,11 +67,11 @@ func TestHoldsAndExplainNameAHeldDestination(t *testing.T) {
 
 	for _, tenant := range []string{"acme-2", "acme-3"} { // the third tenant widens the hold to all tenants
 		failed = b.schedule(addressed(tenant, tenant+"@busy.example"))
-		b.causes(failed, notifyq.CauseCircuitOpen)
+		b.causes(failed, notifyqtype.CauseCircuitOpen)
 	}
 	require.True(t, b.awaitCircuits(3)[0].AllTenants)
 	inside := b.schedule(addressed("shop", "bob@busy.example"))
-	_, cause := b.causes(inside, notifyq.CauseCircuitOpen)
+	_, cause := b.causes(inside, notifyqtype.CauseCircuitOpen)
 	require.Contains(t, cause.Text, "The circuit is open for EMAIL jobs to busy.example because calls keep failing.")
 	require.Equal(t, failed, cause.JobID)
 
@@ -80,7 +81,7 @@ func TestHoldsAndExplainNameAHeldDestination(t *testing.T) {
 		var err error
 		why, err = shop.Explain(t.Context(), inside)
 		require.NoError(t, err)
-		return why.Causes[0].Code == notifyq.CauseCircuitOpen
+		return why.Causes[0].Code == notifyqtype.CauseCircuitOpen
 	}, patience, poll)
 	require.Contains(t, why.Causes[0].Text, `The circuit is open for EMAIL jobs of tenant "shop" to busy.example.`)
 	require.NotRegexp(t, "acme|try later|"+failed.String(), fmt.Sprint(why.Causes))
@@ -113,7 +114,7 @@ func TestEraseRecipientRemovesItsHolds(t *testing.T) {
 	b.client = b.newClient(b.Pool, notifyq.ClientConfig{RecipientKey: func(_ notifyq.Channel, r string) string { return strings.ToLower(r) }})
 	b.run(failing(notifyq.WithScope(notifyq.SlowDown(errors.New("429"), time.Hour), notifyq.ScopeRecipient)))
 	for _, to := range [][2]string{{"acme", "ann@EXAMPLE.com"}, {"shop", "ann@example.com"}, {"acme", "bob@example.com"}} {
-		b.causes(b.schedule(addressed(to[0], to[1])), notifyq.CauseCircuitOpen)
+		b.causes(b.schedule(addressed(to[0], to[1])), notifyqtype.CauseCircuitOpen)
 	}
 	require.Empty(t, b.awaitCircuits(3)[0].Destination, "a recipient's domain is not reported")
 
@@ -135,13 +136,13 @@ func TestExplainReportsUnansweredCalls(t *testing.T) {
 	cfg.MaxUnansweredCalls = 2
 	b.start(cfg)
 	id := b.schedule(withAttempts(notifyq.MaxAttemptsLimit))
-	_, waiting := b.causes(id, notifyq.CauseRetry)
+	_, waiting := b.causes(id, notifyqtype.CauseRetry)
 	require.Regexp(t, "^1 call got no response .* or sooner if", waiting.Text)
 
 	b.exec(`update @notification_queue set next_attempt_at = now()`)
-	_, ended := b.causes(id, notifyq.CauseDeadLettered)
+	_, ended := b.causes(id, notifyqtype.CauseDeadLettered)
 	require.Contains(t, ended.Text, "MaxUnansweredCalls")
 
-	_, parked := b.causes(b.schedule(func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark }), notifyq.CauseDeadLettered)
+	_, parked := b.causes(b.schedule(func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark }), notifyqtype.CauseDeadLettered)
 	require.NotContains(t, parked.Text, "MaxUnansweredCalls")
 }

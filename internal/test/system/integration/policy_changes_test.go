@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestPolicyInAnotherCaseRestrictsAJob(t *testing.T) {
@@ -28,7 +29,7 @@ func TestPolicyInAnotherCaseRestrictsAJob(t *testing.T) {
 	require.Equal(t, notifyq.ReasonCategoryLimit, b.job(over).Reason, "both spellings share the limit")
 
 	quiet := b.schedule(named("Offers"))
-	b.awaitPolicyCause(quiet, notifyq.CauseQuietHours)
+	b.awaitPolicyCause(quiet, notifyqtype.CauseQuietHours)
 	require.NoError(t, b.client.Policies().Set(t.Context(), "offers", quietNights, operator))
 	require.Equal(t, 1, b.count(`@notification_queue where waits_for like 'category %'`), "the wait is not outdated")
 	require.NoError(t, b.client.Policies().Set(t.Context(), "Offers", notifyq.Policy{}, operator))

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestExpireAfter(t *testing.T) {
@@ -37,9 +38,9 @@ func TestExpireAfter(t *testing.T) {
 			s.request(func(n *notifyq.Notification) { n.SendAt = time.Now().Add(-2 * time.Hour) })
 			policy := notifyq.Policy{Essential: true, ExpireAfter: time.Hour}
 			require.Equal(t, 2, count(s, s.client, policy))
-			require.NotEqual(t, notifyq.CauseExpired, s.firstCause(primary).Code)
+			require.NotEqual(t, notifyqtype.CauseExpired, s.firstCause(primary).Code)
 			s.setNews(policy)
-			require.Equal(t, notifyq.CauseExpired, s.firstCause(primary).Code)
+			require.Equal(t, notifyqtype.CauseExpired, s.firstCause(primary).Code)
 			s.expectCalls(0, "EMAIL", "EMAIL")
 			s.expectJob(primary, expired)
 			s.expectJob(fallback, expired)

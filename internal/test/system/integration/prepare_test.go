@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // echoPayload returns the payload as the provider's message id.
@@ -71,7 +72,7 @@ func TestSnoozeAndSkipUseNoAttemptSlotOrRetryTime(t *testing.T) {
 	}
 	require.Equal(t, 1, b.count(`@notification_queue where refunded_until - tried_since between '55 minutes' and '65 minutes'`),
 		"the next claim refunds the time from the mark")
-	require.Contains(t, b.causeCodes(snoozed[1]), notifyq.CauseSnoozed)
+	require.Contains(t, b.causeCodes(snoozed[1]), notifyqtype.CauseSnoozed)
 	require.Equal(t, 1, b.count("@outbox_events"))
 	require.Zero(t, b.count("@holds"))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
@@ -85,7 +86,7 @@ func TestSystemPurgeWarnsOfAMisspelledTenantAndIsNotShownAsAPause(t *testing.T) 
 	require.NoError(t, err)
 	require.Empty(t, warning)
 	b.health(b.client)
-	cause := b.onlyCause(b.client, id, notifyq.CauseTenantPaused)
+	cause := b.onlyCause(b.client, id, notifyqtype.CauseTenantPaused)
 	require.Contains(t, cause.Text, "will be deleted")
 	require.Empty(t, cause.Do, "the tenant cannot be resumed")
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // schema71Rows are the additional cases that a fixture of schema version 71 or later must contain.
@@ -50,9 +51,9 @@ func (f *releasedFeatures) readSchema71() {
 	for _, problem := range health.Problems {
 		codes = append(codes, problem.Code)
 	}
-	assert.Contains(f.t, codes, notifyq.ProblemNoticesWaiting)
+	assert.Contains(f.t, codes, notifyqtype.ProblemNoticesWaiting)
 	if f.age < day {
-		assert.Contains(f.t, codes, notifyq.ProblemNoticesRefused)
+		assert.Contains(f.t, codes, notifyqtype.ProblemNoticesRefused)
 	}
 
 	// The worker must recognize this repeat, and neither refuse nor send it.

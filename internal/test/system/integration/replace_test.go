@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // replacement is a reminder for tomorrow that replaces the jobs of group g.
@@ -124,7 +125,7 @@ func TestJobCancelledInFlightGetsNoFurtherAttempt(t *testing.T) {
 				b.start(cfg)
 				p.next(t)
 				cancel(b)
-				b.causes(id, notifyq.CauseCancelling)
+				b.causes(id, notifyqtype.CauseCancelling)
 				_, err := b.client.Cancel(t.Context(), id, notifyq.Operation{})
 				require.ErrorIs(t, err, notifyq.ErrNotCancellable)
 				results <- result

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
 
@@ -259,8 +260,8 @@ func TestSystemHealthWarnsWhileReportsAreRejected(t *testing.T) {
 	s.ok(shop.RecordReportAuth(t.Context(), "postmark", false))
 	require.Equal(t, version, one[string](s.bundle, `select xmin::text from @report_rejections`), "one write a minute")
 	s.ok(shop.RecordReportAuth(t.Context(), "ses", true))
-	require.Contains(t, s.problemCodes(s.client), notifyq.ProblemReportsRejected)
-	require.Contains(t, s.problemCodes(shop), notifyq.ProblemReportsRejected)
+	require.Contains(t, s.problemCodes(s.client), notifyqtype.ProblemReportsRejected)
+	require.Contains(t, s.problemCodes(shop), notifyqtype.ProblemReportsRejected)
 	require.Empty(t, s.problemCodes(s.client.ForTenant("other")))
 	s.ok(shop.RecordReportAuth(t.Context(), "postmark", true))
 	require.Empty(t, s.problemCodes(shop))
@@ -287,12 +288,12 @@ func TestSystemPlaceholderIsFilledEscapedOrReported(t *testing.T) {
 	require.Equal(t, 1, strings.Count(string(d.Payload), d.UnsubscribeURL))
 	require.Contains(t, string(d.Payload), `href=\"`+d.UnsubscribeURL)
 	require.Empty(t, s.job(linked).Warning)
-	require.NotContains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+	require.NotContains(t, s.problemCodes(s.client), notifyqtype.ProblemLinkMissing)
 
 	unlinked := s.request(withLink, inCategoryNamed("")) // no policy could ever release it
 	s.expectCalls(0, "EMAIL")
 	require.Equal(t, store.WarningNoLink, s.job(unlinked).Warning)
-	require.Contains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+	require.Contains(t, s.problemCodes(s.client), notifyqtype.ProblemLinkMissing)
 }
 
 func withPlaceholder(n *notifyq.Notification) {
@@ -327,8 +328,8 @@ func TestSystemPlaceholderWaitsForALink(t *testing.T) {
 		schedule(s)
 		s.expectCalls(2 * time.Minute)
 		s.expectCalls(2 * time.Minute)
-		require.Contains(t, s.problemCodes(s.client.ForTenant("shop")), notifyq.ProblemLinkMissing)
-		require.NotContains(t, s.problemCodes(s.client.ForTenant("other")), notifyq.ProblemLinkMissing)
+		require.Contains(t, s.problemCodes(s.client.ForTenant("shop")), notifyqtype.ProblemLinkMissing)
+		require.NotContains(t, s.problemCodes(s.client.ForTenant("other")), notifyqtype.ProblemLinkMissing)
 		woken, err := new(category.Sweep).Step(t.Context(), s.store, s.Pool)
 		require.NoError(t, err)
 		require.Zero(t, woken, "the policy has not changed")
@@ -338,7 +339,7 @@ func TestSystemPlaceholderWaitsForALink(t *testing.T) {
 		d := s.fake.Deliveries()[0]
 		require.Equal(t, 1, d.Attempt)
 		require.Contains(t, string(d.Payload), s.cfg.UnsubscribeURL)
-		require.NotContains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+		require.NotContains(t, s.problemCodes(s.client), notifyqtype.ProblemLinkMissing)
 	})
 }
 
@@ -351,7 +352,7 @@ func TestSystemPlaceholderWaitIsExplained(t *testing.T) {
 	explained, err := s.client.Explain(t.Context(), id)
 	require.NoError(t, err)
 	require.Contains(t, fmt.Sprint(explained.Causes), "unsubscribe placeholder")
-	require.Contains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+	require.Contains(t, s.problemCodes(s.client), notifyqtype.ProblemLinkMissing)
 }
 
 func TestSystemPlaceholderDoesNotHoldWhatNeedsNoLink(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestReserveKeepsARecipientsSlotsForLoginCodes(t *testing.T) {
@@ -41,7 +42,7 @@ func TestReserveKeepsPartOfAQuota(t *testing.T) {
 	c := accepting()
 	w := b.run(c)
 	b.awaitCount(notifyq.StatusSent, 3)
-	b.awaitDelay(b.schedule(ownedBy("acme")), notifyq.CauseTenantQuota)
+	b.awaitDelay(b.schedule(ownedBy("acme")), notifyqtype.CauseTenantQuota)
 	b.await(b.schedule(ownedBy("acme"), withPriority(notifyq.PriorityHigh)), notifyq.StatusSent)
 	require.NoError(t, w.drain())
 
@@ -55,7 +56,7 @@ func TestReserveKeepsPartOfAQuota(t *testing.T) {
 	require.Positive(t, lag(), "a HIGH job waits only for a worker")
 	w = b.run(c)
 	b.awaitCount(notifyq.StatusSent, 5)
-	b.awaitDelay(b.schedule(ownedBy("acme"), withPriority(notifyq.PriorityHigh)), notifyq.CauseTenantQuota)
+	b.awaitDelay(b.schedule(ownedBy("acme"), withPriority(notifyq.PriorityHigh)), notifyqtype.CauseTenantQuota)
 	require.NoError(t, w.drain())
 	require.Len(t, c.all(), 5)
 	require.Equal(t, notifyq.PriorityHigh, c.all()[4].Priority)
@@ -193,5 +194,5 @@ func TestRefundedTokenServesAnotherWorker(t *testing.T) {
 	id := b.schedule(ownedBy("acme"))
 	b.run(accepting())
 	b.await(id, notifyq.StatusSent)
-	b.awaitDelay(b.schedule(ownedBy("acme")), notifyq.CauseTenantRate)
+	b.awaitDelay(b.schedule(ownedBy("acme")), notifyqtype.CauseTenantRate)
 }

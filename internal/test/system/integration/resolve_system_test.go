@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -86,9 +87,9 @@ func TestSystemAnotherWorkerGetsTheJobsThatOneCannotSend(t *testing.T) {
 	cfg.Prepare = func(context.Context, *notifyq.Delivery) error { return nil }
 	b.start(cfg)
 	ids := []uuid.UUID{templated, b.await(item, notifyq.StatusCancelled).DigestID}
-	b.awaitPolicyCause(user, notifyq.CauseUnresolved)
+	b.awaitPolicyCause(user, notifyqtype.CauseUnresolved)
 	for _, id := range ids {
-		b.awaitPolicyCause(id, notifyq.CauseUnrendered)
+		b.awaitPolicyCause(id, notifyqtype.CauseUnrendered)
 	}
 	cfg.Prepare, cfg.Resolve = renderAnything, eachTarget(func(*notifyq.Target) {})
 	cfg.PollInterval = 10 * time.Millisecond
@@ -142,7 +143,7 @@ func TestSystemAHookThatIgnoresItsTimeoutUsesNoAttemptOrRetryTime(t *testing.T) 
 		}
 	})
 	b.start(cfg)
-	b.awaitPolicyCause(id, notifyq.CauseUnresolved)
+	b.awaitPolicyCause(id, notifyqtype.CauseUnresolved)
 	b.reachDeadline(id)
 	require.Equal(t, 3, b.await(id, notifyq.StatusSent).AttemptCount)
 }
@@ -212,7 +213,7 @@ func TestSystemUnreachableJobsAndTheirFallbacks(t *testing.T) {
 		require.Equal(t, oldAddress, job.Recipient)
 		require.Zero(t, job.AttemptCount)
 		require.Equal(t, status, b.job(job.FallbackID).Status, code)
-		_, cause := b.causes(id, notifyq.CauseCancelled)
+		_, cause := b.causes(id, notifyqtype.CauseCancelled)
 		require.Contains(t, cause.Text, "("+code+")")
 	}
 	b.requireOutcomes(primaries["banned"], "cancelled/unreachable")
@@ -406,7 +407,7 @@ func TestSystemResolveCannotSpinAJobOrUndoAnErasure(t *testing.T) {
 	})
 	b.runDue(cfg)
 	require.EqualValues(t, 2, calls.Load())
-	b.awaitPolicyCause(spinning, notifyq.CauseUnresolved)
+	b.awaitPolicyCause(spinning, notifyqtype.CauseUnresolved)
 	require.Equal(t, "bob@example.test", b.await(erased, notifyq.StatusCancelled).Recipient)
 }
 
@@ -434,7 +435,7 @@ func TestSystemResolveSetsTheLinkAndTheTimeZone(t *testing.T) {
 	require.Equal(t, oldAddress+" "+link, b.job(awake).ProviderID)
 	require.Equal(t, oldAddress+" "+link, b.job(b.job(item).DigestID).ProviderID)
 	require.Equal(t, oldAddress, b.job(login).ProviderID)
-	b.awaitPolicyCause(asleep, notifyq.CauseQuietHours)
+	b.awaitPolicyCause(asleep, notifyqtype.CauseQuietHours)
 }
 
 func TestSystemJobsWaitAfterAFailureOfResolve(t *testing.T) {
@@ -464,7 +465,7 @@ func TestSystemJobsWaitAfterAFailureOfResolve(t *testing.T) {
 	}
 	b.runDue(cfg)
 	for _, id := range ids {
-		require.Zero(t, b.awaitPolicyCause(id, notifyq.CauseUnresolved).AttemptCount)
+		require.Zero(t, b.awaitPolicyCause(id, notifyqtype.CauseUnresolved).AttemptCount)
 	}
 	require.Equal(t, notifyq.StatusSent, b.job(harmless).Status)
 	cfg.Client = nil

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // unansweredConfig has a provider whose every call has an unknown outcome. during, if set, runs in each call.
@@ -65,7 +66,7 @@ func TestReportSettlesAWaitingRetry(t *testing.T) {
 	cfg.ReportWait = time.Hour
 	b.start(cfg)
 	id, fallback := b.scheduleWithFallback(annWithCopies, func(n *notifyq.Notification) { n.Sensitive = true })
-	b.awaitPolicyCause(id, notifyq.CauseAwaitingReport)
+	b.awaitPolicyCause(id, notifyqtype.CauseAwaitingReport)
 	b.awaitReportRows("@worker_options", 1)
 
 	forged := reportAbout(id, notifyq.ReportDelivered, "ann@example.test")
@@ -175,7 +176,7 @@ func TestRetryWaitsOnlyIfReportsAreExpected(t *testing.T) {
 
 	require.NoError(t, b.client.ExpectReports(t.Context(), notifyq.ChannelEmail))
 	id = b.schedule()
-	due := b.awaitPolicyCause(id, notifyq.CauseAwaitingReport).NextAttemptAt
+	due := b.awaitPolicyCause(id, notifyqtype.CauseAwaitingReport).NextAttemptAt
 	require.WithinDuration(t, b.attempts(id)[0].EndedAt.Add(15*time.Second), due, 5*time.Second)
 }
 
@@ -186,7 +187,7 @@ func TestReportWaitEndsBeforeExpiry(t *testing.T) {
 	cfg.ReportWait = time.Hour
 	b.start(cfg)
 	id := b.schedule(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(20 * time.Minute) })
-	job := b.awaitPolicyCause(id, notifyq.CauseAwaitingReport)
+	job := b.awaitPolicyCause(id, notifyqtype.CauseAwaitingReport)
 	require.WithinDuration(t, job.ExpiresAt.Add(-10*time.Minute), job.NextAttemptAt, time.Minute)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func sentTo(channel notifyq.Channel, recipient string) requestEdit {
@@ -166,10 +167,10 @@ func TestPolicyCoversSubchannels(t *testing.T) {
 		s.ok(err)
 		return why.Causes[len(why.Causes)-1].Code // an earlier one says that no worker is running
 	}
-	require.Equal(t, notifyq.CauseQuietHours, cause(ids[0]))
+	require.Equal(t, notifyqtype.CauseQuietHours, cause(ids[0]))
 
 	s.expectCalls(9*time.Hour+time.Minute, "PUSH.ios")
-	require.Equal(t, notifyq.CauseCategoryLimit, cause(ids[1]))
+	require.Equal(t, notifyqtype.CauseCategoryLimit, cause(ids[1]))
 	s.expectCalls(61*time.Minute, "PUSH.ios")
 	require.Empty(t, s.job(ids[1]).Warning)
 

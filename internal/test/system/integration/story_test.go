@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // auditTrail returns the operator actions on a job as text.
@@ -208,7 +209,7 @@ func TestExplainNamesWhoCancelledAJobThatWasRevealedSince(t *testing.T) {
 	require.NoError(t, err)
 	_, err = b.client.Reveal(t.Context(), id, by("bob", "a customer asks"))
 	require.NoError(t, err)
-	_, cause := b.causes(id, notifyq.CauseCancelled)
+	_, cause := b.causes(id, notifyqtype.CauseCancelled)
 	require.Equal(t, "ann", cause.By)
 	require.Equal(t, "wrong text", cause.Reason)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/presend"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func (b *bundle) addSuppression(s notifyq.Suppression) notifyq.Suppression {
@@ -99,7 +100,7 @@ func TestSuppressionCoversItsScope(t *testing.T) {
 		b.awaitJob(ids[i], func(j notifyq.Job) bool { return j.Status == notifyq.StatusSent || j.Status == notifyq.StatusCancelled })
 		require.Equal(t, c.blocked, b.job(ids[i]).Reason == notifyq.ReasonSuppressed, "case %d", i)
 	}
-	require.Equal(t, "manual", b.awaitPolicyCause(ids[0], notifyq.CauseSuppressed).ErrorCode)
+	require.Equal(t, "manual", b.awaitPolicyCause(ids[0], notifyqtype.CauseSuppressed).ErrorCode)
 	pruned, _, err := b.store.PruneSuppressions(t.Context(), b.Pool, time.Time{}, 0, 100)
 	require.NoError(t, err)
 	require.Equal(t, 1, pruned)

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // withBcc repeats the recipient, who gets the email once.
@@ -42,20 +43,20 @@ func TestSystemQuotaCountsCopies(t *testing.T) {
 	b.await(b.schedule(acme, withBcc(5, "its units are released")), notifyq.StatusFailed)
 
 	oversized := b.schedule(acme, withBcc(49, ""))
-	b.awaitDelay(oversized, notifyq.CauseTenantQuota)
+	b.awaitDelay(oversized, notifyqtype.CauseTenantQuota)
 	health, err := b.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 	require.NoError(t, err)
 	require.True(t, slices.ContainsFunc(health.Problems, func(p notifyq.Problem) bool {
-		return p.Code == notifyq.ProblemTenantLimited && p.Tenant == "acme" && p.Count == 1
+		return p.Code == notifyqtype.ProblemTenantLimited && p.Tenant == "acme" && p.Count == 1
 	}), health.Problems)
 
 	b.await(b.schedule(acme, withBcc(2, "")), notifyq.StatusSent)
 	b.await(b.schedule(acme, withBcc(2, strings.Repeat("large", 20_000))), notifyq.StatusSent)
 	pair := b.schedule(acme, withBcc(1, ""))
-	b.awaitDelay(pair, notifyq.CauseTenantQuota)
+	b.awaitDelay(pair, notifyqtype.CauseTenantQuota)
 	b.await(b.schedule(acme), notifyq.StatusSent)
 	last := b.schedule(acme)
-	require.False(t, b.awaitDelay(last, notifyq.CauseTenantQuota).IsZero())
+	require.False(t, b.awaitDelay(last, notifyqtype.CauseTenantQuota).IsZero())
 	b.await(b.schedule(withBcc(49, "without a tenant")), notifyq.StatusSent)
 	usage := b.usageOf(b.client, notifyq.UsageParams{})
 	require.Len(t, usage, 1)
@@ -66,7 +67,7 @@ func TestSystemQuotaCountsCopies(t *testing.T) {
 	b.limitTenant("acme", notifyq.TenantLimits{Quotas: emailQuota(notifyq.Quota{Daily: 8 + 2 + 50})})
 	b.await(oversized, notifyq.StatusSent)
 	b.await(pair, notifyq.StatusSent)
-	b.awaitDelay(b.schedule(acme), notifyq.CauseTenantQuota)
+	b.awaitDelay(b.schedule(acme), notifyqtype.CauseTenantQuota)
 }
 
 // countingCopies returns a bundle in which acme's daily quota counts copies.

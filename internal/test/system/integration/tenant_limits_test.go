@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestOnlyOperatorsChangeTenantLimits(t *testing.T) {
@@ -67,8 +68,8 @@ func TestPausedTenantIsSkippedAndResumesInOrder(t *testing.T) {
 	require.Equal(t, 1, b.count("@notification_queue where updated_at > $1", before), "no job is claimed again")
 	require.Empty(t, sent)
 
-	codes, cause := b.causes(ids[0], notifyq.CauseTenantPaused)
-	require.NotContains(t, codes, notifyq.CauseNext)
+	codes, cause := b.causes(ids[0], notifyqtype.CauseTenantPaused)
+	require.NotContains(t, codes, notifyqtype.CauseNext)
 	require.Equal(t, "notifyq limits resume acme", cause.Command)
 	for _, c := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
 		stats, err := c.Stats(t.Context())

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func (b *bundle) meter(rate float64, quota notifyq.Quota) {
@@ -111,7 +112,7 @@ func TestQuotaIsExactAcrossTenWorkers(t *testing.T) {
 		workers = append(workers, b.run(p))
 	}
 	b.awaitCount(notifyq.StatusSent, 100)
-	require.WithinDuration(t, today.Add(24*time.Hour), b.awaitDelay(b.schedule(ownedBy("acme")), notifyq.CauseTenantQuota), 0)
+	require.WithinDuration(t, today.Add(24*time.Hour), b.awaitDelay(b.schedule(ownedBy("acme")), notifyqtype.CauseTenantQuota), 0)
 	b.await(b.schedule(ownedBy("other")), notifyq.StatusSent)
 	b.meter(0, notifyq.Quota{Monthly: 150})
 	b.awaitCount(notifyq.StatusSent, 151)
@@ -166,7 +167,7 @@ func TestQuotaAndRateAreNotUsedByDroppedJobs(t *testing.T) {
 		ids[0], ids[1] = ids[1], ids[0]
 	}
 	require.Equal(t, notifyq.StatusSent, b.job(ids[0]).Status)
-	b.awaitDelay(ids[1], notifyq.CauseTenantQuota)
+	b.awaitDelay(ids[1], notifyqtype.CauseTenantQuota)
 }
 
 func TestTenantRateServesHighJobsFirst(t *testing.T) {
@@ -179,7 +180,7 @@ func TestTenantRateServesHighJobsFirst(t *testing.T) {
 		b.run(c)
 	}
 	b.awaitCount(notifyq.StatusSent, 1)
-	require.Greater(t, time.Until(b.awaitDelay(ids[199], notifyq.CauseTenantRate)), 10*time.Minute)
+	require.Greater(t, time.Until(b.awaitDelay(ids[199], notifyqtype.CauseTenantRate)), 10*time.Minute)
 	urgent := b.scheduleMany(30, ownedBy("acme"), withPriority(notifyq.PriorityHigh))
 	raised := time.Now()
 	b.meter(20, notifyq.Quota{})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // The jobs on a waitlist are due at least an hour after the next opening.
@@ -64,7 +65,7 @@ func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
 		if opening == 4 {
 			ids[5*most-1] = b.schedule(asNews, func(n *notifyq.Notification) { n.Priority = notifyq.PriorityHigh })
 		}
-		b.awaitPolicyCause(b.schedule(asNews), notifyq.CauseCategoryLimit) // it must not overtake the waitlist
+		b.awaitPolicyCause(b.schedule(asNews), notifyqtype.CauseCategoryLimit) // it must not overtake the waitlist
 		b.awaitWaitlisted(3 * batch)
 		b.reachOpening()
 	}
@@ -143,7 +144,7 @@ func TestSystemWaitlistFillsTheOpeningsOfCancelledAndExpiredJobs(t *testing.T) {
 
 	why, err := b.client.Explain(t.Context(), rest[99])
 	require.NoError(t, err)
-	require.Equal(t, notifyq.CauseCategoryLimit, why.Causes[0].Code)
+	require.Equal(t, notifyqtype.CauseCategoryLimit, why.Causes[0].Code)
 	require.Contains(t, why.Causes[0].Text, "waits behind the recipient's earlier jobs")
 
 	_, err = b.client.Group("cancelled").Cancel(t.Context(), operator)
@@ -152,7 +153,7 @@ func TestSystemWaitlistFillsTheOpeningsOfCancelledAndExpiredJobs(t *testing.T) {
 		update @notifications set expires_at = now() where expires_at is not null`)
 	b.exec(`update @category_usage set used_at = now() where limit_key = $1`, uuid.Nil) // as before the opening
 	require.Eventually(t, func() bool { return b.count(dueAtOpening+` and id = $1`, rest[0]) == 1 }, time.Minute, 20*time.Millisecond)
-	b.awaitPolicyCause(rest[0], notifyq.CauseCategoryLimit)
+	b.awaitPolicyCause(rest[0], notifyqtype.CauseCategoryLimit)
 	require.Zero(t, b.count(`@notification_outcomes where id = any($1)`, rest))
 
 	b.setNews(notifyq.Policy{})

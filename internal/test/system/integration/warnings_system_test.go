@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/providers/resend"
 	"github.com/notifyq/notifyq/providers/slack"
 	"github.com/notifyq/notifyq/suppressioncsv"
@@ -61,7 +62,7 @@ func TestSystemJobOnAnUnservedChannelHasAWarning(t *testing.T) {
 	require.Equal(t, want, page.Jobs[0].Warning)
 	require.Contains(t, s.firstCause(id).Text, `Did you mean "EMAIL"?`)
 	s.awaitJob(id, func(notifyq.Job) bool {
-		found := s.problems(s.client, notifyq.ProblemNoWorker)
+		found := s.problems(s.client, notifyqtype.ProblemNoWorker)
 		return len(found) == 1 && strings.Contains(found[0].Text, `Did you mean "EMAIL"?`)
 	})
 }
@@ -94,7 +95,7 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 	s.expectJob(s.job(item).DigestID, "SENT")
 	require.Empty(t, s.job(s.job(item).DigestID).Warning)
 	require.Contains(t, s.job(custom).Warning, "orderId, templateId")
-	require.Empty(t, s.problems(s.client, notifyq.ProblemPayloadIgnored), "an application's own members must not fail a health check")
+	require.Empty(t, s.problems(s.client, notifyqtype.ProblemPayloadIgnored), "an application's own members must not fail a health check")
 
 	id := s.request(func(n *notifyq.Notification) {
 		n.Payload = json.RawMessage(`{"subject":"s","text":"t","htlm":"h","AnnLee":1}`)
@@ -107,12 +108,12 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 	require.Contains(t, s.job(id).Warning, "htlm (did you mean html?)")
 	require.Contains(t, s.job(message).Warning, "slak (did you mean slack?)")
 
-	found := s.problems(s.client, notifyq.ProblemPayloadIgnored)
+	found := s.problems(s.client, notifyqtype.ProblemPayloadIgnored)
 	require.Len(t, found, 2)
 	texts := found[0].Text + found[1].Text
 	require.Contains(t, texts, "htlm (did you mean html?)")
 	require.NotContains(t, texts, "AnnLee")
-	require.Empty(t, s.problems(s.client.ForTenant("other"), notifyq.ProblemPayloadIgnored))
+	require.Empty(t, s.problems(s.client.ForTenant("other"), notifyqtype.ProblemPayloadIgnored))
 }
 
 func TestSystemOptOutsCoverCategoriesInAnyCase(t *testing.T) {
@@ -149,7 +150,7 @@ func TestSystemOptOutsCoverCategoriesInAnyCase(t *testing.T) {
 	for _, d := range s.fake.Deliveries() {
 		require.NotEmpty(t, d.UnsubscribeURL, d.Category)
 	}
-	require.Len(t, s.problems(s.client, notifyq.ProblemCategoryMismatch), 1)
+	require.Len(t, s.problems(s.client, notifyqtype.ProblemCategoryMismatch), 1)
 }
 
 func TestSystemOnlyTheExactCategoryIsEssential(t *testing.T) {
@@ -210,7 +211,7 @@ func TestSystemEstimateCountsAllJobsThatShareTheRate(t *testing.T) {
 		why, err := c.Explain(t.Context(), last.ID)
 		s.ok(err)
 		cause := why.Causes[len(why.Causes)-1]
-		require.Equal(t, notifyq.CauseTenantRate, cause.Code)
+		require.Equal(t, notifyqtype.CauseTenantRate, cause.Code)
 		require.InDelta(t, 230, cause.Until.Sub(last.CreatedAt).Seconds()*rate, 10)
 	}
 }
