@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -30,9 +31,9 @@ func tenantKey(k *store.APIKey) TenantKey {
 		Tenant:     k.Tenant,
 		Name:       k.Name,
 		Scopes:     k.Scopes,
-		CreatedAt:  utc(k.CreatedAt),
-		ExpiresAt:  utc(k.ExpiresAt),
-		ReplacedAt: utc(k.ReplacedAt),
+		CreatedAt:  action.UTC(k.CreatedAt),
+		ExpiresAt:  action.UTC(k.ExpiresAt),
+		ReplacedAt: action.UTC(k.ReplacedAt),
 	}
 }
 
@@ -59,10 +60,10 @@ func checkNewKey(scopes []string, lifetime time.Duration) error {
 	isUnknown := func(scope string) bool { return !slices.Contains(known, scope) }
 
 	if len(scopes) == 0 || slices.ContainsFunc(scopes, isUnknown) {
-		return invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
+		return action.Invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
 	}
 	if lifetime != 0 && (lifetime < time.Minute || lifetime > maxKeyLifetime) {
-		return invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
+		return action.Invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
 	}
 	return nil
 }
@@ -74,7 +75,7 @@ func (tk TenantKeys) Rotate(
 ) (key TenantKey, secret string, err error) {
 	var graceErr error
 	if grace < 0 || grace > maxRotationGrace {
-		graceErr = invalid("Grace", "must be from 0 to 90 days")
+		graceErr = action.Invalid("Grace", "must be from 0 to 90 days")
 	}
 
 	change := store.KeyChange{
@@ -98,7 +99,7 @@ func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operati
 
 	// This follows the revocation, because earlier releases created keys for a tenant that had moved.
 	c := tk.client
-	return databaseError("revoke key", c.store.CheckNotMovedIfReadable(ctx, c.pool, tenant))
+	return action.DatabaseError("revoke key", c.base().Store.CheckNotMovedIfReadable(ctx, c.base().Pool, tenant))
 }
 
 func (tk TenantKeys) change(
@@ -108,24 +109,24 @@ func (tk TenantKeys) change(
 	secret = apikey.NewSecret()
 
 	if err := apikey.CheckName(change.Key.Name); err != nil {
-		check = invalid("Name", err.Error())
+		check = action.Invalid("Name", err.Error())
 	}
 
 	change.Key.Hash = apikey.Hash(secret)
 	change.By = store.By(op)
-	key, err = perform(ctx, c, ownTx, action[TenantKey]{
-		name:          change.Action + " key",
-		op:            op,
-		owner:         change.Key.Tenant,
-		validationErr: cmp.Or(c.checkCanManage(change.Key.Tenant), check),
-		run: func(q store.Querier) (TenantKey, error) {
+	key, err = action.Perform(ctx, c.base(), action.OwnTx, action.Action[TenantKey]{
+		Name:          change.Action + " key",
+		Op:            op,
+		Owner:         change.Key.Tenant,
+		ValidationErr: cmp.Or(c.base().CheckCanManage(change.Key.Tenant), check),
+		Run: func(q store.Querier) (TenantKey, error) {
 			if change.Action != store.RevokeKey {
-				if err := c.store.CheckNotMovedIfReadable(ctx, q, change.Key.Tenant); err != nil {
+				if err := c.base().Store.CheckNotMovedIfReadable(ctx, q, change.Key.Tenant); err != nil {
 					return TenantKey{}, err
 				}
 			}
 
-			row, result, err := c.store.ChangeTenantKey(ctx, q, change)
+			row, result, err := c.base().Store.ChangeTenantKey(ctx, q, change)
 			if err != nil {
 				return TenantKey{}, err
 			}
@@ -138,14 +139,14 @@ func (tk TenantKeys) change(
 			case store.KeysPurged:
 				return TenantKey{}, ErrTenantPurging
 			case store.KeysFull:
-				return TenantKey{}, invalid("Tenant", "must have fewer than 100 keys; revoke one first")
+				return TenantKey{}, action.Invalid("Tenant", "must have fewer than 100 keys; revoke one first")
 			}
 			return tenantKey(&row), nil
 		},
-		onCommit: func(k TenantKey) {
-			c.log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
+		OnCommit: func(k TenantKey) {
+			c.base().Log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
 			if change.Action == store.CreateKey {
-				c.warn(ctx, "create key", c.warningTarget(k.Tenant, ""))
+				c.base().Warn(ctx, "create key", c.base().WarningTarget(k.Tenant, ""))
 			}
 		},
 	})
@@ -159,23 +160,10 @@ func (tk TenantKeys) change(
 // List returns up to 1,000 of a tenant's keys in name order. It omits revoked keys, and replaced keys that have expired.
 func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, error) {
 	c := tk.client
-	if err := c.checkCanManage(tenant); err != nil {
+	if err := c.base().CheckCanManage(tenant); err != nil {
 		return nil, err
 	}
 
-	rows, err := c.store.TenantKeys(ctx, c.pool, tenant)
-	return fromRows(rows, tenantKey), databaseError("list keys", err)
-}
-
-// checkCanManage returns an error unless the client may manage the tenant's keys and senders.
-func (c *Client) checkCanManage(tenant string) error {
-	switch {
-	case c.scopeErr != nil:
-		return c.scopeErr
-	case c.tenant != nil:
-		return invalid("Tenant", "keys and senders can be managed only with access to all tenants")
-	case tenant == "" || tenant == "*":
-		return invalid("Tenant", "must name one tenant")
-	}
-	return checkText("Tenant", tenant, MaxTenantBytes)
+	rows, err := c.base().Store.TenantKeys(ctx, c.base().Pool, tenant)
+	return action.FromRows(rows, tenantKey), action.DatabaseError("list keys", err)
 }

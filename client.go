@@ -14,17 +14,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/channelcase"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
-	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/producer"
 	"github.com/notifyq/notifyq/internal/store"
@@ -146,15 +144,15 @@ func (cfg ClientConfig) withDefaults() ClientConfig {
 func (cfg *ClientConfig) validate() error {
 	switch {
 	case !schema.ValidName(cfg.Schema):
-		return invalid("Schema", schemaRule)
+		return action.Invalid("Schema", schemaRule)
 	case cfg.MaxAttempts < 1 || cfg.MaxAttempts > MaxAttemptsLimit:
-		return invalid("MaxAttempts", fmt.Sprintf("must be between 1 and %d", MaxAttemptsLimit))
+		return action.Invalid("MaxAttempts", fmt.Sprintf("must be between 1 and %d", MaxAttemptsLimit))
 	case cfg.OnAmbiguous != AmbiguousRetry && cfg.OnAmbiguous != AmbiguousPark:
-		return invalid("OnAmbiguous", `must be "retry" or "park"`)
+		return action.Invalid("OnAmbiguous", `must be "retry" or "park"`)
 	}
 
 	for i, channel := range cfg.Channels {
-		if err := checkChannel(fmt.Sprintf("Channels[%d]", i), channel); err != nil {
+		if err := action.CheckChannel(fmt.Sprintf("Channels[%d]", i), channel); err != nil {
 			return err
 		}
 	}
@@ -165,64 +163,35 @@ func (cfg *ClientConfig) validate() error {
 // Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It does not need to be
 // closed. It opens no connections outside its pools, except as [Client.Wake] describes.
 type Client struct {
-	pool          *pgxpool.Pool
-	store         *store.Store
-	cfg           ClientConfig
-	log           *slog.Logger
-	margins       timing.Margins
-	hasCustomKeys bool    // the caller supplied RecipientKey
-	tenant        *string // nil means all tenants
-	scopeErr      error   // error from ForTenant, returned by every call
-	jobWakers     *wakers // for due jobs
-	relayWakers   *wakers // for due events
-	redriveWakers *wakers // for background redrives
-	workers       *engine.LocalWorkers
-	producer      *producer.Producer
-	reads         reads
-	channels      *diagnose.ChannelCache
-	reports       reportCommits
-	servers       *replica.Reads // routes reads to the replica or the primary
-
-	background  *dbpool.Background // for work on pool that no caller waits for
-	hasPoolHook bool               // a pool has a PrepareConn or BeforeAcquire hook
+	cfg     ClientConfig
+	stages  core.ClientStages[Notification] // what sibling packages have added
+	workers *engine.LocalWorkers
+	packer  *content.Packer
 
 	channelCase      *channelcase.Checker
 	intendedChannels map[Channel]string // by misspelled channel; set only by withChannels
-
-	senderCache *sender.Cache
-	senders     map[string][]string // stored lists by tenant; set only by withSenders
-
-	packer        *content.Packer
-	webhookKeys   *keyring.Ring // nil without TenantWebhooks
-	webhookTopics topics.Offer
-
-	registrations *atomic.Int32 // running calls of Register
 
 	// providerChecks is true for the entries of cfg.Payloads that only call the checks of providers.
 	providerChecks map[Channel]bool
 
 	ownValidators bool // cfg.Validate or cfg.ValidateSender may run the application's code
 
-	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
-	warnedOfList      *atomic.Bool // RecordReports has warned of list mail without a category
-	warnedOfMove      *atomic.Bool // RecordReports has warned of a moved tenant's report
-	itemChecks        *itemChecks
-	lastLogged        *lastLogged
-
-	options        core.Options  // set only by with
-	notice         *noticeChecks // set only by withNotice
-	warnOfTemplate func(string)  // set only by withTemplateWarnings
+	senders        map[string][]string // stored lists by tenant; set only by withSenders
+	notice         *noticeChecks       // set only by withNotice
+	warnOfTemplate func(string)        // set only by withTemplateWarnings
 
 	// These are set by withPolicies.
 	givesLink    func(store.Querier, store.PolicyKey) bool
 	policiesFrom store.Querier
 
-	// What sibling packages have added.
-	stages core.ClientStages[Notification]
-	users  *core.SharedUsers
-
+	clientBase
 	corePort
 }
+
+type clientBase = core.Hidden[action.Client]
+
+// base returns the part of c that the packages in internal/operate take.
+func (c *Client) base() *action.Client { return core.Of(c) }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
 // then recovers within seconds when the database host disappears and is replaced; with pgx's defaults, this can take
@@ -250,7 +219,7 @@ func TendPool(cfg *pgxpool.Config) {
 // [docs/guides/database.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md
 func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
-		return nil, invalid("pool", "must not be nil")
+		return nil, action.Invalid("pool", "must not be nil")
 	}
 
 	ownKeys := cfg.RecipientKey != nil
@@ -264,63 +233,83 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 
-	margins := timing.MarginsOf(&cfg)
 	c := &Client{
-		pool:              pool,
-		store:             newStore(cfg.Schema, margins),
-		margins:           margins,
-		cfg:               cfg,
-		log:               cfg.Logger,
-		hasCustomKeys:     ownKeys,
-		workers:           engine.NewLocalWorkers(),
-		channels:          new(diagnose.ChannelCache),
-		background:        dbpool.NewBackground(pool, cfg.Logger),
-		hasPoolHook:       dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads),
-		packer:            new(content.Packer),
-		webhookKeys:       keys,
-		registrations:     new(atomic.Int32),
-		providerChecks:    cfg.findProviderChecks(),
-		ownValidators:     !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
-		unusedConversions: new(sync.Map),
-		warnedOfList:      new(atomic.Bool),
-		warnedOfMove:      new(atomic.Bool),
-		itemChecks:        new(itemChecks),
-		lastLogged:        new(lastLogged),
-		stages:            *core.Of(&cfg),
-		users:             new(core.SharedUsers),
+		cfg:            cfg,
+		stages:         *core.Of(&cfg),
+		workers:        engine.NewLocalWorkers(),
+		packer:         new(content.Packer),
+		providerChecks: cfg.findProviderChecks(),
+		ownValidators:  !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
 	}
-	c.store.RestoreEvents = cfg.RestoreEvents
-	if cfg.TenantWebhooks != nil {
-		c.webhookTopics = slices.Clone(cfg.TenantWebhooks.Topics)
-	}
-	c.channelCase = channelcase.New(c.store, cfg.channelNames())
-	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hasPoolHook}
 
-	c.jobWakers = c.newWakers(store.KindJobs)
-	c.relayWakers = c.newWakers(store.KindEvents)
-	c.redriveWakers = c.newWakers(store.KindRedrives)
+	base := c.base()
+	*base = cfg.newBase(pool)
+	base.HasCustomKeys = ownKeys
+	base.WebhookKeys = keys
+	base.JobWakers = base.NewWakers(store.KindJobs)
+	base.RelayWakers = base.NewWakers(store.KindEvents)
+	base.RedriveWakers = base.NewWakers(store.KindRedrives)
+	base.Reads = newReads(c)
+	base.Reports = newReportCommits(c)
 
-	c.producer = producer.New(producer.Config{
-		Store:          c.store,
+	base.Producer = producer.New(producer.Config{
+		Store:          base.Store,
 		Pool:           pool,
 		Workers:        c.workers,
-		Wake:           c.jobWakers.wake,
-		WakeRelays:     c.relayWakers.wake,
+		Wake:           base.JobWakers.Wake,
+		WakeRelays:     base.RelayWakers.Wake,
 		Horizon:        Horizon,
-		Logger:         c.log,
-		Background:     c.background,
-		Unshared:       c.hasPoolHook,
+		Logger:         base.Log,
+		Background:     base.Background,
+		Unshared:       base.HasPoolHook,
 		PayloadLimit:   func(channel string) int { return c.PayloadLimit(Channel(channel)) },
-		Invalid:        invalid,
+		Invalid:        action.Invalid,
 		ErrKeyReused:   ErrKeyReused,
 		ErrBacklogFull: ErrBacklogFull,
 	})
 
-	c.reads = newReads(c)
-	c.reports = newReportCommits(c)
-	c.servers = replica.New(pool, cfg.Reads, cfg.Logger, margins.Timeout)
-
+	c.channelCase = channelcase.New(base.Store, cfg.channelNames())
 	return c, nil
+}
+
+// newBase returns the fields of an action.Client that do not refer to the client itself.
+func (cfg *ClientConfig) newBase(pool *pgxpool.Pool) action.Client {
+	margins := timing.MarginsOf(cfg)
+	stages := core.Of(cfg)
+	base := action.Client{
+		Pool:              pool,
+		Store:             newStore(cfg.Schema, margins),
+		Log:               cfg.Logger,
+		Servers:           replica.New(pool, cfg.Reads, cfg.Logger, margins.Timeout),
+		Background:        dbpool.NewBackground(pool, cfg.Logger),
+		Margins:           margins,
+		KeyFunc:           cfg.RecipientKey,
+		Converters:        cfg.Recipients,
+		CustomChannels:    cfg.Channels,
+		ReportEvents:      cfg.ReportEvents,
+		HasPoolHook:       dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads),
+		Templates:         stages.Templates,
+		SampleTemplates:   stages.SampleTemplates,
+		Users:             new(core.SharedUsers),
+		Channels:          new(diagnose.ChannelCache),
+		Registrations:     new(atomic.Int32),
+		UnusedConversions: new(sync.Map),
+		WarnedOfList:      new(atomic.Bool),
+		WarnedOfMove:      new(atomic.Bool),
+		ItemChecks:        new(action.ItemChecks),
+		LastLogged:        new(action.LastLogged),
+	}
+	base.Store.RestoreEvents = cfg.RestoreEvents
+	base.SenderCache = &sender.Cache{Store: base.Store, Disabled: base.HasPoolHook}
+
+	if webhooks := cfg.TenantWebhooks; webhooks != nil {
+		base.WebhookTopics = slices.Clone(webhooks.Topics)
+		base.CheckWebhookURL = func(url, secret string) error {
+			_, err := webhooks.Sender.Publisher(url, []string{secret})
+			return err
+		}
+	}
+	return base
 }
 
 const schemaRule = "must match [a-z_][a-z0-9_]*, be at most 63 bytes and not begin with pg_"
@@ -344,65 +333,20 @@ func newStore(name string, margins timing.Margins) *store.Store {
 // groups, endpoints, redrives, suppressions or a purge.
 func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
-	scoped.tenant = &tenant
-	scoped.scopeErr = c.checkScope(tenant)
+	*scoped.base() = *c.base().ForTenant(tenant)
 	return &scoped
 }
 
 // with returns a copy of c that has these options.
 func (c *Client) with(options core.Options) *Client {
 	clone := *c
-	clone.options = options
-	if clone.isReplay() {
-		clone.store = c.store.WithoutRestoreEvents()
-	}
+	*clone.base() = *c.base().With(options)
 	return &clone
-}
-
-// isReplay reports whether c repeats an event after a restore.
-func (c *Client) isReplay() bool { return !c.options.ReplayedAt.IsZero() }
-
-// checkScope returns an error unless c can be restricted to tenant.
-func (c *Client) checkScope(tenant string) error {
-	if c.scopeErr != nil {
-		return c.scopeErr
-	}
-	if c.tenant != nil && *c.tenant != tenant {
-		return invalid("Tenant", "must match the client's tenant")
-	}
-	return checkText("Tenant", tenant, MaxTenantBytes)
-}
-
-// tenantFilter returns the tenant filter for a call: the client's tenant, the requested tenant, or nil for all.
-func (c *Client) tenantFilter(tenant string) (*string, error) {
-	switch {
-	case tenant == "":
-		return c.tenant, nil
-	case c.tenant != nil && *c.tenant != tenant:
-		return nil, invalid("Tenant", "must be empty or match the client's tenant")
-	}
-	return &tenant, checkText("Tenant", tenant, MaxTenantBytes)
-}
-
-// tenantName returns the client's tenant, or "" for an unscoped client.
-func (c *Client) tenantName() string {
-	if c.tenant == nil {
-		return ""
-	}
-	return *c.tenant
-}
-
-// tenantOrAll converts a tenant filter to the tenant of a store.GroupKey.
-func tenantOrAll(tenant *string) string {
-	if tenant == nil {
-		return store.AllTenants
-	}
-	return *tenant
 }
 
 // checkOutboxAccess returns an error for a tenant-scoped client.
 func (c *Client) checkOutboxAccess() error {
-	return c.checkUnscoped("the outbox is shared by all tenants")
+	return c.base().CheckUnscoped("the outbox is shared by all tenants")
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
@@ -416,11 +360,11 @@ func (c *Client) checkOutboxAccess() error {
 // Wake has no context for a pool's PrepareConn or BeforeAcquire hook, so it first tries such a hook on a temporary
 // connection. If the hook fails there, Wake reaches only this process. Use [Client.WakeTx] with such a pool.
 func (c *Client) Wake() {
-	c.jobWakers.wakeHere()
-	c.relayWakers.wakeHere()
-	c.background.WithoutContext(func(ctx context.Context) {
-		c.jobWakers.others.Trigger(ctx)
-		c.relayWakers.others.Trigger(ctx)
+	c.base().JobWakers.WakeHere()
+	c.base().RelayWakers.WakeHere()
+	c.base().Background.WithoutContext(func(ctx context.Context) {
+		c.base().JobWakers.Others.Trigger(ctx)
+		c.base().RelayWakers.Others.Trigger(ctx)
 	})
 }
 
@@ -430,114 +374,24 @@ func (c *Client) Wake() {
 // Prefer Wake for frequent transactions. NOTIFY holds a server-wide lock until the commit reaches the disk and any
 // synchronous standbys.
 func (c *Client) WakeTx(ctx context.Context, tx pgx.Tx) error {
-	return c.wakeIn(ctx, pgxTx(tx))
+	return c.wakeIn(ctx, action.PgxTx(tx))
 }
 
 // WakeSQLTx is like [Client.WakeTx] but takes a database/sql transaction.
 func (c *Client) WakeSQLTx(ctx context.Context, tx SQLTx) error {
-	return c.wakeIn(ctx, sqlTx(tx))
+	return c.wakeIn(ctx, action.SQLTx(tx))
 }
 
-func (c *Client) wakeIn(ctx context.Context, tx callerTx) error {
-	_, err := perform(ctx, c, tx, action[none]{
-		name: "wake",
-		run:  func(q store.Querier) (none, error) { return none{}, c.store.NotifyTx(ctx, q) },
+func (c *Client) wakeIn(ctx context.Context, tx action.Tx) error {
+	_, err := action.Perform(ctx, c.base(), tx, action.Action[action.None]{
+		Name: "wake",
+		Run:  func(q store.Querier) (action.None, error) { return action.None{}, c.base().Store.NotifyTx(ctx, q) },
 	})
 	return err
 }
 
-// wakers wakes the loops for one kind of work, first in this process and then in others.
-type wakers struct {
-	others *listen.Notifier
-
-	mu    sync.Mutex
-	funcs map[int]func()
-	peers []*listen.Peer
-	next  int
-}
-
-func (c *Client) newWakers(kind string) *wakers {
-	w := &wakers{funcs: make(map[int]func())}
-	w.others = listen.NewNotifier(kind, c.log, func(ctx context.Context, kind string) error {
-		return c.background.Do("NOTIFY", func() error { return c.store.Notify(ctx, c.pool, kind, w.markers()...) })
-	})
-	return w
-}
-
-// addPeer is like add, for a loop that can spare its peers the wake-up.
-func (w *wakers) addPeer(p *listen.Peer) (remove func()) {
-	removeFunc := w.add(p.Wake)
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	w.peers = append(w.peers, p)
-	return func() {
-		w.mu.Lock()
-		w.peers = slices.DeleteFunc(w.peers, func(other *listen.Peer) bool { return other == p })
-		w.mu.Unlock()
-
-		removeFunc()
-	}
-}
-
-func (w *wakers) markers() []string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	var markers []string
-	for _, p := range w.peers {
-		if marker := p.Marker(); marker != "" {
-			markers = append(markers, marker)
-		}
-	}
-	return markers
-}
-
-func (w *wakers) add(f func()) (remove func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	id := w.next
-	w.next++
-	w.funcs[id] = f
-	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.funcs, id)
-	}
-}
-
-func (w *wakers) wake(ctx context.Context) {
-	w.wakeHere()
-	w.others.Trigger(ctx)
-}
-
-func (w *wakers) wakeHere() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, f := range w.funcs {
-		f()
-	}
-}
-
-// Read routing. Writes, and the reads they depend on, always use the primary.
-
-// Timeouts for a query on the replica before it falls back to the primary.
-const (
-	readTimeout  = 2 * time.Second
-	statsTimeout = 5 * time.Second
-)
-
 // ReadAge reports the staleness of reads made with a context from [WithReadAge]. It is safe for concurrent use.
-type ReadAge struct {
-	mu      sync.Mutex
-	replica bool
-	unknown bool
-	asOf    time.Time
-}
-
-type readAgeKey struct{}
+type ReadAge struct{ age action.ReadAge }
 
 // WithReadAge returns a context that records the staleness of reads in the returned [ReadAge]. Only reads served by
 // ClientConfig.Reads can be stale.
@@ -545,78 +399,16 @@ type readAgeKey struct{}
 // The replica is compared with the primary once a second. Amazon Aurora's readers report neither their WAL position nor their
 // replay time, so their age is unknown. That is tested with a simulation, not with Aurora.
 func WithReadAge(ctx context.Context) (context.Context, *ReadAge) {
-	age := &ReadAge{}
-	return context.WithValue(ctx, readAgeKey{}, age), age
+	a := &ReadAge{}
+	return action.WithReadAge(ctx, &a.age), a
 }
 
 // FromReplica reports whether the read replica served any of the reads.
-func (a *ReadAge) FromReplica() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.replica
-}
+func (a *ReadAge) FromReplica() bool { return a.age.FromReplica() }
 
 // Max returns an upper bound on the current age of the oldest result: the results include every transaction committed
 // longer ago than that. known is false if the replica does not report its position.
 //
 // With synchronous_commit = off, commits up to 0.6 s older may be missing. Until the replica has caught up once, the
 // age is estimated from the servers' clocks.
-func (a *ReadAge) Max() (age time.Duration, known bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-
-	if a.unknown {
-		return 0, false
-	}
-	if !a.replica {
-		return 0, true
-	}
-
-	var clock *timing.Clock // nil is the system clock
-	return clock.Elapsed(a.asOf, time.Now()), true
-}
-
-// recordReadAge updates the ReadAge in ctx, if there is one.
-func recordReadAge(ctx context.Context, from replica.Server) {
-	a, ok := ctx.Value(readAgeKey{}).(*ReadAge)
-	if !ok || !from.Standby {
-		return
-	}
-
-	a.mu.Lock()
-	defer a.mu.Unlock()
-
-	if !a.replica || from.AsOf.Before(a.asOf) {
-		a.asOf = from.AsOf
-	}
-
-	a.replica = true
-	a.unknown = a.unknown || from.AsOf.IsZero()
-}
-
-// read runs a query on the replica if possible. If query reports an incomplete result, it is called again with the
-// primary.
-func (c *Client) read(
-	ctx context.Context, timeout time.Duration, query func(ctx context.Context, from replica.Server) (complete bool, err error),
-) error {
-	if c.scopeErr != nil {
-		return c.scopeErr
-	}
-
-	if c.options.OnPrimary {
-		_, err := query(ctx, replica.Server{Pool: c.pool})
-		return err
-	}
-
-	var server replica.Server
-	err := c.servers.Do(ctx, timeout+c.margins.Timeout, func(ctx context.Context, from replica.Server) (bool, error) {
-		server = from
-		return query(ctx, from)
-	})
-	if err != nil {
-		return err
-	}
-
-	recordReadAge(ctx, server)
-	return nil
-}
+func (a *ReadAge) Max() (age time.Duration, known bool) { return a.age.Max() }

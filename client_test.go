@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
@@ -78,9 +79,9 @@ func TestListCursorFitsOnlyItsOwnFilters(t *testing.T) {
 	tenant, other := "acme", "other"
 	lists := []store.Filter{{}, {Tenant: &tenant}, {Tenant: &other}, {RecipientKey: &tenant}, {Channel: &tenant}, {Status: new(int16)}}
 	for i, from := range lists {
-		cursor := listCursor(new(ListParams), from).encode(cursorID)
+		cursor := listCursor(new(ListParams), from).Encode(cursorID)
 		for j, to := range lists {
-			_, err := listCursor(new(ListParams), to).decode(cursor)
+			_, err := listCursor(new(ListParams), to).Decode(cursor)
 			require.Equal(t, i == j, err == nil, "from list %d to list %d", i, j)
 		}
 	}
@@ -95,18 +96,18 @@ type releasedCursor struct {
 	reencode func(text string) (string, error)
 }
 
-func released[K any](f cursorFormat[K], last K, text string) releasedCursor {
+func released[K any](f action.CursorFormat[K], last K, text string) releasedCursor {
 	return releasedCursor{
 		text: text,
 		check: func(t *testing.T) {
-			require.Equal(t, text, f.encode(last))
-			decoded, err := f.decode(text)
+			require.Equal(t, text, f.Encode(last))
+			decoded, err := f.Decode(text)
 			require.NoError(t, err)
 			require.Equal(t, last, decoded)
 		},
 		reencode: func(text string) (string, error) {
-			key, err := f.decode(text)
-			return f.encode(key), err
+			key, err := f.Decode(text)
+			return f.Encode(key), err
 		},
 	}
 }
@@ -118,7 +119,7 @@ func releasedCursors() []releasedCursor {
 		released(policyCursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
 		released(usageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
-		released(timeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
+		released(action.TimeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
 		released(groupCursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
 		released(limitsCursor, "a b", "YSBi"),
 		released(auditCursor, int64(1), "AAAAAAAAAAE"),
@@ -238,8 +239,8 @@ func passerOn(t *testing.T, db *dbtest.DB) *passer {
 // notified returns the wake-ups that the client has sent since the last call.
 func (p *passer) notified() (kinds []string) {
 	p.t.Helper()
-	p.client.jobWakers.others.Wait()
-	p.client.relayWakers.others.Wait()
+	p.client.base().JobWakers.Others.Wait()
+	p.client.base().RelayWakers.Others.Wait()
 	_, err := p.db.Pool.Exec(p.t.Context(), `select pg_notify('notifyq', $1)`, p.db.Schema+" fence")
 	require.NoError(p.t, err)
 	ctx, cancel := context.WithTimeout(p.t.Context(), 20*time.Second)
@@ -341,7 +342,7 @@ func TestManyCallsShareANotification(t *testing.T) {
 		})
 	}
 	calls.Wait()
-	p.client.jobWakers.others.Wait()
+	p.client.base().JobWakers.Others.Wait()
 	most := int(time.Since(began)/(10*time.Millisecond)) + 1
 	notified := len(p.notified())
 	t.Logf("%d notifications of 500 calls", notified)
@@ -406,7 +407,7 @@ func TestWakeUpDoesNotWaitForStandby(t *testing.T) {
 	}, 20*time.Second, time.Millisecond)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	require.NoError(t, p.client.store.Notify(ctx, p.db.Pool, store.KindJobs))
+	require.NoError(t, p.client.base().Store.Notify(ctx, p.db.Pool, store.KindJobs))
 	require.Equal(t, []string{"jobs"}, p.notified())
 }
 
@@ -418,7 +419,7 @@ func TestClientWakesWorkersForDueJobs(t *testing.T) {
 	require.NoError(t, err)
 	acme := c.ForTenant("acme")
 	woken := 0
-	remove := c.jobWakers.add(func() { woken++ })
+	remove := c.base().JobWakers.Add(func() { woken++ })
 	ctx := t.Context()
 	n := func(key string, delay time.Duration) Notification {
 		return Notification{IdempotencyKey: key, Recipient: "u@example.test", Channel: ChannelEmail, Payload: []byte(`{}`), Delay: delay}

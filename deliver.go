@@ -17,6 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -94,7 +95,7 @@ func (w *Worker) prepareFrom(ctx context.Context, job *engine.Job, given Deliver
 	return w.splitIfIncomplete(ctx, job, warnings.Incomplete(), engine.Prepared{
 		HasCC:     hasCC,
 		Payload:   delivery.Payload,
-		Warning:   cleanError(warnings.String()),
+		Warning:   action.CleanError(warnings.String()),
 		Rendering: renderingOf(job.Claimed, &delivery, items, warnings),
 	})
 }
@@ -155,8 +156,8 @@ func prepareFailure(job *engine.Job, err error) engine.Prepared {
 	retryAfter, _ := RetryDelay(err)
 	result := engine.Result{
 		Class:      engine.ClassTransient,
-		Error:      cleanError("prepare: " + err.Error()),
-		ErrorCode:  cleanText(CodeOf(err), maxCodeBytes),
+		Error:      action.CleanError("prepare: " + err.Error()),
+		ErrorCode:  action.CleanText(CodeOf(err), action.MaxCodeBytes),
 		RetryAfter: retryAfter,
 	}
 
@@ -247,14 +248,14 @@ func (w *Worker) applyTarget(resolved *resolve.Target, target *Target) string {
 		return "Recipient"
 	}
 
-	current := c.bareRecipient(channel, resolved.Job.Recipient)
+	current := c.base().BareRecipient(channel, resolved.Job.Recipient)
 	if address.Canonical(resolved.Job.Channel, recipient) == address.Canonical(resolved.Job.Channel, current) {
 		return "" // another spelling or display name is no reason to move or cancel the job
 	}
 
 	resolved.Recipient = recipient
-	resolved.RecipientKey = c.cfg.RecipientKey(channel, address.Bare(recipient))
-	if checkRecipient("RecipientKey", channel, resolved.RecipientKey) != nil {
+	resolved.RecipientKey = c.base().KeyFunc(channel, address.Bare(recipient))
+	if action.CheckRecipient("RecipientKey", channel, resolved.RecipientKey) != nil {
 		return "Recipient"
 	}
 	return ""
@@ -262,7 +263,7 @@ func (w *Worker) applyTarget(resolved *resolve.Target, target *Target) string {
 
 func isCode(code string) bool {
 	const alphabet = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-"
-	return len(code) <= maxCodeBytes && strings.Trim(code, alphabet) == ""
+	return len(code) <= action.MaxCodeBytes && strings.Trim(code, alphabet) == ""
 }
 
 // maxLinkBytes keeps a List-Unsubscribe header within every vendor's limit.
@@ -363,7 +364,7 @@ func (w *Worker) parseAllowlists() (allowlist.Check, error) {
 	if entries := w.cfg.AllowedRecipients; entries != nil {
 		list, err := allowlist.Parse(entries, check.Mailbox)
 		if err != nil {
-			return check, invalid("AllowedRecipients", err.Error())
+			return check, action.Invalid("AllowedRecipients", err.Error())
 		}
 		check.Lists[""] = list
 	}
@@ -372,12 +373,12 @@ func (w *Worker) parseAllowlists() (allowlist.Check, error) {
 	for channel, entries := range w.cfg.AllowedRecipientsByChannel {
 		field := fmt.Sprintf("AllowedRecipientsByChannel[%s]", channel)
 		if !slices.ContainsFunc(served, func(s Channel) bool { return store.Covers(string(channel), string(s)) }) {
-			return check, invalid(field, "must cover a channel in Providers; names are case-sensitive")
+			return check, action.Invalid(field, "must cover a channel in Providers; names are case-sensitive")
 		}
 
 		list, err := allowlist.Parse(entries, check.Mailbox)
 		if err != nil {
-			return check, invalid(field, err.Error())
+			return check, action.Invalid(field, err.Error())
 		}
 		check.Lists[string(channel)] = list
 	}
@@ -391,7 +392,7 @@ func (w *Worker) convertNumber(channel, recipient string) string {
 		return recipient
 	}
 	defer w.recoverHook(Channel(channel), "Recipients")
-	converted, _ := w.cfg.Client.convertRecipient(Channel(channel), recipient)
+	converted, _ := w.cfg.Client.base().ConvertRecipient(Channel(channel), recipient)
 	return converted
 }
 
@@ -407,7 +408,7 @@ func (w *Worker) tryInternationalNumber(channel, recipient string) (number strin
 		return "", true
 	}
 	defer w.recoverHook(Channel(channel), "Recipients")
-	return w.cfg.Client.internationalNumber(channel, recipient), true
+	return w.cfg.Client.base().InternationalNumber(channel, recipient), true
 }
 
 // linkAddress returns the address that a job's unsubscribe link suppresses.
@@ -686,15 +687,15 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	if err == nil {
 		return engine.Result{
 			Class:      engine.ClassSent,
-			ProviderID: cleanText(receipt.ProviderID, maxTextBytes),
-			Warning:    cleanError(receipt.Warning),
+			ProviderID: action.CleanText(receipt.ProviderID, action.MaxTextBytes),
+			Warning:    action.CleanError(receipt.Warning),
 		}
 	}
 
 	result := engine.Result{
 		Class:       engine.Class(classOf(err)),
-		Error:       cleanError(err.Error()),
-		ErrorCode:   cleanText(CodeOf(err), maxCodeBytes),
+		Error:       action.CleanError(err.Error()),
+		ErrorCode:   action.CleanText(CodeOf(err), action.MaxCodeBytes),
 		Scope:       scopeKind(ScopeOf(err)),
 		NotAccepted: IsNotSent(err) || IsRejected(err),
 		Postponed:   errors.Is(err, declared.ErrPostponed),
@@ -811,14 +812,14 @@ func (w *Worker) suppressRefused(result *engine.Result, job *engine.Job, receipt
 // invalidSince returns when the vendor found the recipient invalid, or zero if its response did not include the time.
 func invalidSince(err error) time.Time {
 	var dated interface{ InvalidSince() time.Time }
-	if errors.As(err, &dated) && checkTime("", dated.InvalidSince()) == nil {
+	if errors.As(err, &dated) && action.CheckTime("", dated.InvalidSince()) == nil {
 		return dated.InvalidSince()
 	}
 	return time.Time{}
 }
 
 func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string, reason SuppressionReason, at time.Time) {
-	if checkRecipient("", Channel(job.Channel), refused) != nil {
+	if action.CheckRecipient("", Channel(job.Channel), refused) != nil {
 		return
 	}
 

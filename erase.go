@@ -19,6 +19,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
@@ -102,17 +103,17 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 //
 // [docs/guides/personal-data.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/personal-data.md
 func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err error) {
-	if err := cmp.Or(c.scopeErr, checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, action.CheckOperation(p.Operation)); err != nil {
 		return total, err
 	}
 
-	tenant, err := c.tenantFilter(p.Tenant)
+	tenant, err := c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return total, err
 	}
 
-	if c.options.AuditID == uuid.Nil {
-		options := c.options
+	if c.base().Options.AuditID == uuid.Nil {
+		options := c.base().Options
 		options.AuditID = uuid.Must(uuid.NewV7())
 		c = c.with(options)
 	}
@@ -129,31 +130,31 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	// An interrupted erasure warns too, because its repeat finds the jobs already cancelled.
 	total = progress.counts
 	total.Warning = progress.essentialWarning(p.DryRun)
-	core.Warn(ctx, c.log, "erase", total.Warning)
+	core.Warn(ctx, c.base().Log, "erase", total.Warning)
 	if err != nil {
-		return total, databaseError("erase", err)
+		return total, action.DatabaseError("erase", err)
 	}
 
 	// This follows the erasure, because late reports leave addresses in a moved tenant's old database.
-	if tenant != nil && !c.isReplay() {
-		if err := c.store.CheckNotMoved(ctx, c.pool, *tenant); err != nil {
-			return total, databaseError("erase", err)
+	if tenant != nil && !c.base().IsReplay() {
+		if err := c.base().Store.CheckNotMoved(ctx, c.base().Pool, *tenant); err != nil {
+			return total, action.DatabaseError("erase", err)
 		}
 	}
 
-	target := c.warningTarget(p.Tenant, "")
+	target := c.base().WarningTarget(p.Tenant, "")
 	if total == (Erased{}) {
 		target = c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0)
 	}
-	c.warn(ctx, "erase", target)
+	c.base().Warn(ctx, "erase", target)
 
 	if p.User != "" {
 		if err := c.warnIfUserStored(ctx, *tenant, p.User); err != nil {
-			return total, databaseError("erase", err)
+			return total, action.DatabaseError("erase", err)
 		}
 	}
 
-	if !c.options.SkipCopies && !c.isReplay() {
+	if !c.base().Options.SkipCopies && !c.base().IsReplay() {
 		total.Warning = strings.TrimSpace(total.Warning + " " + c.warnOfCopies(ctx, tenant, p.User, addresses))
 	}
 	return total, nil
@@ -161,14 +162,14 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 
 // warnIfUserStored keeps the erasure of a user's jobs from being taken for that of all their data.
 func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) error {
-	stored, err := c.store.UserStored(ctx, c.pool, tenant, user)
+	stored, err := c.base().Store.UserStored(ctx, c.base().Pool, tenant, user)
 	if err != nil {
 		return err
 	}
 
 	if stored {
 		const text = "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "
-		core.Warn(ctx, c.log, "erase", text+howToEraseUsers(ctx))
+		core.Warn(ctx, c.base().Log, "erase", text+howToEraseUsers(ctx))
 	}
 	return nil
 }
@@ -185,10 +186,10 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 
 	var addresses []string
 	for _, text := range spellings {
-		addresses = append(addresses, c.suppressionAddresses(text)...)
+		addresses = append(addresses, c.base().SuppressionAddresses(text)...)
 	}
 
-	found, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, maxNamed+1)
+	found, err := c.base().Store.UsersOfAddresses(ctx, c.base().Pool, addresses, tenant, maxNamed+1)
 	if err != nil {
 		return err
 	}
@@ -200,8 +201,8 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 	var hidden string
 	for i, u := range found {
 		id := u.ID
-		if c.options.MaskUser != nil {
-			id = c.options.MaskUser(u.Tenant, u.ID)
+		if c.base().Options.MaskUser != nil {
+			id = c.base().Options.MaskUser(u.Tenant, u.ID)
 		}
 		if id == "" {
 			hidden = " Only a caller who may list those users sees their IDs."
@@ -223,17 +224,17 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		text += ": " + strings.Join(names, ", ")
 	}
 
-	core.Warn(ctx, c.log, "erase", text+"."+hidden+" "+howToEraseUsers(ctx))
+	core.Warn(ctx, c.base().Log, "erase", text+"."+hidden+" "+howToEraseUsers(ctx))
 	return nil
 }
 
 func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string, progress *erasureProgress) error {
-	found, err := c.findSpellings(ctx, c.pool, tenant, p.Recipient, 0)
+	found, err := c.findSpellings(ctx, c.base().Pool, tenant, p.Recipient, 0)
 	if err != nil {
 		return err
 	}
 	if len(found.numbers) > 1 {
-		return invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
+		return action.Invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
 	}
 
 	if err := c.warnOfUsers(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
@@ -252,30 +253,30 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 
 // eraseRequestedAddresses removes a recipient from the users that notice requests have yet to store.
 func (c *Client) eraseRequestedAddresses(ctx context.Context, spellings []string, tenant *string) error {
-	if c.options.SkipRequests {
+	if c.base().Options.SkipRequests {
 		return nil
 	}
 
 	var erased []string
 	for _, text := range spellings {
-		erased = append(erased, c.suppressionAddresses(text)...)
+		erased = append(erased, c.base().SuppressionAddresses(text)...)
 	}
 
 	// The channel is as the request spelled it, so every form of the address counts.
 	matches := func(text string) bool {
-		return slices.ContainsFunc(c.suppressionAddresses(text), func(form string) bool { return slices.Contains(erased, form) })
+		return slices.ContainsFunc(c.base().SuppressionAddresses(text), func(form string) bool { return slices.Contains(erased, form) })
 	}
 
 	if err := c.keepOptOutsOfOwners(ctx, erased, tenant, matches); err != nil {
 		return err
 	}
 
-	return c.inTx(ctx, func(q store.Querier) error {
-		found, err := c.store.RequestedAddresses(ctx, q, tenant, c.options.ReplayedAt, matches)
+	return c.base().InTx(ctx, func(q store.Querier) error {
+		found, err := c.base().Store.RequestedAddresses(ctx, q, tenant, c.base().Options.ReplayedAt, matches)
 		if err != nil {
 			return err
 		}
-		return c.store.EraseRequestedAddresses(ctx, q, found)
+		return c.base().Store.EraseRequestedAddresses(ctx, q, found)
 	})
 }
 
@@ -285,12 +286,12 @@ func (c *Client) keepOptOutsOfOwners(ctx context.Context, addresses []string, te
 		return nil
 	}
 
-	requested, err := c.store.RequestedAddresses(ctx, c.pool, tenant, time.Time{}, matches)
+	requested, err := c.base().Store.RequestedAddresses(ctx, c.base().Pool, tenant, time.Time{}, matches)
 	if err != nil {
 		return err
 	}
 
-	stored, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, math.MaxInt32)
+	stored, err := c.base().Store.UsersOfAddresses(ctx, c.base().Pool, addresses, tenant, math.MaxInt32)
 	if err != nil {
 		return err
 	}
@@ -314,7 +315,7 @@ func (c *Client) keepOptOutsOfOwners(ctx context.Context, addresses []string, te
 
 // keepsSignUpOptOuts is false without package users, and in a replay, where the opt-outs have their own events.
 func (c *Client) keepsSignUpOptOuts() bool {
-	return c.users.Get().KeepSignUpOptOuts != nil && !c.isReplay()
+	return c.base().Users.Get().KeepSignUpOptOuts != nil && !c.base().IsReplay()
 }
 
 // keepSignUpOptOuts must precede the removal of sign-ups; see core.Users.
@@ -322,7 +323,7 @@ func (c *Client) keepSignUpOptOuts(ctx context.Context, tenant string, ids []str
 	if !c.keepsSignUpOptOuts() {
 		return nil
 	}
-	return c.users.Get().KeepSignUpOptOuts(ctx, tenant, ids, matches)
+	return c.base().Users.Get().KeepSignUpOptOuts(ctx, tenant, ids, matches)
 }
 
 // countErasable sets progress to what an erasure would do. It returns the jobs' distinct recipients.
@@ -330,7 +331,7 @@ func (c *Client) countErasable(ctx context.Context, filter store.Filter, progres
 	var total erasureProgress
 	page := store.Page{Last: uuid.Max, More: true}
 	for page.More {
-		page, err = c.store.List(ctx, c.pool, filter, page.Last, eraseBatch, listScanTime)
+		page, err = c.base().Store.List(ctx, c.base().Pool, filter, page.Last, eraseBatch, action.ListScanTime)
 		if err != nil {
 			return nil, err
 		}
@@ -353,7 +354,7 @@ func (c *Client) countErasable(ctx context.Context, filter store.Filter, progres
 			}
 		}
 
-		essential, err := c.store.EssentialCategories(ctx, c.pool, ids)
+		essential, err := c.base().Store.EssentialCategories(ctx, c.base().Pool, ids)
 		if err != nil {
 			return nil, err
 		}
@@ -365,11 +366,13 @@ func (c *Client) countErasable(ctx context.Context, filter store.Filter, progres
 }
 
 // eraseByUser returns the recipients of the user's jobs.
-func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string, progress *erasureProgress) (recipients []string, err error) {
+func (c *Client) eraseByUser(
+	ctx context.Context, p *EraseParams, tenant *string, progress *erasureProgress,
+) (recipients []string, err error) {
 	if p.Recipient != "" {
-		return nil, invalid("User", "must not be combined with a recipient")
+		return nil, action.Invalid("User", "must not be combined with a recipient")
 	}
-	if err := checkOptionalUser(p.User); err != nil {
+	if err := action.CheckOptionalUser(p.User); err != nil {
 		return nil, err
 	}
 	if p.DryRun {
@@ -381,14 +384,14 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 	}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
-	err = c.inTx(ctx, func(q store.Querier) error {
-		return c.store.EraseRequestedUser(ctx, q, *tenant, p.User, c.options.ReplayedAt)
+	err = c.base().InTx(ctx, func(q store.Querier) error {
+		return c.base().Store.EraseRequestedUser(ctx, q, *tenant, p.User, c.base().Options.ReplayedAt)
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true, Before: c.options.ReplayedAt}}
+	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true, Before: c.base().Options.ReplayedAt}}
 	erase := func() (err error) {
 		if err := c.withdrawForErasure(ctx, &erasures[0], progress); err != nil { // the search may take a while
 			return err
@@ -415,7 +418,7 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *EraseParams, erasures []store.Erasure, total *Erased) error {
 	tenant := erasures[0].Tenant
 
-	unshared, err := c.store.UnsharedRecipients(ctx, q, &erasures[0])
+	unshared, err := c.base().Store.UnsharedRecipients(ctx, q, &erasures[0])
 	if err != nil {
 		return err
 	}
@@ -428,12 +431,12 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 		return err
 	}
 
-	total.InFlight, err = c.store.EraseEnd(ctx, q, erasures, nil, tenant)
+	total.InFlight, err = c.base().Store.EraseEnd(ctx, q, erasures, nil, tenant)
 	if err != nil {
 		return err
 	}
 
-	err = c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+	err = c.base().Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		return []journal.Event{{
 			Type:     TopicRecipientErased,
 			Tenant:   *tenant,
@@ -447,7 +450,7 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 	}
 
 	spellings := append([]string{p.User}, writtenForms(erasures[0].Recipients())...)
-	if err := c.store.RecordErasure(ctx, q, spellings, tenant, c.erasureAction(p.Operation), total.Erased); err != nil {
+	if err := c.base().Store.RecordErasure(ctx, q, spellings, tenant, c.erasureAction(p.Operation), total.Erased); err != nil {
 		return err
 	}
 	return c.recordSharedErasure(ctx, q, shared, p.Operation)
@@ -456,14 +459,14 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 // hashSharedSuppressions extends one tenant's erasure to the suppressions for all tenants, if the caller may access those. It returns
 // the recipients that have such an entry.
 func (c *Client) hashSharedSuppressions(ctx context.Context, q store.Querier, recipients []string, tenant *string) ([]string, error) {
-	isOperator := c.tenant == nil || c.options.AllTenants
+	isOperator := c.base().Tenant == nil || c.base().Options.AllTenants
 	if tenant == nil || !isOperator {
 		return nil, nil
 	}
 
 	var suppressed []string
 	for _, recipient := range recipients {
-		found, err := c.store.HashSharedSuppressions(ctx, q, c.suppressionAddresses(recipient))
+		found, err := c.base().Store.HashSharedSuppressions(ctx, q, c.base().SuppressionAddresses(recipient))
 		if err != nil {
 			return nil, err
 		}
@@ -475,7 +478,7 @@ func (c *Client) hashSharedSuppressions(ctx context.Context, q store.Querier, re
 }
 
 func (c *Client) erasureAction(op Operation) store.BulkAction {
-	return store.BulkAction{By: store.By(op), ID: c.options.AuditID}
+	return store.BulkAction{By: store.By(op), ID: c.base().Options.AuditID}
 }
 
 // recordSharedErasure audits hashSharedSuppressions. The entries were added by actions on all tenants, whose reasons the tenant's
@@ -486,14 +489,14 @@ func (c *Client) recordSharedErasure(ctx context.Context, q store.Querier, recip
 	}
 
 	op.Reason = "suppression of an erased address" // the caller's reason may name the user
-	return c.store.RecordErasure(ctx, q, writtenForms(recipients), nil, c.erasureAction(op), 0)
+	return c.base().Store.RecordErasure(ctx, q, writtenForms(recipients), nil, c.erasureAction(op), 0)
 }
 
 func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings, progress *erasureProgress) error {
 	typed := append([]string{p.Recipient}, found.numbers...)
 	erasures := make([]store.Erasure, len(found.keys)+len(found.addresses))
 	for i, key := range slices.Concat(found.keys, found.addresses) {
-		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys), Before: c.options.ReplayedAt}
+		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys), Before: c.base().Options.ReplayedAt}
 	}
 
 	recipients := slices.Clone(typed)
@@ -524,7 +527,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 		suppressed := slices.Clone(recipients)
 		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
 			numbers := address.Internationals(address.Number(p.Recipient))
-			if err := c.store.EraseSuppressions(ctx, q, numbers, tenant, false); err != nil {
+			if err := c.base().Store.EraseSuppressions(ctx, q, numbers, tenant, false); err != nil {
 				return err
 			}
 			suppressed = append(suppressed, numbers...)
@@ -535,7 +538,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		total.InFlight, err = c.store.EraseEnd(ctx, q, erasures, eventAddresses(typed, found.addresses), tenant)
+		total.InFlight, err = c.base().Store.EraseEnd(ctx, q, erasures, eventAddresses(typed, found.addresses), tenant)
 		if err != nil {
 			return err
 		}
@@ -543,7 +546,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 		// Keep users' contacts until all is done, because package users needs them to repeat its erasure.
 		if total.InFlight == 0 && progress.copiesErased && progress.claimedCopies == 0 {
 			for _, recipient := range recipients {
-				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant, c.options.ReplayedAt); err != nil {
+				if err := c.base().Store.EraseContacts(ctx, q, c.base().SuppressionAddresses(recipient), tenant, c.base().Options.ReplayedAt); err != nil {
 					return err
 				}
 			}
@@ -553,7 +556,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		if err := c.store.RecordErasure(ctx, q, writtenForms(recipients), tenant, c.erasureAction(p.Operation), total.Erased); err != nil {
+		if err := c.base().Store.RecordErasure(ctx, q, writtenForms(recipients), tenant, c.erasureAction(p.Operation), total.Erased); err != nil {
 			return err
 		}
 		return c.recordSharedErasure(ctx, q, shared, p.Operation)
@@ -562,7 +565,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 
 // writeErasureEvent lists every spelling, because a backup may have only one. A replay erases the first that it finds.
 func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string, shared bool) error {
-	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+	return c.base().Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		event := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil, SharedSuppressions: shared}
 		if tenant != nil {
 			event.Tenant = *tenant
@@ -598,13 +601,13 @@ func (c *Client) eraseAll(
 		defer cancel()
 	}
 
-	finishErr := c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, total) })
+	finishErr := c.base().InTx(ctx, func(q store.Querier) error { return finish(ctx, q, total) })
 	total.InFlight += progress.claimedCopies
 	if err := cmp.Or(eraseErr, finishErr); err != nil {
 		return err
 	}
 
-	c.log.Info("recipient.erased",
+	c.base().Log.Info("recipient.erased",
 		"cancelled", total.Cancelled,
 		"erased", total.Erased,
 		"inFlight", total.InFlight,
@@ -616,13 +619,13 @@ func (c *Client) eraseAll(
 // eraseAddresses erases the data that belongs to an address and not to a job.
 func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, p *EraseParams, recipients []string, tenant *string) error {
 	for _, recipient := range recipients {
-		if err := c.store.EraseReports(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+		if err := c.base().Store.EraseReports(ctx, q, c.base().SuppressionAddresses(recipient), tenant); err != nil {
 			return err
 		}
-		if err := c.store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
+		if err := c.base().Store.EraseHolds(ctx, q, breaker.TraitsOf("", recipient).Recipient, tenant); err != nil {
 			return err
 		}
-		if err := c.store.EraseSuppressions(ctx, q, c.suppressionAddresses(recipient), tenant, p.User != ""); err != nil {
+		if err := c.base().Store.EraseSuppressions(ctx, q, c.base().SuppressionAddresses(recipient), tenant, p.User != ""); err != nil {
 			return err
 		}
 	}
@@ -689,7 +692,7 @@ func (c *Client) eraseJobs(ctx context.Context, erasure *store.Erasure, progress
 func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure, progress *erasureProgress) error {
 	after := uuid.Nil
 	for {
-		found, err := c.store.Withdrawable(ctx, c.pool, erasure, after, eraseBatch)
+		found, err := c.base().Store.Withdrawable(ctx, c.base().Pool, erasure, after, eraseBatch)
 		if err != nil {
 			return err
 		}
@@ -699,24 +702,24 @@ func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure,
 
 		var cancelled int
 		var essential []string
-		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
+		err = c.base().InPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
-			essential, err = c.store.EssentialCategories(ctx, q, found[:limit])
+			essential, err = c.base().Store.EssentialCategories(ctx, q, found[:limit])
 			if err != nil {
 				return err
 			}
 
-			cancelled, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
+			cancelled, err = c.base().Store.Withdraw(ctx, q, found[:limit], ReasonErased)
 			if err != nil {
 				return err
 			}
 
-			if err := c.store.EndStateless(ctx, q, found[:limit]); err != nil {
+			if err := c.base().Store.EndStateless(ctx, q, found[:limit]); err != nil {
 				return err
 			}
 
 			if !erasure.Before.IsZero() { // this is a replay
-				return c.store.EndLostClaims(ctx, q, found[:limit])
+				return c.base().Store.EndLostClaims(ctx, q, found[:limit])
 			}
 			return nil
 		})
@@ -725,7 +728,7 @@ func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure,
 		}
 
 		progress.counts.Cancelled += cancelled
-		if !c.isReplay() { // the original erasure has warned
+		if !c.base().IsReplay() { // the original erasure has warned
 			progress.addEssential(essential)
 		}
 	}
@@ -736,8 +739,8 @@ func (c *Client) eraseFinished(ctx context.Context, erasure *store.Erasure, tota
 	for {
 		var erased int
 		var last uuid.UUID
-		err := c.inPieces(ctx, eraseBatch, func(q store.Querier, limit int) (err error) {
-			erased, last, err = c.store.EraseFinished(ctx, q, erasure, after, limit)
+		err := c.base().InPieces(ctx, eraseBatch, func(q store.Querier, limit int) (err error) {
+			erased, last, err = c.base().Store.EraseFinished(ctx, q, erasure, after, limit)
 			return err
 		})
 		if err != nil {
@@ -775,58 +778,58 @@ type Purge = notifyqtype.Purge
 //
 // [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
-	if err := cmp.Or(c.scopeErr, c.checkCanPurge(tenant), checkOperation(op)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, c.checkCanPurge(tenant), action.CheckOperation(op)); err != nil {
 		return Purge{}, err
 	}
 	if err := c.keepSignUpOptOuts(ctx, tenant, nil, nil); err != nil {
 		return Purge{}, err
 	}
 
-	started, err := perform(ctx, c, ownTx, action[Purge]{
-		name:  "purge tenant",
-		op:    op,
-		wakes: c.redriveWakers,
-		run: func(q store.Querier) (Purge, error) {
+	started, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[Purge]{
+		Name:  "purge tenant",
+		Op:    op,
+		Wakes: c.base().RedriveWakers,
+		Run: func(q store.Querier) (Purge, error) {
 			p, err := c.startPurge(ctx, q, tenant, op)
 			if err != nil {
 				return Purge{}, err
 			}
 			return purgeFromRow(p), nil
 		},
-		onCommit: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
+		OnCommit: func(Purge) { c.base().Log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
 	})
 	if errors.Is(err, ErrNotFound) {
-		c.warn(ctx, "purge tenant", c.warningTarget(tenant, ""))
+		c.base().Warn(ctx, "purge tenant", c.base().WarningTarget(tenant, ""))
 	}
 	if err != nil {
 		return Purge{}, err
 	}
 
 	if started.Jobs == 0 { // an earlier mistake may have stored rows for a misspelled tenant
-		c.warn(ctx, "purge tenant", c.warningTarget(tenant, ""))
+		c.base().Warn(ctx, "purge tenant", c.base().WarningTarget(tenant, ""))
 	}
 	return started, nil
 }
 
 func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string, op Operation) (store.Purge, error) {
-	if err := c.store.CheckNotMoved(ctx, q, tenant); err != nil {
+	if err := c.base().Store.CheckNotMoved(ctx, q, tenant); err != nil {
 		return store.Purge{}, err
 	}
 
-	hadKeys, usable, err := c.store.RevokeTenantKeys(ctx, q, tenant, store.By(op))
+	hadKeys, usable, err := c.base().Store.RevokeTenantKeys(ctx, q, tenant, store.By(op))
 	if err != nil {
 		return store.Purge{}, err
 	}
 	if usable > 0 {
-		return store.Purge{}, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke")
+		return store.Purge{}, action.Invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke")
 	}
 
-	data, err := c.store.TenantData(ctx, q, tenant)
+	data, err := c.base().Store.TenantData(ctx, q, tenant)
 	if err != nil {
 		return store.Purge{}, err
 	}
 	if data[tenant] == 0 && !hadKeys {
-		hasEvents, err := c.store.HasRecentEvents(ctx, q, tenant)
+		hasEvents, err := c.base().Store.HasRecentEvents(ctx, q, tenant)
 		if err != nil {
 			return store.Purge{}, err
 		}
@@ -835,12 +838,12 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 		}
 	}
 
-	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
+	limits, err := c.base().Store.LockTenantLimits(ctx, q, tenant)
 	if err != nil {
 		return store.Purge{}, err
 	}
 
-	latest, err := c.store.Purge(ctx, q, tenant)
+	latest, err := c.base().Store.Purge(ctx, q, tenant)
 	if err != nil {
 		return store.Purge{}, err
 	}
@@ -848,18 +851,18 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 		return latest, nil
 	}
 
-	return c.store.StartPurge(ctx, q, limits, store.By(op))
+	return c.base().Store.StartPurge(ctx, q, limits, store.By(op))
 }
 
 // GetPurge returns a tenant's latest purge, or [ErrNotFound].
 func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
-	if err := cmp.Or(c.scopeErr, c.checkCanPurge(tenant)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, c.checkCanPurge(tenant)); err != nil {
 		return Purge{}, err
 	}
 
-	p, err := c.store.Purge(ctx, c.pool, tenant)
+	p, err := c.base().Store.Purge(ctx, c.base().Pool, tenant)
 	if err != nil {
-		return Purge{}, databaseError("get purge", err)
+		return Purge{}, action.DatabaseError("get purge", err)
 	}
 	if p.Tenant == "" {
 		return Purge{}, ErrNotFound
@@ -869,14 +872,14 @@ func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
 }
 
 func (c *Client) checkCanPurge(tenant string) error {
-	if c.tenant != nil {
-		return invalid("Tenant", "can be purged only by an operator with access to all tenants")
+	if c.base().Tenant != nil {
+		return action.Invalid("Tenant", "can be purged only by an operator with access to all tenants")
 	}
-	return checkLimitedTenant(tenant)
+	return action.CheckLimitedTenant(tenant)
 }
 
 func purgeFromRow(p store.Purge) Purge {
-	return Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: utc(p.StartedAt), FinishedAt: utc(p.FinishedAt)}
+	return Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: action.UTC(p.StartedAt), FinishedAt: action.UTC(p.FinishedAt)}
 }
 
 // Archive is called with finished jobs before retention deletes them. If it returns an error or panics, the jobs are

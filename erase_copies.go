@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/erasure"
@@ -32,11 +33,11 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 		return nil
 	}
 
-	keys := fromRows(mailboxes, func(mailbox *string) string { return c.mailboxKey(*mailbox) })
+	keys := action.FromRows(mailboxes, func(mailbox *string) string { return c.mailboxKey(*mailbox) })
 	erased := erasure.Matcher(func(text string) bool {
 		return address.Mailbox(text) != "" && slices.Contains(keys, c.mailboxKey(text))
 	})
-	search := store.MailSearch{Tenant: tenant, Before: c.options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
+	search := store.MailSearch{Tenant: tenant, Before: c.base().Options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
 	err := c.eachRequest(ctx, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {
@@ -44,7 +45,7 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 		if bytes.Equal(marked, request.Payload) {
 			return nil
 		}
-		return c.store.SetRequestOption(ctx, q, id, erasure.Member, strictjson.Member(marked, erasure.Member))
+		return c.base().Store.SetRequestOption(ctx, q, id, erasure.Member, strictjson.Member(marked, erasure.Member))
 	})
 	if err != nil {
 		return err
@@ -66,22 +67,22 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 // copiesInFlight counts the mail that a worker may still send to an erased copy. It includes the mail of other erasures, because a
 // changed job no longer shows whose address it had.
 func (c *Client) copiesInFlight(ctx context.Context, tenant *string) (int, error) {
-	if c.isReplay() { // no worker holds a restored claim
+	if c.base().IsReplay() { // no worker holds a restored claim
 		return 0, nil
 	}
-	return c.store.OutdatedClaims(ctx, c.pool, tenant)
+	return c.base().Store.OutdatedClaims(ctx, c.base().Pool, tenant)
 }
 
 // mailboxKey is the same for all spellings and aliases of an email address.
 func (c *Client) mailboxKey(text string) string {
-	return c.recipientKey(ChannelEmail, address.Canonical(string(ChannelEmail), text))
+	return c.base().RecipientKey(ChannelEmail, address.Canonical(string(ChannelEmail), text))
 }
 
 func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erased erasure.Matcher) (total int, err error) {
-	err = c.store.EachUnsentMail(ctx, c.pool, search, func(jobs []uuid.UUID) error {
+	err = c.base().Store.EachUnsentMail(ctx, c.base().Pool, search, func(jobs []uuid.UUID) error {
 		var changed []uuid.UUID
-		err := c.inTx(ctx, func(q store.Querier) (err error) {
-			changed, err = c.store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
+		err := c.base().InTx(ctx, func(q store.Querier) (err error) {
+			changed, err = c.base().Store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
 			return err
 		})
 		if err != nil {
@@ -93,7 +94,7 @@ func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erase
 		total += len(changed)
 
 		// A claim that began before the commit has read the old payload, but can lock the job only now.
-		return c.inTx(ctx, func(q store.Querier) error { return c.store.OutdateClaims(ctx, q, changed) })
+		return c.base().InTx(ctx, func(q store.Querier) error { return c.base().Store.OutdateClaims(ctx, q, changed) })
 	})
 	return total, err
 }
@@ -103,8 +104,8 @@ func (c *Client) eachRequest(
 	ctx context.Context, search store.MailSearch, visit func(q store.Querier, id uuid.UUID, request store.UnsentMail) error,
 ) error {
 	var ids []uuid.UUID
-	err := c.inTx(ctx, func(q store.Querier) (err error) {
-		ids, err = c.store.FindRequests(ctx, q, search)
+	err := c.base().InTx(ctx, func(q store.Querier) (err error) {
+		ids, err = c.base().Store.FindRequests(ctx, q, search)
 		return err
 	})
 	if err != nil {
@@ -112,8 +113,8 @@ func (c *Client) eachRequest(
 	}
 
 	for _, id := range ids {
-		err := c.inTx(ctx, func(q store.Querier) error {
-			request, err := c.store.LockRequestOptions(ctx, q, id)
+		err := c.base().InTx(ctx, func(q store.Querier) error {
+			request, err := c.base().Store.LockRequestOptions(ctx, q, id)
 			if err != nil {
 				return err
 			}
@@ -156,7 +157,7 @@ func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *str
 
 // hasOtherUser reports whether another user has the address, or a job to it.
 func (c *Client) hasOtherUser(ctx context.Context, recipient, user string, tenant *string) (bool, error) {
-	owners, err := c.store.UsersOfAddresses(ctx, c.pool, c.suppressionAddresses(recipient), tenant, 2)
+	owners, err := c.base().Store.UsersOfAddresses(ctx, c.base().Pool, c.base().SuppressionAddresses(recipient), tenant, 2)
 	if err != nil {
 		return false, err
 	}
@@ -192,10 +193,10 @@ func (c *Client) eachCopy(ctx context.Context, visit func(store.Name)) error {
 	}
 
 	search := store.MailSearch{Pattern: erasure.AnyCopy}
-	err := c.store.EachUnsentMail(ctx, c.pool, search, func(jobs []uuid.UUID) error {
-		return c.inTx(ctx, func(q store.Querier) error {
+	err := c.base().Store.EachUnsentMail(ctx, c.base().Pool, search, func(jobs []uuid.UUID) error {
+		return c.base().InTx(ctx, func(q store.Querier) error {
 			for _, id := range jobs {
-				mail, err := c.store.UnsentMail(ctx, q, id)
+				mail, err := c.base().Store.UnsentMail(ctx, q, id)
 				if err != nil {
 					return err
 				}
@@ -236,22 +237,22 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		return ""
 	}
 
-	jobs, complete, err := c.store.FindCopies(ctx, c.pool, store.CopySearch{
+	jobs, complete, err := c.base().Store.FindCopies(ctx, c.base().Pool, store.CopySearch{
 		Addresses: addresses,
 		Tenant:    tenant,
 		User:      user,
 		MaxJobs:   maxCopySearch,
-		Within:    copySearchTime + c.margins.Timeout,
+		Within:    copySearchTime + c.base().Margins.Timeout,
 	})
 	if err != nil { // the erasure itself has succeeded
-		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
+		c.base().Log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
 	}
 
 	text := copiesWarning(jobs, complete)
 	if len(jobs) > 0 {
-		core.Warn(ctx, c.log, "erase", text)
+		core.Warn(ctx, c.base().Log, "erase", text)
 	} else if !complete { // as with every erasure in a large queue
-		c.warnSparingly(ctx, "erase", &c.lastLogged.unsearched, text)
+		c.base().WarnSparingly(ctx, "erase", &c.base().LastLogged.Unsearched, text)
 	}
 	return text
 }

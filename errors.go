@@ -1,15 +1,8 @@
 package notifyq
 
 import (
-	"database/sql"
 	"errors"
-	"fmt"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/notifyq/notifyq/internal/intake/references"
-	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -62,92 +55,3 @@ var (
 
 // InvalidError describes a validation failure. See [notifyqtype.InvalidError].
 type InvalidError = notifyqtype.InvalidError
-
-func invalid(field, rule string) error { return &InvalidError{Field: field, Rule: rule} }
-
-// dbError wraps a database error in a message that is safe to log. The original, which may quote values, is available
-// through errors.As.
-type dbError struct {
-	what string
-	err  error
-}
-
-func (e *dbError) Error() string {
-	prefix := "notifyq: " + e.what + ": "
-	if errors.Is(e.err, references.ErrInterrupted) {
-		return prefix + e.err.Error()
-	}
-
-	description := store.Describe(e.err)
-	code := store.Code(e.err)
-	if !errors.Is(e.err, ErrSchema) || code == "" {
-		return prefix + description
-	}
-
-	if code == "42501" { // insufficient_privilege
-		return prefix + "the database role lacks a privilege on the schema (" + description + ")"
-	}
-	return prefix + "the schema does not exist or is too old; run the migrations (" + description + ")"
-}
-
-func (e *dbError) Unwrap() error { return e.err }
-
-// databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
-func databaseError(what string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if isSentinel(err) {
-		return err
-	}
-
-	if mapped, ok := errors.AsType[*dbError](err); ok {
-		if store.IsReadOnly(err) { // the read-only cause is added after the first mapping
-			return &dbError{what: mapped.what, err: err}
-		}
-		return err
-	}
-
-	var incompatible *schema.Error
-	if errors.As(err, &incompatible) {
-		return fmt.Errorf("notifyq: %s: %w", what, err)
-	}
-
-	switch store.Code(err) {
-	case "3F000", "42P01", "42703", "42883", "42501": // schema, table, column, function, privilege
-		return &dbError{what: what, err: errors.Join(ErrSchema, err)}
-	}
-	return &dbError{what: what, err: err}
-}
-
-// isSentinel reports whether err matches one of the errors that callers get unchanged.
-func isSentinel(err error) bool {
-	sentinels := []error{
-		ErrInvalid,
-		ErrKeyNameTaken,
-		ErrKeysNotGranted,
-		ErrKeyReused,
-		ErrNotFound,
-		ErrNotParked,
-		ErrNotDiscardable,
-		ErrEventInFlight,
-		ErrNotCancellable,
-		ErrNotPending,
-		ErrNotRedrivable,
-		ErrRedriveOver,
-		ErrNotCopy,
-		ErrEndpointExists,
-		ErrCapReached,
-		ErrTenantPurging,
-		ErrTenantMoved,
-		pgx.ErrTxClosed,
-		sql.ErrTxDone,
-	}
-
-	for _, sentinel := range sentinels {
-		if errors.Is(err, sentinel) {
-			return true
-		}
-	}
-	return false
-}

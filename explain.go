@@ -1,15 +1,11 @@
 package notifyq
 
 import (
-	"cmp"
 	"context"
-	"sync/atomic"
-	"time"
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -46,13 +42,13 @@ const (
 //
 // [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
-	if c.scopeErr != nil {
-		return Explanation{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return Explanation{}, c.base().ScopeErr
 	}
 
-	row, found, err := c.diagnosticReader().Explain(ctx, id)
+	row, found, err := c.base().DiagnosticReader().Explain(ctx, id)
 	if err != nil {
-		return Explanation{}, databaseError("explain", err)
+		return Explanation{}, action.DatabaseError("explain", err)
 	}
 	if row == nil {
 		return Explanation{}, ErrNotFound
@@ -65,7 +61,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 			Text:    f.Text,
 			Do:      f.Do,
 			Command: f.Command,
-			Until:   utc(f.Until),
+			Until:   action.UTC(f.Until),
 			By:      f.By,
 			Reason:  f.Reason,
 			JobID:   f.JobID,
@@ -76,17 +72,6 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	return Explanation{Job: c.visibleJob(row), Causes: causes}, nil
 }
 
-func (c *Client) diagnosticReader() diagnose.Reader {
-	return diagnose.Reader{
-		Store:              c.store,
-		Pool:               c.pool,
-		Tenant:             c.tenant,
-		Logger:             c.log,
-		WithoutCaveat:      c.options.WithoutCaveat,
-		WithGroupCanceller: c.options.WithGroupCanceller,
-	}
-}
-
 // Hold describes a set of a channel's jobs that workers are holding back or slowing down. See [notifyqtype.Hold].
 type Hold = notifyqtype.Hold
 
@@ -95,13 +80,13 @@ type Hold = notifyqtype.Hold
 //
 // A tenant-scoped client gets [ErrInvalid], and can use [Client.Explain] instead.
 func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
-	if err := c.checkUnscoped("holds can span tenants"); err != nil {
+	if err := c.base().CheckUnscoped("holds can span tenants"); err != nil {
 		return nil, err
 	}
 
-	rows, err := c.store.Holds(ctx, c.pool)
+	rows, err := c.base().Store.Holds(ctx, c.base().Pool)
 	if err != nil {
-		return nil, databaseError("holds", err)
+		return nil, action.DatabaseError("holds", err)
 	}
 
 	holds := make([]Hold, len(rows))
@@ -116,25 +101,14 @@ func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 			CircuitOpen: h.CircuitOpen,
 			Cause:       h.Cause,
 			JobID:       h.JobID,
-			Since:       utc(h.Since),
-			ProbeAt:     utc(h.ProbeAt),
+			Since:       action.UTC(h.Since),
+			ProbeAt:     action.UTC(h.ProbeAt),
 			Provider:    h.Provider,
 			FailedOver:  h.FailedOver,
 		}
 	}
 
 	return holds, nil
-}
-
-// checkUnscoped rejects a tenant-scoped client for operations that span all tenants.
-func (c *Client) checkUnscoped(why string) error {
-	if c.scopeErr != nil {
-		return c.scopeErr
-	}
-	if c.tenant != nil {
-		return invalid("Tenant", "must not be set: "+why)
-	}
-	return nil
 }
 
 // WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as
@@ -160,60 +134,13 @@ func (c *Client) checkUnscoped(why string) error {
 // [docs/reference/jobs.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md
 // [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
-	list := &core.Warnings{Tenant: c.tenant}
-	return core.WithWarnings(ctx, list), list.String
-}
-
-// warn reports the probable mistakes in an action's target.
-func (c *Client) warn(ctx context.Context, action string, target diagnose.Target) {
-	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
-	if list := core.WarningsOf(ctx); list != nil {
-		reader.Tenant = list.Tenant
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.margins.Warning)
-	defer cancel()
-
-	found, err := reader.Warnings(ctx, target)
-	if err != nil {
-		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
-	}
-
-	core.Warn(ctx, c.log, action, found...)
-}
-
-// lastLogged has the time at which each frequent warning was last logged.
-type lastLogged struct {
-	withdrawn  atomic.Pointer[time.Time]
-	refused    atomic.Pointer[time.Time]
-	future     atomic.Pointer[time.Time]
-	unsearched atomic.Pointer[time.Time]
-	template   atomic.Pointer[time.Time]
-}
-
-// warnSparingly always passes text to a collector, but logs it at most once a minute.
-func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {
-	if core.WarningsOf(ctx) != nil {
-		core.Warn(ctx, c.log, action, text)
-		return
-	}
-
-	last := loggedAt.Load()
-	due := last == nil || time.Since(*last) > time.Minute
-	if due && loggedAt.CompareAndSwap(last, new(time.Now())) {
-		core.Warn(ctx, c.log, action, text)
-	}
-}
-
-// warningTarget is the target of an action that takes an optional tenant and channel.
-func (c *Client) warningTarget(tenant string, channel Channel) diagnose.Target {
-	return diagnose.Target{Tenants: []string{cmp.Or(tenant, c.tenantName())}, Channels: []string{string(channel)}}
+	return c.base().WithWarnings(ctx)
 }
 
 func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.Target {
 	var target diagnose.Target
 	if tenant != store.DefaultLimits {
-		target = c.warningTarget(tenant, "")
+		target = c.base().WarningTarget(tenant, "")
 	}
 
 	target.Stored = store.HasLimits

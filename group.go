@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -36,8 +37,8 @@ type Group struct {
 // Group returns the named group of the client's tenant. A group does not need to be created. An unscoped client
 // addresses the default tenant; use [Group.InTenant] or [Group.InAllTenants] for the others.
 func (c *Client) Group(name string) Group {
-	key := store.GroupKey{Tenant: c.tenantName(), Name: name}
-	unscoped := c.tenant == nil
+	key := store.GroupKey{Tenant: c.base().TenantName(), Name: name}
+	unscoped := c.base().Tenant == nil
 	return Group{client: c, target: group.Target{GroupKey: key, SeesAll: unscoped, Defaulted: unscoped}}
 }
 
@@ -46,7 +47,7 @@ func (c *Client) Group(name string) Group {
 func (g Group) InTenant(tenant string) Group {
 	g.target.Tenant = tenant
 	g.target.Defaulted = false
-	g.err = g.client.ForTenant(tenant).scopeErr
+	g.err = g.client.ForTenant(tenant).base().ScopeErr
 	return g
 }
 
@@ -59,7 +60,7 @@ func (g Group) InTenant(tenant string) Group {
 func (g Group) InAllTenants() Group {
 	g.target.Tenant = store.AllTenants
 	g.target.Defaulted = false
-	g.err = g.client.checkUnscoped("this group covers all tenants")
+	g.err = g.client.base().CheckUnscoped("this group covers all tenants")
 	return g
 }
 
@@ -76,7 +77,7 @@ func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupP
 		change = store.PauseGroup
 	}
 
-	done, err := g.change(ctx, ownTx, change, op)
+	done, err := g.change(ctx, action.OwnTx, change, op)
 	if err != nil {
 		return GroupPause{}, err
 	}
@@ -86,38 +87,38 @@ func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupP
 // Pause stops the group's jobs, including jobs that are scheduled later, until the group is resumed or cancelled. No
 // provider call starts more than two seconds after the commit.
 func (g Group) Pause(ctx context.Context, op Operation) error {
-	_, err := g.change(ctx, ownTx, store.PauseGroup, op)
+	_, err := g.change(ctx, action.OwnTx, store.PauseGroup, op)
 	return err
 }
 
 // PauseTx is like [Group.Pause] but runs in tx.
 func (g Group) PauseTx(ctx context.Context, tx pgx.Tx, op Operation) error {
-	_, err := g.change(ctx, pgxTx(tx), store.PauseGroup, op)
+	_, err := g.change(ctx, action.PgxTx(tx), store.PauseGroup, op)
 	return err
 }
 
 // PauseSQLTx is like [Group.PauseTx] but takes a database/sql transaction.
 func (g Group) PauseSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
-	_, err := g.change(ctx, sqlTx(tx), store.PauseGroup, op)
+	_, err := g.change(ctx, action.SQLTx(tx), store.PauseGroup, op)
 	return err
 }
 
 // Resume ends a pause. Jobs that are not due yet keep their times. It has no effect if the group is not paused.
 func (g Group) Resume(ctx context.Context, op Operation) error {
-	_, err := g.change(ctx, ownTx, store.ResumeGroup, op)
+	_, err := g.change(ctx, action.OwnTx, store.ResumeGroup, op)
 	return err
 }
 
 // ResumeTx is like [Group.Resume] but runs in tx. Workers start to resume the jobs after the first 1,000 within their
 // RecoveryInterval.
 func (g Group) ResumeTx(ctx context.Context, tx pgx.Tx, op Operation) error {
-	_, err := g.change(ctx, pgxTx(tx), store.ResumeGroup, op)
+	_, err := g.change(ctx, action.PgxTx(tx), store.ResumeGroup, op)
 	return err
 }
 
 // ResumeSQLTx is like [Group.ResumeTx] but takes a database/sql transaction.
 func (g Group) ResumeSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
-	_, err := g.change(ctx, sqlTx(tx), store.ResumeGroup, op)
+	_, err := g.change(ctx, action.SQLTx(tx), store.ResumeGroup, op)
 	return err
 }
 
@@ -127,21 +128,21 @@ func (g Group) ResumeSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
 //
 // Requests from package forward that were written over 5 s before the call become cancelled jobs when they arrive.
 func (g Group) Cancel(ctx context.Context, op Operation) (GroupCancellation, error) {
-	return g.cancel(ctx, ownTx, op)
+	return g.cancel(ctx, action.OwnTx, op)
 }
 
 // CancelTx is like [Group.Cancel] but runs in tx. The group and its cancelled jobs stay locked until tx ends.
 func (g Group) CancelTx(ctx context.Context, tx pgx.Tx, op Operation) (GroupCancellation, error) {
-	return g.cancel(ctx, pgxTx(tx), op)
+	return g.cancel(ctx, action.PgxTx(tx), op)
 }
 
 // CancelSQLTx is like [Group.CancelTx] but takes a database/sql transaction.
 func (g Group) CancelSQLTx(ctx context.Context, tx SQLTx, op Operation) (GroupCancellation, error) {
-	return g.cancel(ctx, sqlTx(tx), op)
+	return g.cancel(ctx, action.SQLTx(tx), op)
 }
 
 func (g Group) check() error {
-	return cmp.Or(g.client.scopeErr, g.err, checkName("Group", g.target.Name, maxGroupBytes))
+	return cmp.Or(g.client.base().ScopeErr, g.err, action.CheckName("Group", g.target.Name, action.MaxGroupBytes))
 }
 
 // find looks up the group. It names other tenants only if both the client and the collector of warnings may see them.
@@ -151,10 +152,10 @@ func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
 	}
 
 	g.target.Advice = core.Advice(ctx, group.SelectTenants, group.SelectTenantsInConsole)
-	return group.Find(ctx, g.client.store, q, g.target)
+	return group.Find(ctx, g.client.base().Store, q, g.target)
 }
 
-func (g Group) cancel(ctx context.Context, tx callerTx, op Operation) (GroupCancellation, error) {
+func (g Group) cancel(ctx context.Context, tx action.Tx, op Operation) (GroupCancellation, error) {
 	done, err := g.change(ctx, tx, store.CancelGroup, op)
 	return done.GroupCancellation, err
 }
@@ -166,20 +167,20 @@ type groupChange struct {
 	suspect bool
 }
 
-func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
+func (g Group) change(ctx context.Context, tx action.Tx, change store.GroupAction, op Operation) (groupChange, error) {
 	c := g.client
 	if err := g.check(); err != nil {
 		return groupChange{}, err
 	}
 	if tx != nil && g.target.Tenant == store.AllTenants {
-		return groupChange{}, invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
+		return groupChange{}, action.Invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
 	}
 
 	var match group.Match
-	result, err := perform(ctx, c, tx, action[groupChange]{
-		name: "change group",
-		op:   op,
-		run: func(q store.Querier) (groupChange, error) {
+	result, err := action.Perform(ctx, c.base(), tx, action.Action[groupChange]{
+		Name: "change group",
+		Op:   op,
+		Run: func(q store.Querier) (groupChange, error) {
 			var err error
 			match, err = g.find(ctx, q)
 			if err != nil {
@@ -187,24 +188,24 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			}
 
 			if !match.HasJobs {
-				if err := c.store.CheckNotMovedIfReadable(ctx, q, g.target.Tenant); err != nil {
+				if err := c.base().Store.CheckNotMovedIfReadable(ctx, q, g.target.Tenant); err != nil {
 					return groupChange{}, err
 				}
 			}
 			if change == store.CancelGroup {
-				if err := match.FindRequests(ctx, c.store, q); err != nil {
+				if err := match.FindRequests(ctx, c.base().Store, q); err != nil {
 					return groupChange{}, err
 				}
 			}
 			return g.apply(ctx, q, &match, change, op)
 		},
-		onCommit: func(done groupChange) {
-			c.log.Info("group.changed", "action", string(change), "actor", op.Actor)
+		OnCommit: func(done groupChange) {
+			c.base().Log.Info("group.changed", "action", string(change), "actor", op.Actor)
 			if change == store.ResumeGroup {
-				c.jobWakers.wake(ctx)
+				c.base().JobWakers.Wake(ctx)
 			}
 			if done.More {
-				c.redriveWakers.wake(ctx)
+				c.base().RedriveWakers.Wake(ctx)
 			}
 		},
 	})
@@ -214,10 +215,10 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 
 	// Skip this check in a caller's transaction, which may hold the pool's last connection.
 	if change == store.CancelGroup && tx == nil {
-		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.margins.Warning)
+		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+c.base().Margins.Warning)
 		defer cancel()
 
-		if warning := match.CancelWarning(checkCtx, c.store, c.pool); warning != "" {
+		if warning := match.CancelWarning(checkCtx, c.base().Store, c.base().Pool); warning != "" {
 			result.Warning = strings.TrimSpace(result.Warning + " " + warning)
 			result.suspect = true
 		}
@@ -226,7 +227,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
 	routine := change == store.CancelGroup && !result.suspect && core.WarningsOf(ctx) == nil
 	if result.Warning != "" && !routine {
-		core.Warn(ctx, c.log, "change group", result.Warning)
+		core.Warn(ctx, c.base().Log, "change group", result.Warning)
 	}
 	return result, nil
 }
@@ -238,17 +239,17 @@ func (g Group) apply(
 	var capped []string
 
 	// The cap on paused groups applies only to a tenant's own client. It must never stop an operator.
-	if change == store.PauseGroup && g.client.tenant != nil {
+	if change == store.PauseGroup && g.client.base().Tenant != nil {
 		capped = []string{g.target.Tenant}
 	}
 
-	if err := g.client.store.LockGroupFor(ctx, q, g.target.GroupKey, change, g.client.options.AsOf); err != nil {
+	if err := g.client.base().Store.LockGroupFor(ctx, q, g.target.GroupKey, change, g.client.base().Options.AsOf); err != nil {
 		return groupChange{}, err
 	}
 
 	var swept store.Swept
-	err := g.client.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
-		swept, err = g.client.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+	err := g.client.base().Store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
+		swept, err = g.client.base().Store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
 		return err
 	})
 	if err != nil {
@@ -279,31 +280,31 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		return GroupProgress{}, err
 	}
 
-	match, err := g.find(ctx, g.client.pool)
+	match, err := g.find(ctx, g.client.base().Pool)
 	if err != nil {
-		return GroupProgress{}, databaseError("group progress", err)
+		return GroupProgress{}, action.DatabaseError("group progress", err)
 	}
 
-	row, err := g.client.store.GroupProgress(ctx, g.client.pool, g.target.GroupKey)
+	row, err := g.client.base().Store.GroupProgress(ctx, g.client.base().Pool, g.target.GroupKey)
 	if err != nil {
-		return GroupProgress{}, databaseError("group progress", err)
+		return GroupProgress{}, action.DatabaseError("group progress", err)
 	}
 
-	items, err := g.client.store.CountWaitingItems(ctx, g.client.pool, store.ItemFilter{GroupKey: g.target.GroupKey}, math.MaxInt32)
+	items, err := g.client.base().Store.CountWaitingItems(ctx, g.client.base().Pool, store.ItemFilter{GroupKey: g.target.GroupKey}, math.MaxInt32)
 	if err != nil {
-		return GroupProgress{}, databaseError("group progress", err)
+		return GroupProgress{}, action.DatabaseError("group progress", err)
 	}
 
 	// This count has no timeout of its own, because a group would look finished or missing without it.
-	count, err := g.client.store.CountWaitingRequests(ctx, g.client.pool, store.RequestFilter{GroupKey: g.target.GroupKey})
+	count, err := g.client.base().Store.CountWaitingRequests(ctx, g.client.base().Pool, store.RequestFilter{GroupKey: g.target.GroupKey})
 	if err != nil && !store.MayNotCountRequests(err) {
-		return GroupProgress{}, databaseError("group progress", err)
+		return GroupProgress{}, action.DatabaseError("group progress", err)
 	}
 
 	requests := diagnose.CountedRequests(count, err)
 	if requests.Count > 0 {
-		if err := match.FindRequests(ctx, g.client.store, g.client.pool); err != nil {
-			return GroupProgress{}, databaseError("group progress", err)
+		if err := match.FindRequests(ctx, g.client.base().Store, g.client.base().Pool); err != nil {
+			return GroupProgress{}, action.DatabaseError("group progress", err)
 		}
 	}
 
@@ -324,7 +325,7 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		Digested:           row.Digested,
 		InboxItems:         items,
 		WaitingRequests:    requests.Count,
-		PausedAt:           utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)),
+		PausedAt:           action.UTC(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)),
 		Cancelling:         row.Cancelling,
 		PausedInAllTenants: !match.PausedInAllTenantsAt.IsZero(),
 		Tenants:            match.Tenants,
@@ -335,9 +336,9 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		return progress, nil
 	}
 
-	pauses, err := g.client.store.GroupPauses(ctx, g.client.pool, g.target.GroupKey)
+	pauses, err := g.client.base().Store.GroupPauses(ctx, g.client.base().Pool, g.target.GroupKey)
 	if err != nil {
-		return GroupProgress{}, databaseError("group progress", err)
+		return GroupProgress{}, action.DatabaseError("group progress", err)
 	}
 
 	if warning := group.PauseWarning(pauses); warning != "" {
@@ -372,58 +373,58 @@ type ListGroupsParams = notifyqtype.ListGroupsParams
 // GroupSummary describes one tenant's group. See [notifyqtype.GroupSummary].
 type GroupSummary = notifyqtype.GroupSummary
 
-var groupCursor = cursorFormat[store.GroupKey]{
-	marshal: func(g store.GroupKey) []byte { return []byte(g.Name + "\n" + g.Tenant) },
-	unmarshal: func(b []byte) (g store.GroupKey, ok bool) {
+var groupCursor = action.CursorFormat[store.GroupKey]{
+	Marshal: func(g store.GroupKey) []byte { return []byte(g.Name + "\n" + g.Tenant) },
+	Unmarshal: func(b []byte) (g store.GroupKey, ok bool) {
 		g.Name, g.Tenant, ok = strings.Cut(string(b), "\n")
 		if !ok || g.Name == "" {
 			return g, false
 		}
-		return g, checkText("", g.Name, maxGroupBytes) == nil && checkText("", g.Tenant, MaxTenantBytes) == nil
+		return g, action.CheckText("", g.Name, action.MaxGroupBytes) == nil && action.CheckText("", g.Tenant, MaxTenantBytes) == nil
 	},
 }
 
 // ListGroups returns a page of the groups that have jobs, ordered by name and then by tenant. The cost of a page does
 // not depend on the number of groups or jobs.
 func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []GroupSummary, next string, err error) {
-	if c.scopeErr != nil {
-		return nil, "", c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, "", c.base().ScopeErr
 	}
 
-	tenant, err := c.tenantFilter(p.Tenant)
+	tenant, err := c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := checkText("Prefix", p.Prefix, maxGroupBytes); err != nil {
+	if err := action.CheckText("Prefix", p.Prefix, action.MaxGroupBytes); err != nil {
 		return nil, "", err
 	}
 
-	after, err := groupCursor.decode(p.Cursor)
+	after, err := groupCursor.Decode(p.Cursor)
 	if err != nil {
 		return nil, "", err
 	}
 
-	p.Limit = cmp.Or(p.Limit, defaultPageSize)
-	if err := checkPageSize(p.Limit); err != nil {
+	p.Limit = cmp.Or(p.Limit, action.DefaultPageSize)
+	if err := action.CheckPageSize(p.Limit); err != nil {
 		return nil, "", err
 	}
 
 	var rows []store.ListedGroup
-	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		rows, err = c.store.ListGroups(ctx, from.Pool, tenantOrAll(tenant), p.Prefix, after, p.Limit+1)
+	err = c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		rows, err = c.base().Store.ListGroups(ctx, from.Pool, action.TenantOrAll(tenant), p.Prefix, after, p.Limit+1)
 		return true, err
 	})
 	if err != nil {
-		return nil, "", databaseError("list groups", err)
+		return nil, "", action.DatabaseError("list groups", err)
 	}
 
-	rows, next = cutPage(rows, p.Limit, groupCursor, func(g *store.ListedGroup) store.GroupKey { return g.GroupKey })
+	rows, next = action.CutPage(rows, p.Limit, groupCursor, func(g *store.ListedGroup) store.GroupKey { return g.GroupKey })
 	for _, g := range rows {
 		page = append(page, GroupSummary{
 			Name:      g.Name,
 			Tenant:    g.Tenant,
 			LastJobAt: store.TimeOf(g.LastJob),
-			PausedAt:  utc(g.PausedAt),
+			PausedAt:  action.UTC(g.PausedAt),
 		})
 	}
 	return page, next, nil

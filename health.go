@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
@@ -70,7 +71,7 @@ const (
 //
 // [docs/reference/alerts.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
-	if err := cmp.Or(c.scopeErr, checkHealthParams(p)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, checkHealthParams(p)); err != nil {
 		return Health{Level: HealthUnknown}, err
 	}
 
@@ -80,20 +81,20 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	params := diagnose.HealthParams{
 		LagWarning:   p.LagWarning,
 		LagCritical:  p.LagCritical,
-		MissingFiles: c.users.Get().MissingFiles,
+		MissingFiles: c.base().Users.Get().MissingFiles,
 	}
-	if c.webhookKeys != nil && c.registrations.Load() == 0 {
-		params.Own = []registration.Setting{c.webhookKeys.Setting()}
+	if c.base().WebhookKeys != nil && c.base().Registrations.Load() == 0 {
+		params.Own = []registration.Setting{c.base().WebhookKeys.Setting()}
 	}
 
 	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, defaultHealthTimeout+c.margins.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, defaultHealthTimeout+c.base().Margins.Timeout))
 	defer cancel()
 
 	// The report is valid even with an error: it names the checks that did not complete.
-	report, err := c.diagnosticReader().Health(ctx, params)
+	report, err := c.base().DiagnosticReader().Health(ctx, params)
 
-	health := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
+	health := Health{Level: HealthLevel(report.Level), CheckedAt: action.UTC(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {
 		health.Channels = channelStates(report.Channels)
 	}
@@ -109,7 +110,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 			Text:     p.Text,
 			Do:       p.Do,
 			Command:  p.Command,
-			Since:    utc(p.Since),
+			Since:    action.UTC(p.Since),
 			Count:    p.Count,
 			Channel:  Channel(p.Channel),
 			Tenant:   p.Tenant,
@@ -123,17 +124,17 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 		})
 	}
 
-	return health, databaseError("health", err)
+	return health, action.DatabaseError("health", err)
 }
 
 func checkHealthParams(p HealthParams) error {
 	switch {
 	case p.LagWarning < 0:
-		return invalid("LagWarning", "must not be negative")
+		return action.Invalid("LagWarning", "must not be negative")
 	case p.LagCritical < 0:
-		return invalid("LagCritical", "must not be negative")
+		return action.Invalid("LagCritical", "must not be negative")
 	case p.Timeout < 0:
-		return invalid("Timeout", "must not be negative")
+		return action.Invalid("Timeout", "must not be negative")
 	}
 	return nil
 }
@@ -153,7 +154,7 @@ type Setting struct {
 func checkSettings(settings []Setting) error {
 	const maxSettings = 10_000
 	if len(settings) > maxSettings {
-		return invalid("Settings", "must have at most 10,000 entries")
+		return action.Invalid("Settings", "must have at most 10,000 entries")
 	}
 
 	seen := make(map[Setting]bool, len(settings))
@@ -162,14 +163,14 @@ func checkSettings(settings []Setting) error {
 
 		key := Setting{Name: s.Name, Channel: s.Channel}
 		if seen[key] {
-			return invalid(field, "must not repeat a Name and Channel")
+			return action.Invalid(field, "must not repeat a Name and Channel")
 		}
 		seen[key] = true
 
-		if err := checkName(field+".Name", s.Name, maxTextBytes); err != nil {
+		if err := action.CheckName(field+".Name", s.Name, action.MaxTextBytes); err != nil {
 			return err
 		}
-		if err := checkOptionalName(field+".Channel", string(s.Channel)); err != nil {
+		if err := action.CheckOptionalName(field+".Channel", string(s.Channel)); err != nil {
 			return err
 		}
 	}
@@ -209,26 +210,26 @@ func fingerprints(settings []Setting) []registration.Setting {
 //
 // [docs/reference/settings.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/settings.md
 func (c *Client) Register(ctx context.Context, settings ...Setting) error {
-	if err := cmp.Or(c.checkUnscoped("processes serve all tenants"), checkSettings(settings)); err != nil {
+	if err := cmp.Or(c.base().CheckUnscoped("processes serve all tenants"), checkSettings(settings)); err != nil {
 		return err
 	}
 
-	all := append(fingerprints(settings), c.webhookKeys.Setting())
+	all := append(fingerprints(settings), c.base().WebhookKeys.Setting())
 	all = append(all, c.noticeSettings()...)
-	all = append(all, registeredSetting("REPORT_EVENTS", "ReportEvents", c.cfg.ReportEvents))
+	all = append(all, registeredSetting("REPORT_EVENTS", "ReportEvents", c.base().ReportEvents))
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
 		all = append(all, c.WebhookEndpoints().topicsSetting())
 	}
 
-	c.registrations.Add(1)
-	defer c.registrations.Add(-1)
+	c.base().Registrations.Add(1)
+	defer c.base().Registrations.Add(-1)
 
 	process := heartbeat.Process{
-		Store:  c.store,
-		Pool:   c.pool,
-		Logger: c.log,
+		Store:  c.base().Store,
+		Pool:   c.base().Pool,
+		Logger: c.base().Log,
 		Row:    store.Process{Role: store.RoleAPI, Name: defaultID(), Settings: all},
 	}
 	process.Run(ctx)
@@ -253,23 +254,23 @@ type LeftAlone = notifyqtype.LeftAlone
 
 // Workers returns up to 1,000 registered workers, with offline workers last. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
-	if err := c.checkUnscoped("workers serve all tenants"); err != nil {
+	if err := c.base().CheckUnscoped("workers serve all tenants"); err != nil {
 		return nil, err
 	}
 
-	rows, err := c.store.Workers(ctx, c.pool)
-	return fromRows(rows, workerFromRow), databaseError("workers", err)
+	rows, err := c.base().Store.Workers(ctx, c.base().Pool)
+	return action.FromRows(rows, workerFromRow), action.DatabaseError("workers", err)
 }
 
 func workerFromRow(r *store.KnownWorker) KnownWorker {
 	w := KnownWorker{
 		Name:         r.Name,
 		Version:      r.Version,
-		StartedAt:    utc(r.StartedAt),
+		StartedAt:    action.UTC(r.StartedAt),
 		Alive:        r.Alive,
 		Draining:     r.Draining,
-		SeenAt:       utc(r.SeenAt),
-		GoneAt:       utc(r.OfflineSince()),
+		SeenAt:       action.UTC(r.SeenAt),
+		GoneAt:       action.UTC(r.OfflineSince()),
 		Unresponsive: r.Connected && !r.Alive,
 		Channels:     make([]Channel, len(r.Channels)),
 		LeftAlone:    make([]LeftAlone, len(r.OpenCircuits)),
@@ -280,7 +281,7 @@ func workerFromRow(r *store.KnownWorker) KnownWorker {
 	}
 
 	for i, l := range r.OpenCircuits {
-		w.LeftAlone[i] = LeftAlone{Channel: Channel(l.Channel), Until: utc(l.Until), JobID: l.Job}
+		w.LeftAlone[i] = LeftAlone{Channel: Channel(l.Channel), Until: action.UTC(l.Until), JobID: l.Job}
 	}
 	return w
 }
@@ -295,13 +296,13 @@ type ReportRates = notifyqtype.ReportRates
 // ChannelStates returns every channel that is paused, or has a worker, a budget, pending jobs or recent reports. A
 // tenant-scoped client gets [ErrInvalid].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
-	if err := c.checkUnscoped("channels are shared by all tenants"); err != nil {
+	if err := c.base().CheckUnscoped("channels are shared by all tenants"); err != nil {
 		return nil, err
 	}
 
-	channels, err := c.diagnosticReader().Channels(ctx)
+	channels, err := c.base().DiagnosticReader().Channels(ctx)
 	if err != nil {
-		return nil, databaseError("channels", err)
+		return nil, action.DatabaseError("channels", err)
 	}
 
 	return channelStates(channels), nil
@@ -313,11 +314,11 @@ func channelStates(channels []diagnose.Channel) []ChannelState {
 		c := &channels[i]
 		states[i] = ChannelState{
 			Channel:    Channel(c.Name),
-			PausedAt:   utc(c.PausedAt),
+			PausedAt:   action.UTC(c.PausedAt),
 			PausedBy:   c.PausedBy.Actor,
 			PausedFor:  c.PausedBy.Reason,
-			DoubtedAt:  utc(c.CircuitOpenedAt),
-			ProbeAt:    utc(c.ProbeAt),
+			DoubtedAt:  action.UTC(c.CircuitOpenedAt),
+			ProbeAt:    action.UTC(c.ProbeAt),
 			Workers:    c.Workers,
 			Due:        c.Due,
 			Lag:        c.Lag,

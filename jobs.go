@@ -8,11 +8,11 @@ import (
 	"math"
 	"regexp"
 	"slices"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -23,52 +23,44 @@ import (
 // Get returns the job with the given ID, or [ErrNotFound]. Concurrent calls are batched into one query, which always
 // starts after each call began.
 func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
-	if c.scopeErr != nil {
-		return Job{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return Job{}, c.base().ScopeErr
 	}
 
-	found, err := c.reads.Do(ctx, id)
+	found, err := c.base().Reads.Do(ctx, id)
 	if err != nil {
-		return Job{}, databaseError("read", err)
+		return Job{}, action.DatabaseError("read", err)
 	}
-	if c.tenant != nil && found.job.Tenant != *c.tenant {
+	if c.base().Tenant != nil && found.Job.Tenant != *c.base().Tenant {
 		return Job{}, ErrNotFound
 	}
 
-	recordReadAge(ctx, found.server)
-	return c.visibleJob(found.job), nil
+	action.RecordReadAge(ctx, found.Server)
+	return c.visibleJob(found.Job), nil
 }
 
-// reads batches concurrent Get calls across tenants. Each call checks the tenant of its own result.
-type reads = groupcommit.Doer[uuid.UUID, foundJob]
+type readCall = groupcommit.Call[uuid.UUID, action.FoundJob]
 
-type readCall = groupcommit.Call[uuid.UUID, foundJob]
-
-type foundJob struct {
-	job    *store.Job
-	server replica.Server
-}
-
-func newReads(c *Client) reads {
-	return &groupcommit.Group[uuid.UUID, foundJob]{Run: c.readBatch, Name: "Get", Logger: c.log, Unshared: c.hasPoolHook}
+func newReads(c *Client) action.Reads {
+	return &groupcommit.Group[uuid.UUID, action.FoundJob]{Run: c.readBatch, Name: "Get", Logger: c.base().Log, Unshared: c.base().HasPoolHook}
 }
 
 // readBatch completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
 func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*readCall) {
-	found := make(map[uuid.UUID]foundJob, len(calls))
+	found := make(map[uuid.UUID]action.FoundJob, len(calls))
 	missing := make(map[uuid.UUID]bool, len(calls))
 	for _, call := range calls {
 		missing[call.Request] = true
 	}
 
-	err := c.servers.Do(ctx, readTimeout+c.margins.Timeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := c.base().Servers.Do(ctx, action.ReadTimeout+c.base().Margins.Timeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		// Rows are valid even if their read-only transaction then fails to end.
 		ids := slices.Collect(maps.Keys(missing))
-		rows, err := c.store.Jobs(ctx, from.Pool, nil, ids...)
-		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
+		rows, err := c.base().Store.Jobs(ctx, from.Pool, nil, ids...)
+		c.base().Channels.AddWarnings(ctx, c.base().Store, from.Pool, rows)
 
 		for i := range rows {
-			found[rows[i].ID] = foundJob{job: &rows[i], server: from}
+			found[rows[i].ID] = action.FoundJob{Job: &rows[i], Server: from}
 			delete(missing, rows[i].ID)
 		}
 
@@ -87,18 +79,18 @@ func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*
 }
 
 func (c *Client) getJob(ctx context.Context, q store.Querier, id uuid.UUID) (Job, error) {
-	return c.singleJob(c.store.Jobs(ctx, q, c.tenant, id))
+	return c.singleJob(c.base().Store.Jobs(ctx, q, c.base().Tenant, id))
 }
 
 // GetByKey returns the job with the given idempotency key in the client's tenant, or [ErrNotFound]. An unscoped client
 // searches only jobs without a tenant; use [Client.ListByKey] to search all tenants.
 func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
-	if err := checkName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
+	if err := action.CheckName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
 		return Job{}, err
 	}
 
 	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
-		return c.store.JobByKey(ctx, pool, c.tenantName(), key)
+		return c.base().Store.JobByKey(ctx, pool, c.base().TenantName(), key)
 	})
 	return c.singleJob(rows, err)
 }
@@ -106,48 +98,48 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 // ListByKey returns the jobs with the given idempotency key, newest first. A tenant-scoped client gets at most one job.
 // An unscoped client gets one per tenant, up to 1,000.
 func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
-	if err := checkName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
+	if err := action.CheckName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
 		return nil, err
 	}
 
 	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
-		return c.findByKey(ctx, pool, c.tenant, key)
+		return c.findByKey(ctx, pool, c.base().Tenant, key)
 	})
-	return c.visibleJobs(rows), databaseError("read", err)
+	return c.visibleJobs(rows), action.DatabaseError("read", err)
 }
 
 // ListByKeyPrefix returns up to 50 jobs whose idempotency keys start with prefix, ordered by key. Use it, for example,
 // to find all notifications for an order. A tenant-scoped client searches only the first 10,000 matches across all
 // tenants.
 func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, error) {
-	if err := checkName("IdempotencyKey", prefix, MaxIdempotencyKeyBytes); err != nil {
+	if err := action.CheckName("IdempotencyKey", prefix, MaxIdempotencyKeyBytes); err != nil {
 		return nil, err
 	}
 
 	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
-		return c.findByKeyPrefix(ctx, pool, c.tenant, prefix)
+		return c.findByKeyPrefix(ctx, pool, c.base().Tenant, prefix)
 	})
-	return c.visibleJobs(rows), databaseError("read", err)
+	return c.visibleJobs(rows), action.DatabaseError("read", err)
 }
 
 // readJobs runs find on the replica, and on the primary if the replica has no such job. Rows that were read before an error
 // are returned with it.
 func (c *Client) readJobs(ctx context.Context, find func(context.Context, *pgxpool.Pool) ([]store.Job, error)) ([]store.Job, error) {
 	var rows []store.Job
-	err := c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
+	err := c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		rows, err = find(ctx, from.Pool)
-		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
+		c.base().Channels.AddWarnings(ctx, c.base().Store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
 	return rows, err
 }
 
-func (c *Client) visibleJobs(rows []store.Job) []Job { return fromRows(rows, c.visibleJob) }
+func (c *Client) visibleJobs(rows []store.Job) []Job { return action.FromRows(rows, c.visibleJob) }
 
 // singleJob converts the result of a query for one job.
 func (c *Client) singleJob(rows []store.Job, err error) (Job, error) {
 	if err != nil {
-		return Job{}, databaseError("read", err)
+		return Job{}, action.DatabaseError("read", err)
 	}
 	if len(rows) == 0 {
 		return Job{}, ErrNotFound
@@ -160,8 +152,8 @@ func (c *Client) singleJob(rows []store.Job, err error) (Job, error) {
 func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) {
 	var jobs []store.Job
 	var rows []store.Attempt
-	err := c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
+	err := c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
+		jobs, err = c.base().Store.Jobs(ctx, from.Pool, c.base().Tenant, id)
 		if err != nil {
 			return false, err
 		}
@@ -169,11 +161,11 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 			return false, nil
 		}
 
-		rows, err = c.store.Attempts(ctx, from.Pool, id)
+		rows, err = c.base().Store.Attempts(ctx, from.Pool, id)
 		return true, err
 	})
 	if err != nil {
-		return nil, databaseError("read", err)
+		return nil, action.DatabaseError("read", err)
 	}
 	if len(jobs) == 0 {
 		return nil, ErrNotFound
@@ -188,8 +180,8 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 		attempts[i] = Attempt{
 			RedriveCount: int(r.RedriveCount),
 			Number:       int(r.Number),
-			StartedAt:    utc(r.StartedAt),
-			EndedAt:      utc(r.EndedAt),
+			StartedAt:    action.UTC(r.StartedAt),
+			EndedAt:      action.UTC(r.EndedAt),
 			Class:        r.Class,
 			Error:        r.Error,
 			ErrorCode:    r.ErrorCode,
@@ -211,16 +203,16 @@ func jobFromRow(row *store.Job) Job {
 		Recipient:             row.Recipient,
 		Channel:               Channel(row.Channel),
 		Priority:              Priority(row.Priority),
-		ScheduledAt:           utc(row.ScheduledAt),
-		NextAttemptAt:         utc(row.NextAttemptAt),
-		ExpiresAt:             utc(row.ExpiresAt),
+		ScheduledAt:           action.UTC(row.ScheduledAt),
+		NextAttemptAt:         action.UTC(row.NextAttemptAt),
+		ExpiresAt:             action.UTC(row.ExpiresAt),
 		AttemptCount:          int(row.AttemptCount),
 		MaxAttempts:           int(row.MaxAttempts),
 		LastError:             row.LastError,
 		Reason:                row.Reason,
 		ProviderID:            row.ProviderID,
 		LockedBy:              row.LockedBy,
-		LeasedUntil:           utc(row.LeasedUntil),
+		LeasedUntil:           action.UTC(row.LeasedUntil),
 		ErrorCode:             row.ErrorCode,
 		Provider:              row.Provider,
 		Warning:               row.Warning,
@@ -236,41 +228,34 @@ func jobFromRow(row *store.Job) Job {
 		DigestID:              row.DigestID,
 		DigestSize:            row.DigestSize,
 		DeliveryState:         DeliveryState(row.DeliveryState),
-		DeliveryStateAt:       utc(row.DeliveryStateAt),
-		ErasedAt:              utc(row.ErasedAt),
+		DeliveryStateAt:       action.UTC(row.DeliveryStateAt),
+		ErasedAt:              action.UTC(row.ErasedAt),
 		RedriveCount:          int(row.RedriveCount),
-		LastRedrivenAt:        utc(row.LastRedrivenAt),
+		LastRedrivenAt:        action.UTC(row.LastRedrivenAt),
 		ReconciliationGranted: row.Granted,
-		CreatedAt:             utc(row.Created),
-		UpdatedAt:             utc(row.Updated),
+		CreatedAt:             action.UTC(row.Created),
+		UpdatedAt:             action.UTC(row.Updated),
 	}
 
 	switch job.Status {
 	case StatusSent:
-		job.SentAt = utc(row.FinishedAt)
+		job.SentAt = action.UTC(row.FinishedAt)
 	case StatusFailed:
-		job.FailedAt = utc(row.FinishedAt)
+		job.FailedAt = action.UTC(row.FinishedAt)
 	case StatusDeadLettered:
-		job.DeadLetteredAt = utc(row.FinishedAt)
+		job.DeadLetteredAt = action.UTC(row.FinishedAt)
 	case StatusCancelled:
-		job.CancelledAt = utc(row.FinishedAt)
+		job.CancelledAt = action.UTC(row.FinishedAt)
 	case StatusPending, StatusProcessing:
 	}
 
 	return job
 }
 
-func utc(t time.Time) time.Time {
-	if t.IsZero() {
-		return time.Time{}
-	}
-	return t.UTC()
-}
-
 // visibleJob converts a row for this client. Tenants do not see worker names or operators' reasons.
 func (c *Client) visibleJob(row *store.Job) Job {
 	j := jobFromRow(row)
-	if c.tenant != nil {
+	if c.base().Tenant != nil {
 		j.LockedBy = ""
 		if row.PrivateReason {
 			j.Reason = ""
@@ -282,7 +267,7 @@ func (c *Client) visibleJob(row *store.Job) Job {
 // visibleAttempts is like job, for a job's attempts.
 func (c *Client) visibleAttempts(rows []store.Attempt) []Attempt {
 	attempts := attemptsFromRows(rows)
-	if c.tenant != nil {
+	if c.base().Tenant != nil {
 		for i := range attempts {
 			attempts[i].Worker = ""
 		}
@@ -305,13 +290,13 @@ type JobOperation = notifyqtype.JobOperation
 // Operations returns a job's latest 100 audit log entries, oldest first, or [ErrNotFound]. Only the most recent bulk
 // redrive is included; Job.RedriveCount counts every redrive.
 func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, error) {
-	if c.scopeErr != nil {
-		return nil, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, c.base().ScopeErr
 	}
 
-	rows, ok, err := c.store.Operations(ctx, c.pool, id, c.tenant)
+	rows, ok, err := c.base().Store.Operations(ctx, c.base().Pool, id, c.base().Tenant)
 	if err != nil {
-		return nil, databaseError("read", err)
+		return nil, action.DatabaseError("read", err)
 	}
 	if !ok {
 		return nil, ErrNotFound
@@ -319,8 +304,8 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 
 	operations := make([]JobOperation, len(rows))
 	for i, r := range rows {
-		operations[i] = JobOperation{At: utc(r.At), What: r.What}
-		if c.tenant == nil { // the actor may not belong to the job's tenant
+		operations[i] = JobOperation{At: action.UTC(r.At), What: r.What}
+		if c.base().Tenant == nil { // the actor may not belong to the job's tenant
 			operations[i].Operation = Operation{Actor: r.By.Actor, Reason: r.By.Reason}
 		}
 	}
@@ -335,10 +320,10 @@ type AuditParams = notifyqtype.AuditParams
 
 var auditAction = regexp.MustCompile(`^[a-z_]{0,40}$`)
 
-var auditCursor = cursorFormat[int64]{
-	first:   math.MaxInt64,
-	marshal: func(id int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) },
-	unmarshal: func(b []byte) (int64, bool) {
+var auditCursor = action.CursorFormat[int64]{
+	First:   math.MaxInt64,
+	Marshal: func(id int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) },
+	Unmarshal: func(b []byte) (int64, bool) {
 		if len(b) != 8 {
 			return 0, false
 		}
@@ -349,39 +334,39 @@ var auditCursor = cursorFormat[int64]{
 // AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 rows, and a large
 // action has many. A page can therefore be short or empty even though more results follow.
 func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
-	if c.scopeErr != nil {
-		return nil, "", c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, "", c.base().ScopeErr
 	}
 
-	p.Limit = cmp.Or(p.Limit, defaultPageSize)
-	if err := checkPageSize(p.Limit); err != nil {
+	p.Limit = cmp.Or(p.Limit, action.DefaultPageSize)
+	if err := action.CheckPageSize(p.Limit); err != nil {
 		return nil, "", err
 	}
 	if !auditAction.MatchString(p.Action) {
-		return nil, "", invalid("Action", "must be at most 40 lowercase letters and underscores, such as set_limits")
+		return nil, "", action.Invalid("Action", "must be at most 40 lowercase letters and underscores, such as set_limits")
 	}
-	if p.Actor != "" && c.tenant != nil { // the results would confirm a guessed name
-		return nil, "", invalid("Actor", "can be used only with access to all tenants")
+	if p.Actor != "" && c.base().Tenant != nil { // the results would confirm a guessed name
+		return nil, "", action.Invalid("Actor", "can be used only with access to all tenants")
 	}
 
-	tenant, err := c.tenantFilter(p.Tenant)
+	tenant, err := c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return nil, "", err
 	}
 
-	before, err := auditCursor.decode(p.Cursor)
+	before, err := auditCursor.Decode(p.Cursor)
 	if err != nil {
 		return nil, "", err
 	}
 
-	if err := checkText("Actor", p.Actor, maxTextBytes); err != nil {
+	if err := action.CheckText("Actor", p.Actor, action.MaxTextBytes); err != nil {
 		return nil, "", err
 	}
 
 	filter := store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}
-	rows, last, err := c.store.AuditLog(ctx, c.pool, filter, before, p.Limit)
+	rows, last, err := c.base().Store.AuditLog(ctx, c.base().Pool, filter, before, p.Limit)
 	if err != nil {
-		return nil, "", databaseError("read the audit log", err)
+		return nil, "", action.DatabaseError("read the audit log", err)
 	}
 
 	for i := range rows {
@@ -389,14 +374,14 @@ func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry
 	}
 
 	if last != nil {
-		next = auditCursor.encode(*last)
+		next = auditCursor.Encode(*last)
 	}
 	return page, next, nil
 }
 
 func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
 	e := AuditEntry{
-		At:         utc(row.At),
+		At:         action.UTC(row.At),
 		Action:     row.What,
 		AllTenants: row.Tenant == nil,
 		Affected:   row.Affected,
@@ -416,7 +401,7 @@ func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
 	if row.Tenant != nil {
 		e.Tenant = *row.Tenant
 	}
-	if c.tenant == nil { // the actor may not belong to the entry's tenant
+	if c.base().Tenant == nil { // the actor may not belong to the entry's tenant
 		e.Operation = Operation(row.By)
 	}
 	return e
@@ -427,13 +412,13 @@ type JobEvent = notifyqtype.JobEvent
 
 // JobEvents returns the retained events for a job's latest 100 outcomes, oldest first, or [ErrNotFound].
 func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
-	if c.scopeErr != nil {
-		return nil, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, c.base().ScopeErr
 	}
 
-	rows, ok, err := c.store.JobEvents(ctx, c.pool, id, c.tenant)
+	rows, ok, err := c.base().Store.JobEvents(ctx, c.base().Pool, id, c.base().Tenant)
 	if err != nil {
-		return nil, databaseError("read", err)
+		return nil, action.DatabaseError("read", err)
 	}
 	if !ok {
 		return nil, ErrNotFound
@@ -446,17 +431,17 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 			ID:           r.ID,
 			Topic:        topicOf(r.Status),
 			RedriveCount: int(r.RedriveCount),
-			CreatedAt:    utc(r.CreatedAt),
-			PublishedAt:  utc(r.PublishedAt),
-			ParkedAt:     utc(r.ParkedAt),
+			CreatedAt:    action.UTC(r.CreatedAt),
+			PublishedAt:  action.UTC(r.PublishedAt),
+			ParkedAt:     action.UTC(r.ParkedAt),
 			Reason:       ParkedReason(r.Reason),
 			Failures:     int(r.Failures),
 		}
 
 		if r.PublishedAt.IsZero() && r.ParkedAt.IsZero() {
-			events[i].NextAttemptAt = utc(r.NextAttemptAt)
+			events[i].NextAttemptAt = action.UTC(r.NextAttemptAt)
 		}
-		if c.tenant == nil { // endpoints are shared by all tenants
+		if c.base().Tenant == nil { // endpoints are shared by all tenants
 			events[i].Endpoint = r.Endpoint
 			events[i].LastError = r.LastError
 		}

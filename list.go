@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"regexp"
@@ -16,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/core"
@@ -32,9 +31,6 @@ type ListParams = notifyqtype.ListParams
 // Page is one page of jobs, newest first. See [notifyqtype.Page].
 type Page = notifyqtype.Page
 
-// listScanTime is how long one page scans when no index covers the filter.
-const listScanTime = 100 * time.Millisecond
-
 // List returns one page of jobs, newest first. A job that matches the filters throughout the pagination appears exactly
 // once.
 //
@@ -46,14 +42,14 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		return Page{}, err
 	}
 
-	before, err := listCursor(&p, filter).decode(p.Cursor)
+	before, err := listCursor(&p, filter).Decode(p.Cursor)
 	if err != nil {
 		return Page{}, err
 	}
 
 	var rows store.Page
 	var refused error // invalid input, which must not count as a replica failure
-	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err = c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		resolved, err := c.resolveFilter(ctx, from.Pool, &p, filter)
 		if errors.Is(err, ErrInvalid) {
 			refused = err
@@ -62,63 +58,63 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		if err != nil {
 			return true, err
 		}
-		if resolved.ProviderID != "" && c.options.SkipProviderIDs {
+		if resolved.ProviderID != "" && c.base().Options.SkipProviderIDs {
 			return true, nil
 		}
 
-		rows, err = c.store.List(ctx, from.Pool, resolved, before, p.Limit, listScanTime)
+		rows, err = c.base().Store.List(ctx, from.Pool, resolved, before, p.Limit, action.ListScanTime)
 		if err != nil {
 			return true, err
 		}
 
 		rows.More = rows.More && !isUnknownRecipient(p.Search, resolved)
-		c.channels.AddWarnings(ctx, c.store, from.Pool, rows.Jobs)
+		c.base().Channels.AddWarnings(ctx, c.base().Store, from.Pool, rows.Jobs)
 		return true, nil
 	})
 	if refused != nil {
 		return Page{}, refused
 	}
 	if err != nil {
-		return Page{}, databaseError("list", err)
+		return Page{}, action.DatabaseError("list", err)
 	}
 
 	page := Page{Jobs: c.visibleJobs(rows.Jobs)}
 	if rows.More {
-		page.Next = listCursor(&p, filter).encode(rows.Last)
+		page.Next = listCursor(&p, filter).Encode(rows.Last)
 		page.ScannedTo = store.TimeOf(rows.Last)
 	}
 
 	byGroupOrUser := p.Group != "" || p.User != ""
 	foundNothing := len(page.Jobs) == 0 && p.Cursor == "" && page.Next == ""
 	if byGroupOrUser && foundNothing && core.WarningsOf(ctx) != nil { // a read logs no warning
-		c.warn(ctx, "list", c.filterTarget(&p, 0))
+		c.base().Warn(ctx, "list", c.filterTarget(&p, 0))
 	}
 	return page, nil
 }
 
 // listFilter validates p, fills in its defaults and returns the filters that need no database lookup.
 func (c *Client) listFilter(p *ListParams) (store.Filter, error) {
-	if c.scopeErr != nil {
-		return store.Filter{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return store.Filter{}, c.base().ScopeErr
 	}
 
-	p.Limit = cmp.Or(p.Limit, defaultPageSize)
-	if err := checkPageSize(p.Limit); err != nil {
+	p.Limit = cmp.Or(p.Limit, action.DefaultPageSize)
+	if err := action.CheckPageSize(p.Limit); err != nil {
 		return store.Filter{}, err
 	}
 
-	filter, err := jobFilter(p, c.tenantName())
+	filter, err := jobFilter(p, c.base().TenantName())
 	if err != nil {
 		return store.Filter{}, err
 	}
 
-	filter.Tenant, err = c.tenantFilter(p.Tenant)
+	filter.Tenant, err = c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return store.Filter{}, err
 	}
 
 	if p.Group != "" {
-		if err := checkName("Group", p.Group, maxGroupBytes); err != nil {
+		if err := action.CheckName("Group", p.Group, action.MaxGroupBytes); err != nil {
 			return store.Filter{}, err
 		}
 	}
@@ -129,7 +125,7 @@ func (c *Client) listFilter(p *ListParams) (store.Filter, error) {
 	}
 
 	if p.Recipient != "" {
-		key := c.recipientKey(p.Channel, p.Recipient)
+		key := c.base().RecipientKey(p.Channel, p.Recipient)
 		filter.RecipientKey = &key // part of the cursor checksum
 	}
 	return filter, nil
@@ -141,14 +137,14 @@ func jobFilter(p *ListParams, clientTenant string) (store.Filter, error) {
 	if p.Status != "" {
 		number, ok := store.StatusNumber(p.Status)
 		if !ok {
-			return store.Filter{}, invalid("Status", "must be PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
+			return store.Filter{}, action.Invalid("Status", "must be PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
 		}
 		status = &number
 	}
 
 	var channel *string
 	if p.Channel != "" {
-		if err := checkChannel("Channel", p.Channel); err != nil {
+		if err := action.CheckChannel("Channel", p.Channel); err != nil {
 			return store.Filter{}, err
 		}
 		channel = new(string(p.Channel))
@@ -168,8 +164,8 @@ func jobFilter(p *ListParams, clientTenant string) (store.Filter, error) {
 		cleanSearch(p),
 		checkDelivery(p),
 		checkSource(p, clientTenant),
-		checkOptionalUser(p.User),
-		checkTime("ScheduledUntil", p.ScheduledUntil),
+		action.CheckOptionalUser(p.User),
+		action.CheckTime("ScheduledUntil", p.ScheduledUntil),
 	)
 	if err != nil {
 		return store.Filter{}, err
@@ -180,7 +176,7 @@ func jobFilter(p *ListParams, clientTenant string) (store.Filter, error) {
 		Channel:        channel,
 		Created:        created,
 		Error:          byError,
-		ScheduledUntil: utc(p.ScheduledUntil),
+		ScheduledUntil: action.UTC(p.ScheduledUntil),
 		NoCategory:     p.NoCategory,
 		Priority:       int16(p.Priority),
 		ProviderID:     p.ProviderID,
@@ -194,11 +190,11 @@ func jobFilter(p *ListParams, clientTenant string) (store.Filter, error) {
 func checkSource(p *ListParams, clientTenant string) error {
 	switch {
 	case p.NoTenant && (p.Tenant != "" || clientTenant != ""):
-		return invalid("NoTenant", "must not be combined with a tenant, or used by one")
+		return action.Invalid("NoTenant", "must not be combined with a tenant, or used by one")
 	case p.NoCategory && p.Category != "":
-		return invalid("NoCategory", "must not be combined with a category")
+		return action.Invalid("NoCategory", "must not be combined with a category")
 	case p.Priority < 0 || p.Priority > PriorityHigh:
-		return invalid("Priority", "must be low (1), normal (2) or high (3)")
+		return action.Invalid("Priority", "must be low (1), normal (2) or high (3)")
 	}
 	return nil
 }
@@ -206,19 +202,19 @@ func checkSource(p *ListParams, clientTenant string) error {
 func checkDelivery(p *ListParams) error {
 	states := []DeliveryState{DeliveryDelivered, DeliveryBounced, DeliveryComplained, DeliveryDropped}
 	if p.DeliveryState != "" && !slices.Contains(states, p.DeliveryState) {
-		return invalid("DeliveryState", "must be delivered, bounced, complained or dropped")
+		return action.Invalid("DeliveryState", "must be delivered, bounced, complained or dropped")
 	}
-	return checkOptionalName("Category", p.Category)
+	return action.CheckOptionalName("Category", p.Category)
 }
 
 func parsePeriod(sinceField, untilField string, since, until time.Time) (store.Period, error) {
-	if err := cmp.Or(checkTime(sinceField, since), checkTime(untilField, until)); err != nil {
+	if err := cmp.Or(action.CheckTime(sinceField, since), action.CheckTime(untilField, until)); err != nil {
 		return store.Period{}, err
 	}
 	if !until.IsZero() && !until.After(since) {
-		return store.Period{}, invalid(untilField, "must be after the start of the time range")
+		return store.Period{}, action.Invalid(untilField, "must be after the start of the time range")
 	}
-	return store.Period{Since: utc(since), Until: utc(until)}, nil
+	return store.Period{Since: action.UTC(since), Until: action.UTC(until)}, nil
 }
 
 func errorFilter(similar, contains string) (store.ErrorFilter, error) {
@@ -228,12 +224,12 @@ func errorFilter(similar, contains string) (store.ErrorFilter, error) {
 	}
 
 	if similar != "" {
-		if err := checkName("Error", f.Kind, errorkind.MaxBytes); err != nil {
+		if err := action.CheckName("Error", f.Kind, errorkind.MaxBytes); err != nil {
 			return store.ErrorFilter{}, err
 		}
 	}
 	if contains != "" {
-		if err := checkName("ErrorContains", f.Contains, errorkind.MaxBytes); err != nil {
+		if err := action.CheckName("ErrorContains", f.Contains, errorkind.MaxBytes); err != nil {
 			return store.ErrorFilter{}, err
 		}
 	}
@@ -242,19 +238,19 @@ func errorFilter(similar, contains string) (store.ErrorFilter, error) {
 
 // listCursor returns the format of a job list's cursors: a version, the last ID read, and a checksum of both and the
 // filters. It is not signed, because a forged cursor reveals only jobs that the caller can already list.
-func listCursor(p *ListParams, filter store.Filter) cursorFormat[uuid.UUID] {
+func listCursor(p *ListParams, filter store.Filter) action.CursorFormat[uuid.UUID] {
 	const (
 		version = 1
 		idEnd   = 1 + len(uuid.Nil)
 	)
 
-	return cursorFormat[uuid.UUID]{
-		first: uuid.Max,
-		marshal: func(last uuid.UUID) []byte {
+	return action.CursorFormat[uuid.UUID]{
+		First: uuid.Max,
+		Marshal: func(last uuid.UUID) []byte {
 			b := append([]byte{version}, last[:]...)
 			return append(b, cursorSum(p, filter, b)...)
 		},
-		unmarshal: func(b []byte) (uuid.UUID, bool) {
+		Unmarshal: func(b []byte) (uuid.UUID, bool) {
 			if len(b) < idEnd {
 				return uuid.Nil, false
 			}
@@ -309,13 +305,13 @@ const maxSearchBytes = 2048
 func cleanSearch(p *ListParams) error {
 	switch {
 	case p.Search != "" && (p.Recipient != "" || p.ProviderID != ""):
-		return invalid("Search", "must not be combined with a recipient or provider ID")
+		return action.Invalid("Search", "must not be combined with a recipient or provider ID")
 	case p.Search != "":
 		p.Search, _ = address.Clean("", p.Search)
-		return checkName("Search", p.Search, maxSearchBytes)
+		return action.CheckName("Search", p.Search, maxSearchBytes)
 	case p.ProviderID != "":
 		p.ProviderID, _ = address.Clean("", p.ProviderID)
-		return checkName("ProviderID", p.ProviderID, maxSearchBytes)
+		return action.CheckName("ProviderID", p.ProviderID, maxSearchBytes)
 	}
 
 	return nil
@@ -353,7 +349,7 @@ func (c *Client) resolveSearch(ctx context.Context, server *pgxpool.Pool, text s
 		return err
 	}
 
-	filter.FoundUsers, err = c.store.FindUsers(ctx, server, filter.Tenant, text, maxSearchedUsers)
+	filter.FoundUsers, err = c.base().Store.FindUsers(ctx, server, filter.Tenant, text, maxSearchedUsers)
 	if err != nil {
 		return err
 	}
@@ -406,7 +402,7 @@ func (c *Client) searchRecipient(ctx context.Context, server *pgxpool.Pool, text
 func (c *Client) findByKeyPrefix(ctx context.Context, server *pgxpool.Pool, tenant *string, prefix string) ([]store.Job, error) {
 	matchesMaskedPart := func(j store.Job) bool { return !strings.HasPrefix(visibleKey(&j), prefix) }
 
-	jobs, err := c.store.JobsByPrefix(ctx, server, prefix, tenant)
+	jobs, err := c.base().Store.JobsByPrefix(ctx, server, prefix, tenant)
 	return slices.DeleteFunc(jobs, matchesMaskedPart), err
 }
 
@@ -422,7 +418,7 @@ func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant
 		return byKey, nil // text is not an ID
 	}
 
-	byID, err := c.store.Jobs(ctx, server, tenant, id)
+	byID, err := c.base().Store.Jobs(ctx, server, tenant, id)
 	if err != nil {
 		return nil, err
 	}
@@ -431,9 +427,9 @@ func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant
 
 func (c *Client) findByKey(ctx context.Context, server *pgxpool.Pool, tenant *string, key string) ([]store.Job, error) {
 	if tenant != nil { // unaffected by how many other tenants use the key
-		return c.store.JobByKey(ctx, server, *tenant, key)
+		return c.base().Store.JobByKey(ctx, server, *tenant, key)
 	}
-	return c.store.JobsByKey(ctx, server, key)
+	return c.base().Store.JobsByKey(ctx, server, key)
 }
 
 // TenantParams holds the filter and pagination options for [Client.Tenants]. See [notifyqtype.TenantParams].
@@ -450,21 +446,21 @@ const backlogBudget = 1_000_000
 //
 // A backlog of up to 10,000 jobs is always exact. The larger backlogs of a page share a count of 1,000,000 jobs.
 func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSummary, next string, err error) {
-	if c.scopeErr != nil {
-		return nil, "", c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, "", c.base().ScopeErr
 	}
 
 	limit := cmp.Or(p.Limit, limitsPage)
 	if limit < 1 || limit > limitsPage {
-		return nil, "", invalid("Limit", "must be between 1 and 100")
+		return nil, "", action.Invalid("Limit", "must be between 1 and 100")
 	}
 
-	onlyTenant, err := c.tenantFilter(p.Tenant)
+	onlyTenant, err := c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return nil, "", err
 	}
 
-	after, err := limitsCursor.decode(p.Cursor)
+	after, err := limitsCursor.Decode(p.Cursor)
 	if err != nil {
 		return nil, "", err
 	}
@@ -472,16 +468,16 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 	today := store.DayOf(time.Now())
 	names, err := c.activeTenants(ctx, onlyTenant, after, limit+1, today)
 	if err != nil {
-		return nil, "", databaseError("list tenants", err)
+		return nil, "", action.DatabaseError("list tenants", err)
 	}
 	if len(names) == 0 {
 		return nil, "", nil
 	}
 
-	names, next = cutPage(names, limit, limitsCursor, func(name *string) string { return *name })
+	names, next = action.CutPage(names, limit, limitsCursor, func(name *string) string { return *name })
 	page, err = c.summarizeTenants(ctx, names, today)
 	if err != nil {
-		return nil, "", databaseError("list tenants", err)
+		return nil, "", action.DatabaseError("list tenants", err)
 	}
 	return page, next, nil
 }
@@ -494,12 +490,12 @@ func (c *Client) activeTenants(ctx context.Context, onlyTenant *string, after st
 		limit = 1
 	}
 
-	names, err := c.store.ActiveTenants(ctx, c.pool, from, limit, today)
+	names, err := c.base().Store.ActiveTenants(ctx, c.base().Pool, from, limit, today)
 	if err != nil {
 		return nil, err
 	}
 
-	limited, err := c.store.ListTenantLimits(ctx, c.pool, onlyTenant, after, limit)
+	limited, err := c.base().Store.ListTenantLimits(ctx, c.base().Pool, onlyTenant, after, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -516,17 +512,17 @@ func (c *Client) activeTenants(ctx context.Context, onlyTenant *string, after st
 }
 
 func (c *Client) summarizeTenants(ctx context.Context, names []string, today store.Day) ([]TenantSummary, error) {
-	backlogs, err := c.store.TenantBacklogs(ctx, c.pool, names, backlogBudget)
+	backlogs, err := c.base().Store.TenantBacklogs(ctx, c.base().Pool, names, backlogBudget)
 	if err != nil {
 		return nil, err
 	}
 
-	usage, err := c.store.MonthUsage(ctx, c.pool, names, today)
+	usage, err := c.base().Store.MonthUsage(ctx, c.base().Pool, names, today)
 	if err != nil {
 		return nil, err
 	}
 
-	limits, err := c.store.OwnLimits(ctx, c.pool, names...)
+	limits, err := c.base().Store.OwnLimits(ctx, c.base().Pool, names...)
 	if err != nil {
 		return nil, err
 	}
@@ -561,7 +557,7 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 		}
 	}
 
-	quotas, err := tenantpolicy.QuotasUsed(ctx, c.store, c.pool, effective)
+	quotas, err := tenantpolicy.QuotasUsed(ctx, c.base().Store, c.base().Pool, effective)
 	if err != nil {
 		return nil, err
 	}
@@ -572,82 +568,4 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 		t.QuotaUsedThisMonth[Channel(key.Channel)] = used.ThisMonth
 	}
 	return page, nil
-}
-
-// The page sizes of most lists.
-const (
-	defaultPageSize = 50
-	maxPageSize     = 1000
-)
-
-func checkPageSize(limit int) error {
-	if limit < 1 || limit > maxPageSize {
-		return invalid("Limit", "must be between 1 and 1,000")
-	}
-	return nil
-}
-
-// A cursorFormat converts between the key of a page's last row and the cursor of the next page. Callers keep cursors
-// across upgrades, so a released format must not change.
-type cursorFormat[K any] struct {
-	first     K // the key for an empty cursor
-	marshal   func(last K) []byte
-	unmarshal func(b []byte) (last K, ok bool) // must reject keys that the database cannot represent
-}
-
-func (f cursorFormat[K]) encode(last K) string {
-	return base64.RawURLEncoding.EncodeToString(f.marshal(last))
-}
-
-// decode accepts only text that encode returns, which also verifies a version or checksum that marshal adds.
-func (f cursorFormat[K]) decode(cursor string) (K, error) {
-	if cursor == "" {
-		return f.first, nil
-	}
-
-	b, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil {
-		return f.first, errBadCursor()
-	}
-
-	last, ok := f.unmarshal(b)
-	if !ok || f.encode(last) != cursor {
-		return f.first, errBadCursor()
-	}
-	return last, nil
-}
-
-func errBadCursor() error {
-	return invalid("Cursor", "must be a cursor returned by a previous page with the same filters")
-}
-
-// fromRows converts each row. The result is never nil.
-func fromRows[R, T any](rows []R, convert func(*R) T) []T {
-	values := make([]T, len(rows))
-	for i := range rows {
-		values[i] = convert(&rows[i])
-	}
-	return values
-}
-
-// cutPage takes the rows of a query for limit+1 rows, and returns the page and the next cursor.
-func cutPage[R, K any](rows []R, limit int, f cursorFormat[K], key func(*R) K) (page []R, next string) {
-	if len(rows) <= limit {
-		return rows, ""
-	}
-	return rows[:limit], f.encode(key(&rows[limit-1]))
-}
-
-// timeAndIDCursor is the format for lists that are ordered by time and ID.
-var timeAndIDCursor = cursorFormat[store.Cursor]{
-	marshal: func(m store.Cursor) []byte { return binary.BigEndian.AppendUint64(m.ID[:], uint64(m.At.UnixMicro())) },
-	unmarshal: func(b []byte) (m store.Cursor, ok bool) {
-		if len(b) != len(m.ID)+8 {
-			return m, false
-		}
-
-		micros := binary.BigEndian.Uint64(b[len(m.ID):])
-		m = store.Cursor{ID: uuid.UUID(b), At: time.UnixMicro(int64(micros)).UTC()}
-		return m, !m.At.IsZero() && checkTime("", m.At) == nil
-	},
 }

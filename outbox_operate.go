@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/base/topics"
@@ -47,53 +48,53 @@ func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, er
 		return ParkedPage{}, err
 	}
 
-	p.Limit = cmp.Or(p.Limit, defaultPageSize)
-	if err := checkPageSize(p.Limit); err != nil {
+	p.Limit = cmp.Or(p.Limit, action.DefaultPageSize)
+	if err := action.CheckPageSize(p.Limit); err != nil {
 		return ParkedPage{}, err
 	}
 
-	if err := checkText("Endpoint", p.Endpoint, maxEndpointBytes); err != nil {
+	if err := action.CheckText("Endpoint", p.Endpoint, maxEndpointBytes); err != nil {
 		return ParkedPage{}, err
 	}
 
-	if err := checkText("Topic", p.Topic, MaxTopicBytes); err != nil {
+	if err := action.CheckText("Topic", p.Topic, MaxTopicBytes); err != nil {
 		return ParkedPage{}, err
 	}
 	if p.Topic != "" && p.Endpoint != "" {
-		return ParkedPage{}, invalid("Endpoint", notWithTopic)
+		return ParkedPage{}, action.Invalid("Endpoint", notWithTopic)
 	}
 
-	after, err := parkedCursor.decode(p.Cursor)
+	after, err := parkedCursor.Decode(p.Cursor)
 	if err != nil {
 		return ParkedPage{}, err
 	}
 
 	rows, err := c.parkedRows(ctx, p, after)
 	if err != nil {
-		return ParkedPage{}, databaseError("list", err)
+		return ParkedPage{}, action.DatabaseError("list", err)
 	}
 
-	page := ParkedPage{Events: fromRows(rows, parkedFromRow)}
+	page := ParkedPage{Events: action.FromRows(rows, parkedFromRow)}
 	if err := c.identifyRequests(ctx, page.Events); err != nil {
-		return ParkedPage{}, databaseError("list", err)
+		return ParkedPage{}, action.DatabaseError("list", err)
 	}
 
 	if len(rows) == p.Limit {
-		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
+		page.Next = parkedCursor.Encode(rows[len(rows)-1].ID)
 	}
 	return page, nil
 }
 
 func (c *Client) parkedRows(ctx context.Context, p ParkedParams, after uuid.UUID) ([]store.ParkedEvent, error) {
 	if p.Topic == "" {
-		return c.store.Parked(ctx, c.pool, p.Endpoint, after, p.Limit)
+		return c.base().Store.Parked(ctx, c.base().Pool, p.Endpoint, after, p.Limit)
 	}
 
-	untaken, err := c.diagnosticReader().UntakenTopics(ctx, p.Topic)
+	untaken, err := c.base().DiagnosticReader().UntakenTopics(ctx, p.Topic)
 	if err != nil {
 		return nil, err
 	}
-	return c.store.Failing(ctx, c.pool, p.Topic, untaken, after, p.Limit)
+	return c.base().Store.Failing(ctx, c.base().Pool, p.Topic, untaken, after, p.Limit)
 }
 
 // identifyRequests sets the tenant and the idempotency key of the events that are forwarded requests.
@@ -108,7 +109,7 @@ func (c *Client) identifyRequests(ctx context.Context, events []ParkedEvent) err
 		return nil
 	}
 
-	requests, err := c.store.ForwardedRequests(ctx, c.pool, ids)
+	requests, err := c.base().Store.ForwardedRequests(ctx, c.base().Pool, ids)
 	if err != nil {
 		return err
 	}
@@ -122,10 +123,10 @@ func (c *Client) identifyRequests(ctx context.Context, events []ParkedEvent) err
 }
 
 func (c *Client) visibleRequestKey(request store.ForwardedRequest) string {
-	if checkName("", request.IdempotencyKey, MaxIdempotencyKeyBytes) != nil {
+	if action.CheckName("", request.IdempotencyKey, MaxIdempotencyKeyBytes) != nil {
 		return ""
 	}
-	if c.options.MaskKeys {
+	if c.base().Options.MaskKeys {
 		return mask.Key(request.IdempotencyKey, request.Recipient)
 	}
 	return request.IdempotencyKey
@@ -136,9 +137,9 @@ const (
 	notWithTopic     = "must not be combined with a topic"
 )
 
-var parkedCursor = cursorFormat[uuid.UUID]{
-	marshal: func(id uuid.UUID) []byte { return id[:] },
-	unmarshal: func(b []byte) (uuid.UUID, bool) {
+var parkedCursor = action.CursorFormat[uuid.UUID]{
+	Marshal: func(id uuid.UUID) []byte { return id[:] },
+	Unmarshal: func(b []byte) (uuid.UUID, bool) {
 		id, err := uuid.FromBytes(b)
 		return id, err == nil
 	},
@@ -154,8 +155,8 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 		Reason:    ParkedReason(r.Reason),
 		Failures:  int(r.Failures),
 		LastError: r.LastError,
-		CreatedAt: utc(r.CreatedAt),
-		ParkedAt:  utc(r.ParkedAt),
+		CreatedAt: action.UTC(r.CreatedAt),
+		ParkedAt:  action.UTC(r.ParkedAt),
 	}
 
 	if r.JobID != uuid.Nil {
@@ -176,29 +177,29 @@ type BlockedPage = notifyqtype.BlockedPage
 
 // ListBlocked returns one page of blocked keys. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) ListBlocked(ctx context.Context, p BlockedParams) (BlockedPage, error) {
-	p.Limit = cmp.Or(p.Limit, defaultPageSize)
-	if err := cmp.Or(c.checkOutboxAccess(), checkPageSize(p.Limit)); err != nil {
+	p.Limit = cmp.Or(p.Limit, action.DefaultPageSize)
+	if err := cmp.Or(c.checkOutboxAccess(), action.CheckPageSize(p.Limit)); err != nil {
 		return BlockedPage{}, err
 	}
 
-	after, err := parkedCursor.decode(p.Cursor)
+	after, err := parkedCursor.Decode(p.Cursor)
 	if err != nil {
 		return BlockedPage{}, err
 	}
 
-	untaken, err := c.diagnosticReader().UntakenTopics(ctx, "")
+	untaken, err := c.base().DiagnosticReader().UntakenTopics(ctx, "")
 	if err != nil {
-		return BlockedPage{}, databaseError("list", err)
+		return BlockedPage{}, action.DatabaseError("list", err)
 	}
 
-	rows, err := c.store.Blocking(ctx, c.pool, untaken, after, p.Limit)
+	rows, err := c.base().Store.Blocking(ctx, c.base().Pool, untaken, after, p.Limit)
 	if err != nil {
-		return BlockedPage{}, databaseError("list", err)
+		return BlockedPage{}, action.DatabaseError("list", err)
 	}
 
-	page := BlockedPage{Keys: fromRows(rows, blockedFromRow)}
+	page := BlockedPage{Keys: action.FromRows(rows, blockedFromRow)}
 	if len(rows) == p.Limit {
-		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
+		page.Next = parkedCursor.Encode(rows[len(rows)-1].ID)
 	}
 	return page, nil
 }
@@ -213,26 +214,26 @@ func blockedFromRow(r *store.BlockingEvent) BlockedKey {
 		Reason:    ParkedReason(r.Reason),
 		Failures:  r.Failures,
 		LastError: r.LastError,
-		CreatedAt: utc(r.CreatedAt),
+		CreatedAt: action.UTC(r.CreatedAt),
 	}
 }
 
 // RedriveEvent makes an event due immediately, with the same ID and a reset attempt count. The event must be parked, or be
 // ordered and have failed. Otherwise it returns [ErrNotParked]. It can also return [ErrNotFound] or [ErrEventInFlight].
 func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
-	_, err := perform(ctx, c, ownTx, action[none]{
-		name:          "redrive",
-		op:            op,
-		validationErr: c.checkOutboxAccess(),
-		run: func(q store.Querier) (none, error) {
-			change, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
+	_, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
+		Name:          "redrive",
+		Op:            op,
+		ValidationErr: c.checkOutboxAccess(),
+		Run: func(q store.Querier) (action.None, error) {
+			change, err := c.base().Store.RedriveEvent(ctx, q, id, store.By(op))
 			if err != nil {
-				return none{}, err
+				return action.None{}, err
 			}
-			return none{}, eventChangeError(change, ErrNotParked)
+			return action.None{}, eventChangeError(change, ErrNotParked)
 		},
-		onCommit: func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
-		wakes:    c.relayWakers,
+		OnCommit: func(action.None) { c.base().Log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
+		Wakes:    c.base().RelayWakers,
 	})
 
 	return err
@@ -243,27 +244,27 @@ func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) e
 //
 // It returns [ErrNotFound], [ErrNotDiscardable] or [ErrEventInFlight] if it changed nothing.
 func (c *Client) DiscardEvent(ctx context.Context, id uuid.UUID, op Operation) error {
-	if err := cmp.Or(c.checkOutboxAccess(), checkOperation(op)); err != nil {
+	if err := cmp.Or(c.checkOutboxAccess(), action.CheckOperation(op)); err != nil {
 		return err
 	}
 
-	untaken, err := c.diagnosticReader().UntakenTopics(ctx, "")
+	untaken, err := c.base().DiagnosticReader().UntakenTopics(ctx, "")
 	if err != nil {
-		return databaseError("discard", err)
+		return action.DatabaseError("discard", err)
 	}
 
-	_, err = perform(ctx, c, ownTx, action[none]{
-		name: "discard",
-		op:   op,
-		run: func(q store.Querier) (none, error) {
-			change, err := c.store.DiscardEvent(ctx, q, id, untaken, store.By(op))
+	_, err = action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
+		Name: "discard",
+		Op:   op,
+		Run: func(q store.Querier) (action.None, error) {
+			change, err := c.base().Store.DiscardEvent(ctx, q, id, untaken, store.By(op))
 			if err != nil {
-				return none{}, err
+				return action.None{}, err
 			}
-			return none{}, eventChangeError(change, ErrNotDiscardable)
+			return action.None{}, eventChangeError(change, ErrNotDiscardable)
 		},
-		onCommit: func(none) { c.log.Info("event.discarded", "eventId", id, "actor", op.Actor) },
-		wakes:    c.relayWakers,
+		OnCommit: func(action.None) { c.base().Log.Info("event.discarded", "eventId", id, "actor", op.Actor) },
+		Wakes:    c.base().RelayWakers,
 	})
 
 	return err
@@ -305,12 +306,12 @@ func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redr
 func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter, every time.Duration, err error) {
 	reasons := []ParkedReason{ParkedExhausted, ParkedRefused, ParkedDisabled}
 	if p.Reason != "" && !slices.Contains(reasons, p.Reason) {
-		return filter, 0, invalid("Reason", "must be exhausted, refused or disabled")
+		return filter, 0, action.Invalid("Reason", "must be exhausted, refused or disabled")
 	}
 
 	p.Limit = cmp.Or(p.Limit, defaultRedrive)
 	if p.Limit < 1 || p.Limit > maxRedrive {
-		return filter, 0, invalid("Limit", "must be between 1 and 1,000")
+		return filter, 0, action.Invalid("Limit", "must be between 1 and 1,000")
 	}
 
 	every, err = redriveInterval(p.PerSecond)
@@ -320,9 +321,9 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter
 
 	err = cmp.Or(
 		c.checkOutboxAccess(),
-		checkText("Endpoint", p.Endpoint, maxEndpointBytes),
-		checkTime("Since", p.Since),
-		checkOperation(p.Operation),
+		action.CheckText("Endpoint", p.Endpoint, maxEndpointBytes),
+		action.CheckTime("Since", p.Since),
+		action.CheckOperation(p.Operation),
 	)
 	if err != nil {
 		return filter, 0, err
@@ -334,25 +335,25 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter
 func (c *Client) redriveEvents(
 	ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, bulk store.BulkAction,
 ) (done Redriven, last uuid.UUID, err error) {
-	err = c.inPieces(ctx, limit, func(q store.Querier, limit int) (err error) {
-		done.Retried, last, err = c.store.RedriveEvents(ctx, q, filter, limit, every, bulk)
+	err = c.base().InPieces(ctx, limit, func(q store.Querier, limit int) (err error) {
+		done.Retried, last, err = c.base().Store.RedriveEvents(ctx, q, filter, limit, every, bulk)
 		return err
 	})
 	if err != nil {
-		return Redriven{}, uuid.Nil, databaseError("redrive", err)
+		return Redriven{}, uuid.Nil, action.DatabaseError("redrive", err)
 	}
 
-	done.Remaining = c.store.EventsLeft(ctx, c.pool, filter)
-	c.log.Info("events.redriven", "endpoint", filter.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", bulk.Actor)
+	done.Remaining = c.base().Store.EventsLeft(ctx, c.base().Pool, filter)
+	c.base().Log.Info("events.redriven", "endpoint", filter.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", bulk.Actor)
 
 	if done.Retried > 0 {
-		c.relayWakers.wake(ctx)
+		c.base().RelayWakers.Wake(ctx)
 	}
 	return done, last, nil
 }
 
 func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
-	if err := cmp.Or(c.checkOutboxAccess(), checkTopicRedrive(&p), checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.checkOutboxAccess(), checkTopicRedrive(&p), action.CheckOperation(p.Operation)); err != nil {
 		return Redriven{}, err
 	}
 
@@ -364,18 +365,18 @@ func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redri
 	var total store.TopicChange
 	bulk := store.NewBulkAction(store.By(p.Operation), audittext.Details("").WithRate(p.PerSecond))
 	redrive := func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
-		return c.store.RedriveFailed(ctx, q, p.Topic, ids, total.Done, every, bulk)
+		return c.base().Store.RedriveFailed(ctx, q, p.Topic, ids, total.Done, every, bulk)
 	}
 
-	err = c.store.ForEachFailed(ctx, c.pool, p.Topic, func(ids []uuid.UUID) error { return c.changeEvents(ctx, ids, &total, redrive) })
+	err = c.base().Store.ForEachFailed(ctx, c.base().Pool, p.Topic, func(ids []uuid.UUID) error { return c.changeEvents(ctx, ids, &total, redrive) })
 	if total.Done > 0 { // also after an error
-		c.log.Info("events.redriven", "endpoint", "", "retried", total.Done, "remaining", total.InFlight, "actor", p.Operation.Actor)
-		c.relayWakers.wake(ctx)
+		c.base().Log.Info("events.redriven", "endpoint", "", "retried", total.Done, "remaining", total.InFlight, "actor", p.Operation.Actor)
+		c.base().RelayWakers.Wake(ctx)
 	}
 
 	done := Redriven{Retried: total.Done, Remaining: total.InFlight}
 	if err != nil {
-		return done, databaseError("redrive", err)
+		return done, action.DatabaseError("redrive", err)
 	}
 	return done, topicChangeError(total, fmt.Errorf("no event of the topic has failed: %w", ErrNotParked))
 }
@@ -383,15 +384,15 @@ func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redri
 func checkTopicRedrive(p *RedriveEventsParams) error {
 	switch {
 	case p.Endpoint != "":
-		return invalid("Endpoint", notWithTopic)
+		return action.Invalid("Endpoint", notWithTopic)
 	case p.Reason != "":
-		return invalid("Reason", notWithTopic)
+		return action.Invalid("Reason", notWithTopic)
 	case !p.Since.IsZero():
-		return invalid("Since", notWithTopic)
+		return action.Invalid("Since", notWithTopic)
 	case p.Limit != 0:
-		return invalid("Limit", notWithTopic)
+		return action.Invalid("Limit", notWithTopic)
 	}
-	return checkName("Topic", p.Topic, MaxTopicBytes)
+	return action.CheckName("Topic", p.Topic, MaxTopicBytes)
 }
 
 // changeEvents applies change to all of ids, and adds what it has committed to total.
@@ -401,7 +402,7 @@ func (c *Client) changeEvents(
 	size := len(ids)
 	for len(ids) > 0 {
 		var piece store.TopicChange
-		err := c.inPieces(ctx, min(size, len(ids)), func(q store.Querier, limit int) (err error) {
+		err := c.base().InPieces(ctx, min(size, len(ids)), func(q store.Querier, limit int) (err error) {
 			size = limit
 			piece, err = change(q, ids[:limit])
 			return err
@@ -438,11 +439,11 @@ type DiscardedEvents = notifyqtype.DiscardedEvents
 // Each batch of up to 1,000 events has its own transaction. The result is valid even with an error, and the call
 // is safe to repeat. If a confirmation deletes nothing, it returns [ErrNotDiscardable] or [ErrEventInFlight].
 func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (DiscardedEvents, error) {
-	if err := cmp.Or(c.checkOutboxAccess(), checkName("Topic", p.Topic, MaxTopicBytes), checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.checkOutboxAccess(), action.CheckName("Topic", p.Topic, MaxTopicBytes), action.CheckOperation(p.Operation)); err != nil {
 		return DiscardedEvents{}, err
 	}
 	if p.DryRun && p.Confirmation != "" {
-		return DiscardedEvents{}, invalid("Confirmation", "must not be combined with a dry run")
+		return DiscardedEvents{}, action.Invalid("Confirmation", "must not be combined with a dry run")
 	}
 	if p.DryRun {
 		return c.prepareDiscard(ctx, p.Topic)
@@ -455,8 +456,8 @@ func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (Disc
 
 	total, err := c.discardCounted(ctx, &discard, p.Operation)
 	if total.Done > 0 { // also after an error
-		c.log.Info("events.discarded", "discarded", total.Done, "inFlight", total.InFlight, "actor", p.Operation.Actor)
-		c.relayWakers.wake(ctx)
+		c.base().Log.Info("events.discarded", "discarded", total.Done, "inFlight", total.InFlight, "actor", p.Operation.Actor)
+		c.base().RelayWakers.Wake(ctx)
 	}
 
 	result := DiscardedEvents{
@@ -467,25 +468,25 @@ func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (Disc
 		ParkedOnly:   discard.ParkedOnly,
 	}
 	if err != nil {
-		return result, databaseError("discard", err)
+		return result, action.DatabaseError("discard", err)
 	}
 
 	result.Waiting, err = c.countWaiting(ctx, discard)
 	if err != nil {
-		return result, databaseError("discard", err)
+		return result, action.DatabaseError("discard", err)
 	}
 	return result, topicChangeError(total, ErrNotDiscardable)
 }
 
 func (c *Client) prepareDiscard(ctx context.Context, topic string) (DiscardedEvents, error) {
-	untaken, err := c.diagnosticReader().UntakenTopics(ctx, topic)
+	untaken, err := c.base().DiagnosticReader().UntakenTopics(ctx, topic)
 	if err != nil {
-		return DiscardedEvents{}, databaseError("discard", err)
+		return DiscardedEvents{}, action.DatabaseError("discard", err)
 	}
 
-	discard, err := c.store.PrepareDiscard(ctx, c.pool, topic, untaken)
+	discard, err := c.base().Store.PrepareDiscard(ctx, c.base().Pool, topic, untaken)
 	if err != nil {
-		return DiscardedEvents{}, databaseError("discard", err)
+		return DiscardedEvents{}, action.DatabaseError("discard", err)
 	}
 	if discard.Events == 0 {
 		return DiscardedEvents{}, nil
@@ -493,7 +494,7 @@ func (c *Client) prepareDiscard(ctx context.Context, topic string) (DiscardedEve
 
 	waiting, err := c.countWaiting(ctx, discard)
 	if err != nil {
-		return DiscardedEvents{}, databaseError("discard", err)
+		return DiscardedEvents{}, action.DatabaseError("discard", err)
 	}
 
 	return DiscardedEvents{
@@ -510,11 +511,11 @@ func (c *Client) countWaiting(ctx context.Context, discard store.Discard) (int, 
 		return 0, nil
 	}
 
-	untaken, err := c.diagnosticReader().UntakenTopics(ctx, discard.Topic)
+	untaken, err := c.base().DiagnosticReader().UntakenTopics(ctx, discard.Topic)
 	if err != nil {
 		return 0, err
 	}
-	return c.store.CountWaiting(ctx, c.pool, discard.Topic, untaken)
+	return c.base().Store.CountWaiting(ctx, c.base().Pool, discard.Topic, untaken)
 }
 
 func (c *Client) findDiscard(ctx context.Context, p DiscardEventsParams) (store.Discard, error) {
@@ -522,15 +523,15 @@ func (c *Client) findDiscard(ctx context.Context, p DiscardEventsParams) (store.
 
 	id, err := uuid.Parse(p.Confirmation)
 	if err != nil {
-		return store.Discard{}, invalid("Confirmation", rule)
+		return store.Discard{}, action.Invalid("Confirmation", rule)
 	}
 
-	discard, err := c.store.FindDiscard(ctx, c.pool, id, p.Topic)
+	discard, err := c.base().Store.FindDiscard(ctx, c.base().Pool, id, p.Topic)
 	if err != nil {
-		return store.Discard{}, databaseError("discard", err)
+		return store.Discard{}, action.DatabaseError("discard", err)
 	}
 	if discard.Batches == 0 {
-		return store.Discard{}, invalid("Confirmation", rule)
+		return store.Discard{}, action.Invalid("Confirmation", rule)
 	}
 	return discard, nil
 }
@@ -539,23 +540,23 @@ func (c *Client) discardCounted(ctx context.Context, discard *store.Discard, op 
 	var total store.TopicChange
 	bulk := store.NewBulkAction(store.By(op), "")
 	for batch := range discard.Batches {
-		ids, err := c.store.DiscardBatch(ctx, c.pool, discard.ID, batch)
+		ids, err := c.base().Store.DiscardBatch(ctx, c.base().Pool, discard.ID, batch)
 		if err != nil {
 			return total, err
 		}
 
 		// A relay for the topic can start at any time.
-		untaken, err := c.diagnosticReader().UntakenTopics(ctx, discard.Topic)
+		untaken, err := c.base().DiagnosticReader().UntakenTopics(ctx, discard.Topic)
 		if err != nil {
 			return total, err
 		}
 
-		if err := c.store.NarrowDiscard(ctx, c.pool, discard); err != nil {
+		if err := c.base().Store.NarrowDiscard(ctx, c.base().Pool, discard); err != nil {
 			return total, err
 		}
 
 		err = c.changeEvents(ctx, ids, &total, func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
-			return c.store.DiscardCounted(ctx, q, *discard, ids, untaken, bulk)
+			return c.base().Store.DiscardCounted(ctx, q, *discard, ids, untaken, bulk)
 		})
 		if err != nil {
 			return total, err
@@ -573,9 +574,9 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 		return nil, err
 	}
 
-	rows, err := c.store.ListEndpoints(ctx, c.pool, maxPageSize)
+	rows, err := c.base().Store.ListEndpoints(ctx, c.base().Pool, action.MaxPageSize)
 	if err != nil {
-		return nil, databaseError("list", err)
+		return nil, action.DatabaseError("list", err)
 	}
 
 	list := make([]EndpointStatus, len(rows))
@@ -583,8 +584,8 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 		list[i] = EndpointStatus{
 			Name:         r.Name,
 			Failures:     r.Failures,
-			FailingSince: utc(r.FailingSince),
-			DisabledAt:   utc(r.DisabledAt),
+			FailingSince: action.UTC(r.FailingSince),
+			DisabledAt:   action.UTC(r.DisabledAt),
 			Reason:       r.Reason,
 		}
 	}
@@ -602,7 +603,7 @@ type EnableParams = notifyqtype.EnableParams
 //
 // After an error, call it again to continue. It returns [ErrNotFound] if no relay has used an endpoint with that name.
 func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error) {
-	if err := cmp.Or(c.checkOutboxAccess(), checkName("Name", p.Name, maxEndpointBytes)); err != nil {
+	if err := cmp.Or(c.checkOutboxAccess(), action.CheckName("Name", p.Name, maxEndpointBytes)); err != nil {
 		return 0, err
 	}
 
@@ -611,15 +612,15 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 		return 0, err
 	}
 	if p.Limit < 0 || p.Limit > maxEnable {
-		return 0, invalid("Limit", "must be between 0 and 1,000,000")
+		return 0, action.Invalid("Limit", "must be between 0 and 1,000,000")
 	}
 
 	bulk := store.NewBulkAction(store.By(p.Operation), audittext.Details("").WithRate(p.PerSecond))
-	since, err := perform(ctx, c, ownTx, action[time.Time]{
-		name: "enable",
-		op:   p.Operation,
-		run: func(q store.Querier) (time.Time, error) {
-			since, found, err := c.store.EnableEndpoint(ctx, q, p.Name, bulk)
+	since, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[time.Time]{
+		Name: "enable",
+		Op:   p.Operation,
+		Run: func(q store.Querier) (time.Time, error) {
+			since, found, err := c.base().Store.EnableEndpoint(ctx, q, p.Name, bulk)
 			if err != nil {
 				return time.Time{}, err
 			}
@@ -628,7 +629,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 			}
 			return since, nil
 		},
-		onCommit: func(time.Time) { c.log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor) },
+		OnCommit: func(time.Time) { c.base().Log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor) },
 	})
 	if err != nil {
 		return 0, err
@@ -650,8 +651,8 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 		return total, nil
 	}
 
-	err = c.store.ClearMissedSince(ctx, c.pool, p.Name, since)
-	return total, databaseError("enable", err)
+	err = c.base().Store.ClearMissedSince(ctx, c.base().Pool, p.Name, since)
+	return total, action.DatabaseError("enable", err)
 }
 
 // maxEnable bounds EnableParams.Limit.

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -53,12 +53,11 @@ func rulesOf(p *Policy) (category.Rules, error) {
 
 	for i, l := range p.Limits {
 		field := fmt.Sprintf("Limits[%d].", i)
-		limit := RateLimit{Max: l.Max, Window: l.Window, Channel: l.Channel}
-		if err := limit.validateAs(field); err != nil {
+		if err := action.CheckRateLimit(field, l.Max, l.Window, l.Channel); err != nil {
 			return rules, err
 		}
 		if l.Window%time.Second != 0 {
-			return rules, invalid(field+"Window", "must be a whole number of seconds")
+			return rules, action.Invalid(field+"Window", "must be a whole number of seconds")
 		}
 
 		rules.Limits = append(rules.Limits, ratelimit.QuotaLimit{
@@ -79,7 +78,7 @@ func rulesOf(p *Policy) (category.Rules, error) {
 
 	for _, q := range rules.QuietHours {
 		if _, opens := category.Opening(rules.QuietHours, q.Channel, time.Unix(0, 0).UTC()); !opens {
-			return rules, invalid("QuietHours", "must not cover the whole week")
+			return rules, action.Invalid("QuietHours", "must not cover the whole week")
 		}
 	}
 	return rules, nil
@@ -94,26 +93,22 @@ const (
 // checkPolicyFields validates everything but the entries of Limits and QuietHours.
 func checkPolicyFields(p *Policy) error {
 	switch {
-	case !isWholeSecondsUpTo(p.ExpireAfter, Horizon):
-		return invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
-	case !isWholeSecondsUpTo(p.FallbackOnUndelivered, maxFallbackOnUndelivered):
-		return invalid("FallbackOnUndelivered", "must be a whole number of seconds, up to 31 days")
+	case !action.IsWholeSecondsUpTo(p.ExpireAfter, Horizon):
+		return action.Invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
+	case !action.IsWholeSecondsUpTo(p.FallbackOnUndelivered, maxFallbackOnUndelivered):
+		return action.Invalid("FallbackOnUndelivered", "must be a whole number of seconds, up to 31 days")
 	case p.Essential && p.Unsubscribe:
-		return invalid("Unsubscribe", "must not be set for an essential category")
+		return action.Invalid("Unsubscribe", "must not be set for an essential category")
 	case len(p.Limits) > maxPolicyLimits:
-		return invalid("Limits", "must have at most 10 entries")
+		return action.Invalid("Limits", "must have at most 10 entries")
 	case len(p.QuietHours) > maxQuietPeriods:
-		return invalid("QuietHours", "must have at most 50 entries")
+		return action.Invalid("QuietHours", "must have at most 50 entries")
 	case p.TimeZone == "" && len(p.QuietHours) > 0:
-		return invalid("TimeZone", "is required with quiet hours, for notifications that have no time zone")
+		return action.Invalid("TimeZone", "is required with quiet hours, for notifications that have no time zone")
 	case p.TimeZone != "" && timing.Zone(p.TimeZone) == nil:
-		return invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+		return action.Invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
 	}
 	return nil
-}
-
-func isWholeSecondsUpTo(d, limit time.Duration) bool {
-	return d >= 0 && d <= limit && d%time.Second == 0
 }
 
 func quietPeriod(q QuietHours, field string) (category.Period, error) {
@@ -127,15 +122,15 @@ func quietPeriod(q QuietHours, field string) (category.Period, error) {
 	isInvalidDay := func(d time.Weekday) bool { return d < time.Sunday || d > time.Saturday }
 	switch {
 	case p.From < 0 || p.From == category.MinutesPerDay:
-		return p, invalid(field+"From", `must be a time from "00:00" to "23:59"`)
+		return p, action.Invalid(field+"From", `must be a time from "00:00" to "23:59"`)
 	case p.Until < 0:
-		return p, invalid(field+"Until", `must be a time from "00:00" to "24:00"`)
+		return p, action.Invalid(field+"Until", `must be a time from "00:00" to "24:00"`)
 	case p.From == p.Until:
-		return p, invalid(field+"Until", `must differ from the start; a whole day is "00:00" to "24:00"`)
+		return p, action.Invalid(field+"Until", `must differ from the start; a whole day is "00:00" to "24:00"`)
 	case len(q.Days) > 7 || slices.ContainsFunc(q.Days, isInvalidDay):
-		return p, invalid(field+"Days", "must be at most 7 days of the week")
+		return p, action.Invalid(field+"Days", "must be at most 7 days of the week")
 	case q.Channel != "":
-		return p, checkChannel(field+"Channel", q.Channel)
+		return p, action.CheckChannel(field+"Channel", q.Channel)
 	}
 
 	return p, nil
@@ -186,17 +181,17 @@ type StoredPolicy = notifyqtype.StoredPolicy
 // The check of a waiting job can take a minute if the worker that deferred it has just stopped. Storing an identical
 // policy does not affect waiting jobs.
 func (ps Policies) Set(ctx context.Context, category string, p Policy, op Operation) error {
-	return ps.set(ctx, ownTx, category, &p, op)
+	return ps.set(ctx, action.OwnTx, category, &p, op)
 }
 
 // SetTx is like [Policies.Set] but runs in tx.
 func (ps Policies) SetTx(ctx context.Context, tx pgx.Tx, category string, p Policy, op Operation) error {
-	return ps.set(ctx, pgxTx(tx), category, &p, op)
+	return ps.set(ctx, action.PgxTx(tx), category, &p, op)
 }
 
 // SetSQLTx is like [Policies.SetTx] but takes a database/sql transaction.
 func (ps Policies) SetSQLTx(ctx context.Context, tx SQLTx, category string, p Policy, op Operation) error {
-	return ps.set(ctx, sqlTx(tx), category, &p, op)
+	return ps.set(ctx, action.SQLTx(tx), category, &p, op)
 }
 
 // toRow validates a policy and returns what Set stores.
@@ -211,7 +206,7 @@ func (ps Policies) toRow(name string, p *Policy) (store.Policy, error) {
 		return store.Policy{}, err
 	}
 	if key.Override && p.Essential {
-		return store.Policy{}, invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
+		return store.Policy{}, action.Invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
 	}
 
 	text, err := json.Marshal(rules)
@@ -226,16 +221,16 @@ func (ps Policies) toRow(name string, p *Policy) (store.Policy, error) {
 	}, nil
 }
 
-func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
+func (ps Policies) set(ctx context.Context, tx action.Tx, name string, p *Policy, op Operation) error {
 	row, err := ps.toRow(name, p)
 	if err != nil {
 		return err
 	}
 
-	warning, err := perform(ctx, ps.client, tx, action[string]{
-		name: "change policy",
-		op:   op,
-		run: func(q store.Querier) (string, error) {
+	warning, err := action.Perform(ctx, ps.client.base(), tx, action.Action[string]{
+		Name: "change policy",
+		Op:   op,
+		Run: func(q store.Querier) (string, error) {
 			var warning string
 			err := ps.lockAndStore(ctx, q, row.PolicyKey, op, func(old, defaultPolicy *category.Policy) (string, error) {
 				warning = lostValuesWarning(row, old, defaultPolicy)
@@ -243,7 +238,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			})
 			return warning, err
 		},
-		onCommit: func(string) {
+		OnCommit: func(string) {
 			ps.afterChange(ctx, name, op)
 			ps.warn(ctx, row.PolicyKey, p)
 		},
@@ -252,7 +247,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 		return err
 	}
 
-	core.Warn(ctx, ps.client.log, "change policy", warning)
+	core.Warn(ctx, ps.client.base().Log, "change policy", warning)
 	return nil
 }
 
@@ -291,14 +286,14 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 		return err
 	}
 	if change == nil {
-		return invalid("change", "must not be nil")
+		return action.Invalid("change", "must not be nil")
 	}
 
 	var p Policy
 	var warning string
 	applyChange := func(old, defaultPolicy *category.Policy) (string, error) {
 		if old.Err != nil {
-			return "", invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
+			return "", action.Invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
 		}
 
 		p = policyFromRules(&old.Rules)
@@ -313,16 +308,16 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 		return old.Merge(category.Decode(row).Rules), nil
 	}
 
-	_, err = perform(ctx, ps.client, ownTx, action[none]{
-		name: "change policy",
-		op:   op,
-		run: func(q store.Querier) (none, error) {
-			return none{}, ps.lockAndStore(ctx, q, key, op, applyChange)
+	_, err = action.Perform(ctx, ps.client.base(), action.OwnTx, action.Action[action.None]{
+		Name: "change policy",
+		Op:   op,
+		Run: func(q store.Querier) (action.None, error) {
+			return action.None{}, ps.lockAndStore(ctx, q, key, op, applyChange)
 		},
-		onCommit: func(none) {
+		OnCommit: func(action.None) {
 			ps.afterChange(ctx, name, op)
 			ps.warn(ctx, key, &p)
-			core.Warn(ctx, ps.client.log, "change policy", warning)
+			core.Warn(ctx, ps.client.base().Log, "change policy", warning)
 		},
 	})
 
@@ -345,7 +340,7 @@ func overrideWarning(override *Policy, defaultPolicy *category.Policy) string {
 func (ps Policies) lockAndStore(
 	ctx context.Context, q store.Querier, key store.PolicyKey, op Operation, next func(old, defaultPolicy *category.Policy) (string, error),
 ) error {
-	s := ps.client.store
+	s := ps.client.base().Store
 	return s.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
 		row, existed, err := s.LockPolicy(ctx, q, key)
 		if err != nil {
@@ -402,68 +397,62 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	}
 
 	c := ps.client
-	filter := store.Filter{Tenant: ps.client.tenant, Status: new(store.StatusPending), Category: name}
+	filter := store.Filter{Tenant: ps.client.base().Tenant, Status: new(store.StatusPending), Category: name}
 	format := listCursor(new(ListParams), filter)
 	page := store.Page{More: true}
 
-	page.Last, err = format.decode(cursor)
+	page.Last, err = format.Decode(cursor)
 	if err != nil {
 		return 0, "", err
 	}
 
-	if err := c.store.CheckNotMovedIfReadable(ctx, c.pool, c.tenantName()); err != nil {
-		return 0, "", databaseError("count expired jobs", err)
+	if err := c.base().Store.CheckNotMovedIfReadable(ctx, c.base().Pool, c.base().TenantName()); err != nil {
+		return 0, "", action.DatabaseError("count expired jobs", err)
 	}
 
-	filter.ScheduledUntil, err = c.store.Cutoff(ctx, c.pool, time.Time{})
+	filter.ScheduledUntil, err = c.base().Store.Cutoff(ctx, c.base().Pool, time.Time{})
 	if err != nil {
-		return 0, "", databaseError("count expired jobs", err)
+		return 0, "", action.DatabaseError("count expired jobs", err)
 	}
 
 	began := time.Now()
-	for page.More && time.Since(began) < maxScanTime {
-		page, err = c.store.List(ctx, c.pool, filter, page.Last, cancelBatch, listScanTime)
+	for page.More && time.Since(began) < action.MaxScanTime {
+		page, err = c.base().Store.List(ctx, c.base().Pool, filter, page.Last, cancelBatch, action.ListScanTime)
 		if err != nil {
-			return 0, "", databaseError("count expired jobs", err)
+			return 0, "", action.DatabaseError("count expired jobs", err)
 		}
 		if len(page.Jobs) == 0 {
 			continue
 		}
 
-		expired, err := category.CountExpired(ctx, c.store, c.pool, row, page.Jobs, filter.ScheduledUntil)
+		expired, err := category.CountExpired(ctx, c.base().Store, c.base().Pool, row, page.Jobs, filter.ScheduledUntil)
 		if err != nil {
-			return 0, "", databaseError("count expired jobs", err)
+			return 0, "", action.DatabaseError("count expired jobs", err)
 		}
 		count += expired
 	}
 
 	if page.More {
-		return count, format.encode(page.Last), nil
+		return count, format.Encode(page.Last), nil
 	}
 
 	ps.warn(ctx, row.PolicyKey, &p)
 	if count == 0 && cursor == "" {
-		c.warn(ctx, "count expired jobs", diagnose.Target{Unmatched: filter})
+		c.base().Warn(ctx, "count expired jobs", diagnose.Target{Unmatched: filter})
 	}
 
 	if p.ExpireAfter > 0 {
 		requests := c.waitingRequests(ctx, store.RequestFilter{
-			GroupKey:  store.GroupKey{Tenant: tenantOrAll(c.tenant)},
+			GroupKey:  store.GroupKey{Tenant: action.TenantOrAll(c.base().Tenant)},
 			Category:  name,
 			DueBefore: filter.ScheduledUntil.Add(-p.ExpireAfter),
 		})
-		core.Warn(ctx, c.log, "count expired jobs", requests.Warning("The count omits such requests, which can expire too."))
+		core.Warn(ctx, c.base().Log, "count expired jobs", requests.Warning("The count omits such requests, which can expire too."))
 	}
 	return count, "", nil
 }
 
 const itemCheckInterval = 10 * time.Second
-
-// itemChecks limits how often warnOfExpiringItems queries and logs.
-type itemChecks struct {
-	unusedAt atomic.Pointer[time.Time] // when it last found no policy with an expiry
-	loggedAt atomic.Pointer[time.Time]
-}
 
 // warnOfExpiringItems sets the Warning of new digest items that expire within their windows.
 func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) error {
@@ -476,7 +465,7 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	for i := range results {
 		job := &results[i].Job
 		isNewItem := job.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
-		checkedByNotify := job.Digest.Key == store.ChosenDigestKey && c.options.Notice != nil
+		checkedByNotify := job.Digest.Key == store.ChosenDigestKey && c.base().Options.Notice != nil
 		if !isNewItem || checkedByNotify {
 			continue
 		}
@@ -490,10 +479,10 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	// If the query fails, items with their own ExpiresAt are still checked.
 	var err error
 	var after map[store.PolicyKey]time.Duration
-	if keys != nil && !recent(c.itemChecks.unusedAt.Load()) {
-		after, err = c.store.ExpireAfters(ctx, q, slices.Compact(keys))
+	if keys != nil && !recent(c.base().ItemChecks.UnusedAt.Load()) {
+		after, err = c.base().Store.ExpireAfters(ctx, q, slices.Compact(keys))
 		if len(after) == 0 {
-			c.itemChecks.unusedAt.Store(new(time.Now()))
+			c.base().ItemChecks.UnusedAt.Store(new(time.Now()))
 		}
 	}
 
@@ -507,9 +496,9 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 		}
 
 		job.Warning = text
-		if core.WarningsOf(ctx) != nil || !recent(c.itemChecks.loggedAt.Load()) {
-			c.itemChecks.loggedAt.Store(new(time.Now()))
-			core.Warn(ctx, c.log, "schedule", text)
+		if core.WarningsOf(ctx) != nil || !recent(c.base().ItemChecks.LoggedAt.Load()) {
+			c.base().ItemChecks.LoggedAt.Store(new(time.Now()))
+			core.Warn(ctx, c.base().Log, "schedule", text)
 		}
 	}
 
@@ -518,7 +507,7 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 
 // warn checks the names in a policy and its key.
 func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
-	target := ps.client.warningTarget("", "")
+	target := ps.client.base().WarningTarget("", "")
 	target.Covering = true
 	target.Policy = key
 	target.Stored = store.HasPolicies
@@ -532,16 +521,16 @@ func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 	}
 
 	if len(p.QuietHours) > 0 || p.ExpireAfter > 0 {
-		target.Waits = &diagnose.Waits{Tenant: ps.client.tenant, Categories: []string{key.Category}}
+		target.Waits = &diagnose.Waits{Tenant: ps.client.base().Tenant, Categories: []string{key.Category}}
 	}
 
-	ps.client.warn(ctx, "change policy", target)
+	ps.client.base().Warn(ctx, "change policy", target)
 }
 
 // Delete removes the policy that [Policies.Set] stored, or returns [ErrNotFound]. Deleting an override restores the
 // default. Deleting a default keeps its overrides. Jobs that are waiting for the policy are checked again.
 func (ps Policies) Delete(ctx context.Context, category string, op Operation) error {
-	err := ps.delete(ctx, ownTx, category, op)
+	err := ps.delete(ctx, action.OwnTx, category, op)
 	if errors.Is(err, ErrNotFound) {
 		key, _ := ps.keyFor(category) // delete has validated it
 		ps.warn(ctx, key, &Policy{})
@@ -551,35 +540,35 @@ func (ps Policies) Delete(ctx context.Context, category string, op Operation) er
 
 // DeleteTx is like [Policies.Delete] but runs in tx.
 func (ps Policies) DeleteTx(ctx context.Context, tx pgx.Tx, category string, op Operation) error {
-	return ps.delete(ctx, pgxTx(tx), category, op)
+	return ps.delete(ctx, action.PgxTx(tx), category, op)
 }
 
 // DeleteSQLTx is like [Policies.DeleteTx] but takes a database/sql transaction.
 func (ps Policies) DeleteSQLTx(ctx context.Context, tx SQLTx, category string, op Operation) error {
-	return ps.delete(ctx, sqlTx(tx), category, op)
+	return ps.delete(ctx, action.SQLTx(tx), category, op)
 }
 
-func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Operation) error {
+func (ps Policies) delete(ctx context.Context, tx action.Tx, name string, op Operation) error {
 	key, err := ps.keyFor(name)
 	if err != nil {
 		return err
 	}
 
-	_, err = perform(ctx, ps.client, tx, action[none]{
-		name:  "change policy",
-		op:    op,
-		owner: key.Tenant,
-		run: func(q store.Querier) (none, error) {
-			existed, err := ps.client.store.DeletePolicy(ctx, q, key, store.By(op))
+	_, err = action.Perform(ctx, ps.client.base(), tx, action.Action[action.None]{
+		Name:  "change policy",
+		Op:    op,
+		Owner: key.Tenant,
+		Run: func(q store.Querier) (action.None, error) {
+			existed, err := ps.client.base().Store.DeletePolicy(ctx, q, key, store.By(op))
 			if err != nil {
-				return none{}, err
+				return action.None{}, err
 			}
 			if !existed {
-				return none{}, ErrNotFound
+				return action.None{}, ErrNotFound
 			}
-			return none{}, nil
+			return action.None{}, nil
 		},
-		onCommit: func(none) { ps.afterChange(ctx, name, op) },
+		OnCommit: func(action.None) { ps.afterChange(ctx, name, op) },
 	})
 
 	return err
@@ -588,25 +577,25 @@ func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Oper
 // afterChange logs a change and wakes the first waiting jobs. Workers wake the rest, or all of them if this fails.
 func (ps Policies) afterChange(ctx context.Context, name string, op Operation) {
 	c := ps.client
-	c.log.Info("policy.changed", "category", name, "actor", op.Actor)
-	c.itemChecks.unusedAt.Store(nil)
+	c.base().Log.Info("policy.changed", "category", name, "actor", op.Actor)
+	c.base().ItemChecks.UnusedAt.Store(nil)
 
-	woken, err := category.SweepFrom(name).Step(ctx, c.store, c.pool)
+	woken, err := category.SweepFrom(name).Step(ctx, c.base().Store, c.base().Pool)
 	if err != nil {
-		c.log.Warn("policy.sweep_failed", "error", store.Describe(err))
+		c.base().Log.Warn("policy.sweep_failed", "error", store.Describe(err))
 		return
 	}
 	if woken > 0 {
-		c.jobWakers.wake(ctx)
+		c.base().JobWakers.Wake(ctx)
 	}
 }
 
 func (ps Policies) keyFor(name string) (store.PolicyKey, error) {
 	key := store.PolicyKey{Category: name}
-	if ps.client.tenant != nil {
-		key = category.Key(*ps.client.tenant, name)
+	if ps.client.base().Tenant != nil {
+		key = category.Key(*ps.client.base().Tenant, name)
 	}
-	return key, cmp.Or(ps.client.scopeErr, checkCategory("Category", name))
+	return key, cmp.Or(ps.client.base().ScopeErr, action.CheckCategory("Category", name))
 }
 
 // Get returns the named category's default policy or, for a tenant-scoped client, the policy in effect for that tenant. It
@@ -617,9 +606,9 @@ func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
 		return StoredPolicy{}, err
 	}
 
-	found, err := category.Load(ctx, ps.client.store, ps.client.pool, []store.PolicyKey{key})
+	found, err := category.Load(ctx, ps.client.base().Store, ps.client.base().Pool, []store.PolicyKey{key})
 	if err != nil {
-		return StoredPolicy{}, databaseError("get policy", err)
+		return StoredPolicy{}, action.DatabaseError("get policy", err)
 	}
 
 	stored := found[key]
@@ -639,21 +628,21 @@ const policyPage = 100
 
 // List returns up to 100 policies: the defaults, then the overrides that the client can see.
 func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy, next string, err error) {
-	if ps.client.scopeErr != nil {
-		return nil, "", ps.client.scopeErr
+	if ps.client.base().ScopeErr != nil {
+		return nil, "", ps.client.base().ScopeErr
 	}
 
-	after, err := policyCursor.decode(cursor)
+	after, err := policyCursor.Decode(cursor)
 	if err != nil {
 		return nil, "", err
 	}
 
-	rows, err := ps.client.store.ListPolicies(ctx, ps.client.pool, ps.client.tenant, after, policyPage+1)
+	rows, err := ps.client.base().Store.ListPolicies(ctx, ps.client.base().Pool, ps.client.base().Tenant, after, policyPage+1)
 	if err != nil {
-		return nil, "", databaseError("list policies", err)
+		return nil, "", action.DatabaseError("list policies", err)
 	}
 
-	rows, next = cutPage(rows, policyPage, policyCursor, func(r *store.Policy) store.PolicyKey { return r.PolicyKey })
+	rows, next = action.CutPage(rows, policyPage, policyCursor, func(r *store.Policy) store.PolicyKey { return r.PolicyKey })
 	page = make([]StoredPolicy, len(rows))
 	for i := range rows {
 		stored := category.Decode(rows[i])
@@ -665,16 +654,16 @@ func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy
 	return page, next, nil
 }
 
-var policyCursor = cursorFormat[store.PolicyKey]{
-	marshal: func(k store.PolicyKey) []byte {
+var policyCursor = action.CursorFormat[store.PolicyKey]{
+	Marshal: func(k store.PolicyKey) []byte {
 		if k.Override {
 			return []byte(k.Category + " " + k.Tenant)
 		}
 		return []byte(k.Category)
 	},
-	unmarshal: func(b []byte) (k store.PolicyKey, ok bool) {
+	Unmarshal: func(b []byte) (k store.PolicyKey, ok bool) {
 		k.Category, k.Tenant, k.Override = strings.Cut(string(b), " ")
-		return k, cmp.Or(checkCategory("", k.Category), checkText("", k.Tenant, MaxTenantBytes)) == nil
+		return k, cmp.Or(action.CheckCategory("", k.Category), action.CheckText("", k.Tenant, MaxTenantBytes)) == nil
 	},
 }
 
@@ -685,7 +674,7 @@ func storedPolicy(p *category.Policy) StoredPolicy {
 		Category:  r.Category,
 		Override:  r.Override,
 		Tenant:    r.Tenant,
-		UpdatedAt: utc(r.UpdatedAt),
+		UpdatedAt: action.UTC(r.UpdatedAt),
 	}
 }
 
@@ -701,32 +690,32 @@ func (c *Client) TenantSenders() TenantSenders { return TenantSenders{client: c}
 // or a domain without its subdomains. An empty or nil list is stored too. A warning names the removed entries.
 func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
 	c := ts.client
-	if err := c.checkCanManage(tenant); err != nil {
+	if err := c.base().CheckCanManage(tenant); err != nil {
 		return nil, err
 	}
 
 	list, field, rule := sender.Normalize(senders)
 	if rule != "" {
-		return nil, invalid(field, rule)
+		return nil, action.Invalid(field, rule)
 	}
 
 	var removed []string
-	return perform(ctx, c, ownTx, action[[]string]{
-		name: "set senders",
-		op:   op,
-		run: func(q store.Querier) ([]string, error) {
-			if err := c.store.CheckWritable(ctx, q, tenant); err != nil {
+	return action.Perform(ctx, c.base(), action.OwnTx, action.Action[[]string]{
+		Name: "set senders",
+		Op:   op,
+		Run: func(q store.Querier) ([]string, error) {
+			if err := c.base().Store.CheckWritable(ctx, q, tenant); err != nil {
 				return nil, err
 			}
 
-			old, err := c.store.SendersOfTenants(ctx, q, []string{tenant})
+			old, err := c.base().Store.SendersOfTenants(ctx, q, []string{tenant})
 			if err != nil {
 				return nil, err
 			}
 
 			before, existed := old[tenant]
 			removed = slices.DeleteFunc(slices.Clone(before), func(s string) bool { return slices.Contains(list, s) })
-			if err := c.store.SetSenders(ctx, q, tenant, list); err != nil {
+			if err := c.base().Store.SetSenders(ctx, q, tenant, list); err != nil {
 				return nil, err
 			}
 			if existed && slices.Equal(before, list) {
@@ -734,7 +723,7 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 			}
 
 			added := len(list) - len(before) + len(removed)
-			return list, c.store.Audit(ctx, q, store.AuditRecord{
+			return list, c.base().Store.Audit(ctx, q, store.AuditRecord{
 				What:     "set_senders",
 				By:       store.By(op),
 				Tenant:   &tenant,
@@ -742,13 +731,13 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 				Details:  audittext.Details("").WithCount("added", added).WithCount("removed", len(removed)),
 			})
 		},
-		onCommit: func([]string) {
+		OnCommit: func([]string) {
 			c.sendersChanged(tenant, op)
-			c.warn(ctx, "set senders", c.warningTarget(tenant, ""))
+			c.base().Warn(ctx, "set senders", c.base().WarningTarget(tenant, ""))
 			if len(removed) > 0 && core.WarningsOf(ctx) == nil { // the log must have no address
 				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
 			}
-			core.Warn(ctx, c.log, "set senders", settingdiff.Warning("the whole list of senders", removed))
+			core.Warn(ctx, c.base().Log, "set senders", settingdiff.Warning("the whole list of senders", removed))
 		},
 	})
 }
@@ -756,13 +745,13 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 // Get returns a tenant's stored list, or [ErrNotFound] if it has none.
 func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error) {
 	c := ts.client
-	if err := c.checkCanManage(tenant); err != nil {
+	if err := c.base().CheckCanManage(tenant); err != nil {
 		return nil, err
 	}
 
-	lists, err := c.store.SendersOfTenants(ctx, c.pool, []string{tenant})
+	lists, err := c.base().Store.SendersOfTenants(ctx, c.base().Pool, []string{tenant})
 	if err != nil {
-		return lists[tenant], databaseError("get senders", err)
+		return lists[tenant], action.DatabaseError("get senders", err)
 	}
 	if lists[tenant] == nil {
 		return nil, ErrNotFound
@@ -775,30 +764,30 @@ func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error
 // then come from the configured sender, whatever they request.
 func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation) error {
 	c := ts.client
-	_, err := perform(ctx, c, ownTx, action[none]{
-		name:          "delete senders",
-		op:            op,
-		owner:         tenant,
-		validationErr: c.checkCanManage(tenant),
-		run: func(q store.Querier) (none, error) {
-			found, err := c.store.DeleteSenders(ctx, q, tenant, store.By(op))
+	_, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
+		Name:          "delete senders",
+		Op:            op,
+		Owner:         tenant,
+		ValidationErr: c.base().CheckCanManage(tenant),
+		Run: func(q store.Querier) (action.None, error) {
+			found, err := c.base().Store.DeleteSenders(ctx, q, tenant, store.By(op))
 			if err != nil {
-				return none{}, err
+				return action.None{}, err
 			}
 			if !found {
-				return none{}, ErrNotFound
+				return action.None{}, ErrNotFound
 			}
-			return none{}, nil
+			return action.None{}, nil
 		},
-		onCommit: func(none) { c.sendersChanged(tenant, op) },
+		OnCommit: func(action.None) { c.sendersChanged(tenant, op) },
 	})
 
 	return err
 }
 
 func (c *Client) sendersChanged(tenant string, op Operation) {
-	c.senderCache.Clear()
-	c.log.Info("tenant.senders_changed", "tenant", tenant, "actor", op.Actor)
+	c.base().SenderCache.Clear()
+	c.base().Log.Info("tenant.senders_changed", "tenant", tenant, "actor", op.Actor)
 }
 
 // withSenders returns a client that has the stored lists which ValidateSender needs for ns.
@@ -810,13 +799,13 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 	var tenants []string
 	for i := range ns {
 		n := &ns[i]
-		tenant := cmp.Or(c.tenantName(), n.Tenant)
+		tenant := cmp.Or(c.base().TenantName(), n.Tenant)
 		if tenant == "" {
 			continue
 		}
 
 		mayNameSender := sender.MayName(n.Payload) || (n.Fallback != nil && sender.MayName(n.Fallback.Payload))
-		if mayNameSender && checkText("Tenant", tenant, MaxTenantBytes) == nil {
+		if mayNameSender && action.CheckText("Tenant", tenant, MaxTenantBytes) == nil {
 			tenants = append(tenants, tenant)
 		}
 	}
@@ -826,9 +815,9 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 	}
 
 	slices.Sort(tenants)
-	lists, err := c.senderCache.Lists(ctx, q, slices.Compact(tenants))
+	lists, err := c.base().SenderCache.Lists(ctx, q, slices.Compact(tenants))
 	if err != nil {
-		return nil, databaseError("schedule", err)
+		return nil, action.DatabaseError("schedule", err)
 	}
 
 	clone := *c

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -407,7 +408,7 @@ func Snooze(until time.Time) error { return &snoozeError{until: until} }
 // Skip returns an error with which WorkerConfig.Prepare cancels a job. The reason becomes the job's Reason, truncated to
 // 255 bytes. It is "skipped" by default, and for every sensitive job.
 func Skip(reason string) error {
-	reason = cleanText(reason, maxTextBytes)
+	reason = action.CleanText(reason, action.MaxTextBytes)
 	return &skipError{reason: cmp.Or(reason, "skipped")}
 }
 

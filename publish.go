@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
@@ -43,12 +44,12 @@ const (
 // Ordered events are numbered by the database's clock. If that clock steps back, an event still follows those that tx
 // can see, unless tx is SERIALIZABLE.
 func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
-	return c.publishOne(ctx, pgxTx(tx), &e)
+	return c.publishOne(ctx, action.PgxTx(tx), &e)
 }
 
 // PublishSQLTx is like [Client.PublishTx] but takes a database/sql transaction.
 func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.UUID, err error) {
-	return c.publishOne(ctx, sqlTx(tx), &e)
+	return c.publishOne(ctx, action.SQLTx(tx), &e)
 }
 
 // PublishManyTx is like [Client.PublishTx] but writes up to 1,000 events with one statement, and returns their IDs in the
@@ -56,18 +57,18 @@ func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.U
 //
 // If an event is invalid, none is written. The [*InvalidError] then has a field such as "Events[3].Topic".
 func (c *Client) PublishManyTx(ctx context.Context, tx pgx.Tx, events []Event) ([]uuid.UUID, error) {
-	return c.publishMany(ctx, pgxTx(tx), events)
+	return c.publishMany(ctx, action.PgxTx(tx), events)
 }
 
 // PublishManySQLTx is like [Client.PublishManyTx] but takes a database/sql transaction.
 func (c *Client) PublishManySQLTx(ctx context.Context, tx SQLTx, events []Event) ([]uuid.UUID, error) {
-	return c.publishMany(ctx, sqlTx(tx), events)
+	return c.publishMany(ctx, action.SQLTx(tx), events)
 }
 
-func (c *Client) publishOne(ctx context.Context, tx callerTx, e *Event) (uuid.UUID, error) {
+func (c *Client) publishOne(ctx context.Context, tx action.Tx, e *Event) (uuid.UUID, error) {
 	event, err := c.newEvent(e, c.traceContext(ctx))
 	if err != nil {
-		return uuid.Nil, cmp.Or(c.scopeErr, err)
+		return uuid.Nil, cmp.Or(c.base().ScopeErr, err)
 	}
 
 	ids, err := c.publish(ctx, tx, []store.NewEvent{event})
@@ -77,8 +78,8 @@ func (c *Client) publishOne(ctx context.Context, tx callerTx, e *Event) (uuid.UU
 	return ids[0], nil
 }
 
-func (c *Client) publishMany(ctx context.Context, tx callerTx, events []Event) ([]uuid.UUID, error) {
-	if err := cmp.Or(c.scopeErr, checkEventBatch(events)); err != nil {
+func (c *Client) publishMany(ctx context.Context, tx action.Tx, events []Event) ([]uuid.UUID, error) {
+	if err := cmp.Or(c.base().ScopeErr, checkEventBatch(events)); err != nil {
 		return nil, err
 	}
 
@@ -95,14 +96,14 @@ func (c *Client) publishMany(ctx context.Context, tx callerTx, events []Event) (
 	return c.publish(ctx, tx, batch)
 }
 
-func (c *Client) publish(ctx context.Context, tx callerTx, events []store.NewEvent) ([]uuid.UUID, error) {
-	return perform(ctx, c, tx, action[[]uuid.UUID]{
-		name: "publish",
-		run: func(q store.Querier) ([]uuid.UUID, error) {
+func (c *Client) publish(ctx context.Context, tx action.Tx, events []store.NewEvent) ([]uuid.UUID, error) {
+	return action.Perform(ctx, c.base(), tx, action.Action[[]uuid.UUID]{
+		Name: "publish",
+		Run: func(q store.Querier) ([]uuid.UUID, error) {
 			if len(events) == 0 {
 				return nil, nil
 			}
-			return c.producer.Publish(ctx, q, events)
+			return c.base().Producer.Publish(ctx, q, events)
 		},
 	})
 }
@@ -111,11 +112,11 @@ func (c *Client) newEvent(e *Event, trace string) (store.NewEvent, error) {
 	if err := e.check(); err != nil {
 		return store.NewEvent{}, err
 	}
-	if _, err := c.tenantFilter(e.Tenant); err != nil {
+	if _, err := c.base().TenantFilter(e.Tenant); err != nil {
 		return store.NewEvent{}, err
 	}
 
-	tenant := cmp.Or(e.Tenant, c.tenantName())
+	tenant := cmp.Or(e.Tenant, c.base().TenantName())
 	channel, err := e.requestChannel(tenant)
 	if err != nil {
 		return store.NewEvent{}, err
@@ -135,31 +136,31 @@ func (c *Client) newEvent(e *Event, trace string) (store.NewEvent, error) {
 
 func (e *Event) check() error {
 	if e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered {
-		return invalid("Topic", "must not be a topic reserved by notifyq")
+		return action.Invalid("Topic", "must not be a topic reserved by notifyq")
 	}
-	if err := checkName("Topic", e.Topic, MaxTopicBytes); err != nil {
+	if err := action.CheckName("Topic", e.Topic, MaxTopicBytes); err != nil {
 		return err
 	}
-	if err := checkText("Key", e.Key, MaxEventKeyBytes); err != nil {
+	if err := action.CheckText("Key", e.Key, MaxEventKeyBytes); err != nil {
 		return err
 	}
 	if e.Ordered && e.Key == "" {
-		return invalid("Key", "must not be empty for an ordered event")
+		return action.Invalid("Key", "must not be empty for an ordered event")
 	}
 	if len(e.Body) == 0 || len(e.Body) > MaxEventBodyBytes {
-		return invalid("Body", "must be 1 byte to 1 MiB")
+		return action.Invalid("Body", "must be 1 byte to 1 MiB")
 	}
 	if e.ID != uuid.Nil && e.ID.Version() == 8 {
-		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
+		return action.Invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
 
-	return invalidIf("Headers", eventheader.Check(e.Headers))
+	return action.InvalidIf("Headers", eventheader.Check(e.Headers))
 }
 
 // checkEventBatch applies the rules that involve several events.
 func checkEventBatch(events []Event) error {
 	if len(events) > MaxEventBatch {
-		return invalid("Events", fmt.Sprintf("must be at most %d", MaxEventBatch))
+		return action.Invalid("Events", fmt.Sprintf("must be at most %d", MaxEventBatch))
 	}
 
 	size := 0
@@ -167,14 +168,14 @@ func checkEventBatch(events []Event) error {
 	for i := range events {
 		id := events[i].ID
 		if id != uuid.Nil && seen[id] {
-			return withEventIndex(i, invalid("ID", "must differ from the IDs of the other events"))
+			return withEventIndex(i, action.Invalid("ID", "must differ from the IDs of the other events"))
 		}
 		seen[id] = true
 		size += len(events[i].Body)
 	}
 
 	if size > MaxBatchPayloadBytes {
-		return invalid("Events", fmt.Sprintf("must have at most %d bytes of bodies in total", MaxBatchPayloadBytes))
+		return action.Invalid("Events", fmt.Sprintf("must have at most %d bytes of bodies in total", MaxBatchPayloadBytes))
 	}
 	return nil
 }
@@ -184,7 +185,7 @@ func withEventIndex(index int, err error) error {
 	if !errors.As(err, &refusal) {
 		return err
 	}
-	return invalid(fmt.Sprintf("Events[%d].%s", index, refusal.Field), refusal.Rule)
+	return action.Invalid(fmt.Sprintf("Events[%d].%s", index, refusal.Field), refusal.Rule)
 }
 
 // requestChannel returns the channel of a request of package forward, or "" for any other event. It refuses the changes that would
@@ -195,11 +196,11 @@ func (e *Event) requestChannel(tenant string) (Channel, error) {
 	case !isRequest:
 		return "", nil
 	case !strings.HasPrefix(e.Topic, topics.ForwardPrefix):
-		return "", invalid("Topic", "must stay as forward.Event has set it; rename the topic in the broker's URL instead")
+		return "", action.Invalid("Topic", "must stay as forward.Event has set it; rename the topic in the broker's URL instead")
 	case tenant != owner:
-		return "", invalid("Tenant", "must match the forwarded notification's; set Notification.Tenant, even with a tenant's client")
+		return "", action.Invalid("Tenant", "must match the forwarded notification's; set Notification.Tenant, even with a tenant's client")
 	case e.Ordered:
-		return "", invalid("Ordered", "must be false for a forwarded notification, because jobs have no order")
+		return "", action.Invalid("Ordered", "must be false for a forwarded notification, because jobs have no order")
 	}
-	return e.Channel, checkChannel("Channel", e.Channel)
+	return e.Channel, action.CheckChannel("Channel", e.Channel)
 }

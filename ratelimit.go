@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
@@ -38,27 +39,14 @@ type RateLimit struct {
 	Reserve int
 }
 
-const (
-	maxRateLimit       = 10_000
-	maxRateLimitWindow = 31 * 24 * time.Hour
-)
-
-func (r RateLimit) validate(i int) error { return r.validateAs(fmt.Sprintf("RateLimits[%d].", i)) }
-
-func (r RateLimit) validateAs(prefix string) error {
-	if r.Max < 1 || r.Max > maxRateLimit {
-		return invalid(prefix+"Max", "must be between 1 and 10,000")
+func (r RateLimit) validate(i int) error {
+	prefix := fmt.Sprintf("RateLimits[%d].", i)
+	if err := action.CheckRateLimit(prefix, r.Max, r.Window, r.Channel); err != nil {
+		return err
 	}
 	if r.Reserve < 0 || r.Reserve >= r.Max {
-		return invalid(prefix+"Reserve", "must be at least 0 and less than Max")
+		return action.Invalid(prefix+"Reserve", "must be at least 0 and less than Max")
 	}
-	if r.Window < time.Second || r.Window > maxRateLimitWindow {
-		return invalid(prefix+"Window", "must be between 1s and 744h")
-	}
-	if r.Channel != "" {
-		return checkChannel(prefix+"Channel", r.Channel)
-	}
-
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
@@ -24,7 +25,7 @@ func (c *Client) recipientKeys(
 	ctx context.Context, server *pgxpool.Pool, tenant *string, channel Channel, recipient string, steps int,
 ) ([]store.RecipientKey, error) {
 	clean, _ := address.Clean("", recipient)
-	if err := checkRecipient("Recipient", "", clean); err != nil {
+	if err := action.CheckRecipient("Recipient", "", clean); err != nil {
 		return nil, err
 	}
 
@@ -35,17 +36,17 @@ func (c *Client) recipientKeys(
 
 	var found recipientKeys
 	for _, ch := range channels {
-		found.add(ch, c.recipientKey(ch, recipient))
-		found.add(ch, c.cfg.RecipientKey(ch, recipient)) // older releases did not normalize recipients
+		found.add(ch, c.base().RecipientKey(ch, recipient))
+		found.add(ch, c.base().KeyFunc(ch, recipient)) // older releases did not normalize recipients
 	}
 
 	if len(found) == 0 {
-		return nil, invalid("RecipientKey", "must not be empty or blank")
+		return nil, action.Invalid("RecipientKey", "must not be empty or blank")
 	}
 
 	// Find stored keys with the same letters, and keep those whose recipient normalizes to the same key.
-	anyCase := c.hasCustomKeys || strings.Contains(recipient, "@")
-	forms, err := c.store.Forms(ctx, server, tenant, c.searchTerms(found, channels, recipient), address.Dropped(), anyCase, steps)
+	anyCase := c.base().HasCustomKeys || strings.Contains(recipient, "@")
+	forms, err := c.base().Store.Forms(ctx, server, tenant, c.searchTerms(found, channels, recipient), address.Dropped(), anyCase, steps)
 	if err != nil {
 		return nil, err
 	}
@@ -59,9 +60,9 @@ func (c *Client) recipientKeys(
 	}
 
 	for _, ch := range channels {
-		normal := store.FoldKey(string(ch), c.recipientKey(ch, recipient))
+		normal := store.FoldKey(string(ch), c.base().RecipientKey(ch, recipient))
 		for _, form := range forms {
-			if isRecipientKey(normal) && store.FoldKey(string(ch), c.recipientKey(ch, form.Recipient)) == normal {
+			if isRecipientKey(normal) && store.FoldKey(string(ch), c.base().RecipientKey(ch, form.Recipient)) == normal {
 				found.add(ch, form.Key)
 			}
 		}
@@ -82,23 +83,11 @@ func (c *Client) emailChannelsOf(ctx context.Context, server *pgxpool.Pool, form
 		return nil, nil
 	}
 
-	names, err := c.store.EmailChannels(ctx, server, keys)
+	names, err := c.base().Store.EmailChannels(ctx, server, keys)
 	if err != nil {
 		return nil, err
 	}
-	return fromRows(names, func(name *string) Channel { return Channel(*name) }), nil
-}
-
-// recipientKey normalizes the recipient and returns its key.
-func (c *Client) recipientKey(channel Channel, recipient string) string {
-	return c.cfg.RecipientKey(channel, c.bareRecipient(channel, recipient))
-}
-
-// bareRecipient returns the normalized recipient without its display name.
-func (c *Client) bareRecipient(channel Channel, recipient string) string {
-	clean, _ := address.Clean(string(channel), recipient)
-	converted, _ := c.convertRecipient(channel, clean)
-	return address.Bare(converted)
+	return action.FromRows(names, func(name *string) Channel { return Channel(*name) }), nil
 }
 
 type recipientKeys []store.RecipientKey
@@ -119,7 +108,7 @@ func (k *recipientKeys) add(channel Channel, key string) {
 }
 
 // isRecipientKey reports whether key is valid for a job.
-func isRecipientKey(key string) bool { return checkRecipient("RecipientKey", "", key) == nil }
+func isRecipientKey(key string) bool { return action.CheckRecipient("RecipientKey", "", key) == nil }
 
 // searchTerms returns the distinct search terms for the recipient's possible keys. Jobs stored before RecipientKey was
 // configured may use any spelling as their key. False matches are harmless, because the caller compares the results.
@@ -128,7 +117,7 @@ func (c *Client) searchTerms(found recipientKeys, channels []Channel, recipient 
 	add := func(text string) {
 		text = address.Letters(text)
 		covered := slices.ContainsFunc(all, func(other string) bool {
-			return other == text || (c.hasCustomKeys && strings.EqualFold(other, text)) // the search covers both cases
+			return other == text || (c.base().HasCustomKeys && strings.EqualFold(other, text)) // the search covers both cases
 		})
 		if !covered {
 			all = append(all, text)
@@ -137,7 +126,7 @@ func (c *Client) searchTerms(found recipientKeys, channels []Channel, recipient 
 
 	for _, key := range found {
 		add(key.Key)
-		if c.hasCustomKeys {
+		if c.base().HasCustomKeys {
 			for _, guess := range address.Dialled(key.Key) {
 				add(guess)
 			}
@@ -159,11 +148,11 @@ func (c *Client) channelsOf(ctx context.Context, server *pgxpool.Pool, tenant *s
 	}
 
 	channels := c.knownChannels()
-	if !c.hasCustomKeys {
+	if !c.base().HasCustomKeys {
 		return channels, nil
 	}
 
-	used, err := c.store.Channels(ctx, server, tenant)
+	used, err := c.base().Store.Channels(ctx, server, tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +164,7 @@ func (c *Client) channelsOf(ctx context.Context, server *pgxpool.Pool, tenant *s
 }
 
 func (c *Client) knownChannels() []Channel {
-	return append([]Channel{"", ChannelEmail, ChannelSMS, ChannelPush}, c.cfg.Channels...)
+	return append([]Channel{"", ChannelEmail, ChannelSMS, ChannelPush}, c.base().CustomChannels...)
 }
 
 // spellings finds the stored spellings of a recipient. Search and erasure share it, so they always agree.
@@ -240,18 +229,18 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 	channels := s.client.knownChannels()
 	var letters []string
 	for _, ch := range channels {
-		letters = append(letters, address.Letters(s.client.bareRecipient(ch, recipient)))
+		letters = append(letters, address.Letters(s.client.base().BareRecipient(ch, recipient)))
 	}
 
 	slices.Sort(letters)
-	forms, err := s.client.store.AddressForms(ctx, s.server, s.tenant, slices.Compact(letters), address.Dropped(), false, s.steps)
+	forms, err := s.client.base().Store.AddressForms(ctx, s.server, s.tenant, slices.Compact(letters), address.Dropped(), false, s.steps)
 	if err != nil {
 		return err
 	}
 
 	for _, form := range forms {
 		for _, ch := range channels {
-			if s.client.bareRecipient(ch, form.Recipient) == s.client.bareRecipient(ch, recipient) {
+			if s.client.base().BareRecipient(ch, form.Recipient) == s.client.base().BareRecipient(ch, recipient) {
 				s.add(ch, form)
 			}
 		}
@@ -260,7 +249,7 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 }
 
 func (s *spellings) addMailbox(ctx context.Context, mailbox string) error {
-	key := s.client.recipientKey(ChannelEmail, mailbox)
+	key := s.client.base().RecipientKey(ChannelEmail, mailbox)
 	s.keys.add(ChannelEmail, key)
 
 	forms, err := s.findForms(ctx, []string{mailbox, key}, address.Dropped())
@@ -268,7 +257,7 @@ func (s *spellings) addMailbox(ctx context.Context, mailbox string) error {
 		return err
 	}
 
-	named, err := s.client.store.NamedForms(ctx, s.server, s.tenant, mailbox)
+	named, err := s.client.base().Store.NamedForms(ctx, s.server, s.tenant, mailbox)
 	if err != nil {
 		return err
 	}
@@ -297,7 +286,7 @@ func (s *spellings) addNumber(ctx context.Context, typed, number string) error {
 
 	formats := []string{number}
 	for _, international := range s.numbers {
-		s.keys.add(ChannelSMS, s.client.recipientKey(ChannelSMS, international))
+		s.keys.add(ChannelSMS, s.client.base().RecipientKey(ChannelSMS, international))
 		formats = append(formats, address.Formats(international)...)
 	}
 
@@ -351,7 +340,7 @@ func (s *spellings) isID(ctx context.Context, text string) (bool, error) {
 // findInternationalNumbers returns number in international format. Unless the client's configuration converts a national number,
 // it looks for jobs under every country code.
 func (s *spellings) findInternationalNumbers(ctx context.Context, number string) ([]string, error) {
-	converted := address.Number(s.client.recipientKey(ChannelSMS, number))
+	converted := address.Number(s.client.base().RecipientKey(ChannelSMS, number))
 	if strings.HasPrefix(number, "+") {
 		return []string{number}, nil
 	}
@@ -405,12 +394,12 @@ func (s *spellings) findForms(ctx context.Context, texts, dropped []string) ([]s
 	}
 
 	letters = slices.Compact(letters)
-	forms, err := s.client.store.Forms(ctx, s.server, s.tenant, letters, dropped, true, steps)
+	forms, err := s.client.base().Store.Forms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	if err != nil {
 		return nil, err
 	}
 
-	addresses, err := s.client.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
+	addresses, err := s.client.base().Store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	if err != nil {
 		return nil, err
 	}
@@ -420,7 +409,7 @@ func (s *spellings) findForms(ctx context.Context, texts, dropped []string) ([]s
 		return forms, nil
 	}
 
-	copies, err := s.client.store.EventForms(ctx, s.server, letters, dropped)
+	copies, err := s.client.base().Store.EventForms(ctx, s.server, letters, dropped)
 	if err != nil {
 		return nil, err
 	}
@@ -433,7 +422,7 @@ func (s *spellings) latestTo(ctx context.Context, to ...store.RecipientKey) (*st
 }
 
 func (s *spellings) latestJob(ctx context.Context, filter store.Filter) (*store.Job, error) {
-	page, err := s.client.store.List(ctx, s.server, filter, uuid.Max, 1, listScanTime)
+	page, err := s.client.base().Store.List(ctx, s.server, filter, uuid.Max, 1, action.ListScanTime)
 	if err != nil {
 		return nil, err
 	}
@@ -450,13 +439,13 @@ func (s *spellings) latestJob(ctx context.Context, filter store.Filter) (*store.
 // with a chance of one in a million. The tag is a keyed hash, so it cannot be computed from a guessed address. The key
 // is that of the suppression list, and is created on first use. An empty recipient has an empty tag.
 func (c *Client) RecipientTagger(ctx context.Context) (func(channel Channel, recipient string) string, error) {
-	if c.scopeErr != nil {
-		return nil, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, c.base().ScopeErr
 	}
 
-	secret, err := c.store.Secret(ctx, c.pool)
+	secret, err := c.base().Store.Secret(ctx, c.base().Pool)
 	if err != nil {
-		return nil, databaseError("read", err)
+		return nil, action.DatabaseError("read", err)
 	}
 
 	return func(channel Channel, recipient string) string {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
@@ -21,21 +22,21 @@ import (
 //
 // If a provider has refused the job's address as dead, every kind of redrive also removes that [Suppression].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
-	return perform(ctx, c, ownTx, action[Job]{
-		name:  "redrive",
-		op:    op,
-		owner: c.tenantName(),
-		run: func(q store.Querier) (Job, error) {
-			if err := c.store.LockFinishedJob(ctx, q, id, c.tenant, c.options.AsOf); err != nil {
+	return action.Perform(ctx, c.base(), action.OwnTx, action.Action[Job]{
+		Name:  "redrive",
+		Op:    op,
+		Owner: c.base().TenantName(),
+		Run: func(q store.Querier) (Job, error) {
+			if err := c.base().Store.LockFinishedJob(ctx, q, id, c.base().Tenant, c.base().Options.AsOf); err != nil {
 				return Job{}, err
 			}
 
-			done, err := c.store.Redrive(ctx, q, id, c.tenant, c.refusedForms(), store.By(op))
+			done, err := c.base().Store.Redrive(ctx, q, id, c.base().Tenant, c.refusedForms(), store.By(op))
 			if err != nil {
 				return Job{}, err
 			}
 
-			rows, err := c.store.Jobs(ctx, q, c.tenant, id)
+			rows, err := c.base().Store.Jobs(ctx, q, c.base().Tenant, id)
 			job, err := c.singleJob(rows, err)
 			if err != nil {
 				return Job{}, err
@@ -45,14 +46,14 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 			return job, nil
 		},
-		onCommit:  c.logJob("job.redriven", op),
-		onRefusal: c.logRefusal("job.redriven_refused", op),
-		wakes:     c.jobWakers,
+		OnCommit:  c.logJob("job.redriven", op),
+		OnRefusal: c.logRefusal("job.redriven_refused", op),
+		Wakes:     c.base().JobWakers,
 	})
 }
 
 func (c *Client) refusedForms() store.AddressesOf {
-	return suppression.RefusedForms(address.Canonical, c.internationalNumber)
+	return suppression.RefusedForms(address.Canonical, c.base().InternationalNumber)
 }
 
 func whyNotRedrivable(job *store.Job) string {
@@ -110,7 +111,7 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 			if total.Jobs > 0 {
 				break // return the partial result
 			}
-			return Redriven{}, databaseError("redrive", err)
+			return Redriven{}, action.DatabaseError("redrive", err)
 		}
 		if last == uuid.Nil {
 			break
@@ -120,9 +121,9 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 		after = last
 	}
 
-	c.warn(ctx, "redrive", diagnose.Target{Evident: duplicateWarning(total)})
-	done := Redriven{Retried: total.Jobs, Remaining: c.store.RedrivableLeft(ctx, c.pool, &bulk)}
-	c.log.Info("jobs.redriven",
+	c.base().Warn(ctx, "redrive", diagnose.Target{Evident: duplicateWarning(total)})
+	done := Redriven{Retried: total.Jobs, Remaining: c.base().Store.RedrivableLeft(ctx, c.base().Pool, &bulk)}
+	c.base().Log.Info("jobs.redriven",
 		"status", cmp.Or(p.Status, StatusDeadLettered),
 		"retried", done.Retried,
 		"remaining", done.Remaining,
@@ -131,7 +132,7 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	)
 
 	if done.Retried > 0 {
-		c.jobWakers.wake(ctx)
+		c.base().JobWakers.Wake(ctx)
 	}
 	return done, nil
 }
@@ -149,15 +150,15 @@ func duplicateWarning(n store.RedriveCount) string {
 func (c *Client) redriveSome(
 	ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, audit store.BulkAction,
 ) (retried store.RedriveCount, last uuid.UUID, err error) {
-	found, err := c.store.Redrivable(ctx, c.pool, bulk, after, limit)
+	found, err := c.base().Store.Redrivable(ctx, c.base().Pool, bulk, after, limit)
 	if err != nil {
 		return retried, uuid.Nil, err
 	}
 
 	// Run an empty redrive, so that a read-only database is reported even if nothing matches.
 	if len(found) == 0 && after == uuid.Nil {
-		err = c.inTx(ctx, func(q store.Querier) error {
-			_, err := c.store.RedriveMany(ctx, q, bulk, nil, nil, audit)
+		err = c.base().InTx(ctx, func(q store.Querier) error {
+			_, err := c.base().Store.RedriveMany(ctx, q, bulk, nil, nil, audit)
 			return err
 		})
 		return retried, uuid.Nil, err
@@ -166,9 +167,9 @@ func (c *Client) redriveSome(
 		return retried, uuid.Nil, nil
 	}
 
-	err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
+	err = c.base().InPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 		last = found[limit-1]
-		retried, err = c.store.RedriveMany(ctx, q, bulk, found[:limit], c.refusedForms(), audit)
+		retried, err = c.base().Store.RedriveMany(ctx, q, bulk, found[:limit], c.refusedForms(), audit)
 		return err
 	})
 	return retried, last, err
@@ -177,14 +178,14 @@ func (c *Client) redriveSome(
 // redriveFilter validates p and converts it to the store's filter. It refuses a tenant that has moved.
 func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk, error) {
 	p.Status = cmp.Or(p.Status, StatusDeadLettered)
-	bulk := store.Bulk{Tenant: c.tenant, Since: p.Since}
+	bulk := store.Bulk{Tenant: c.base().Tenant, Since: p.Since}
 	switch {
-	case c.scopeErr != nil:
-		return bulk, c.scopeErr
+	case c.base().ScopeErr != nil:
+		return bulk, c.base().ScopeErr
 	case p.Status != StatusDeadLettered && p.Status != StatusFailed:
-		return bulk, invalid("Status", "must be DEAD_LETTERED or FAILED")
+		return bulk, action.Invalid("Status", "must be DEAD_LETTERED or FAILED")
 	case p.Limit < 1 || p.Limit > maxRedrive:
-		return bulk, invalid("Limit", "must be between 1 and 1,000")
+		return bulk, action.Invalid("Limit", "must be between 1 and 1,000")
 	}
 
 	var err error
@@ -193,27 +194,27 @@ func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk
 		return bulk, err
 	}
 
-	if err := checkTime("Since", p.Since); err != nil {
+	if err := action.CheckTime("Since", p.Since); err != nil {
 		return bulk, err
 	}
-	if err := checkOperation(p.Operation); err != nil {
+	if err := action.CheckOperation(p.Operation); err != nil {
 		return bulk, err
 	}
 
 	bulk.Status, _ = store.StatusNumber(p.Status)
-	bulk.Tenant, err = c.tenantFilter(p.Tenant)
+	bulk.Tenant, err = c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return bulk, err
 	}
 
-	if err := c.store.CheckNotMovedIfReadable(ctx, c.pool, tenantOrAll(bulk.Tenant)); err != nil {
-		return bulk, databaseError("redrive", err)
+	if err := c.base().Store.CheckNotMovedIfReadable(ctx, c.base().Pool, action.TenantOrAll(bulk.Tenant)); err != nil {
+		return bulk, action.DatabaseError("redrive", err)
 	}
 
 	if p.Recipient != "" {
-		bulk.RecipientKeys, err = c.recipientKeys(ctx, c.pool, bulk.Tenant, "", p.Recipient, 0)
+		bulk.RecipientKeys, err = c.recipientKeys(ctx, c.base().Pool, bulk.Tenant, "", p.Recipient, 0)
 		if err != nil {
-			return bulk, databaseError("redrive", err)
+			return bulk, action.DatabaseError("redrive", err)
 		}
 	}
 	return bulk, nil
@@ -224,10 +225,10 @@ func redriveInterval(perSecond float64) (time.Duration, error) {
 	switch {
 	case perSecond == 0:
 		return 0, nil
-	case !(perSecond > 0 && perSecond <= maxRatePerSecond): // also rejects NaN
-		return 0, invalid("PerSecond", "must be between 0 and 1,000,000")
-	case perSecond < minRatePerSecond:
-		return 0, invalid("PerSecond", "must be 0 or at least 0.001")
+	case !(perSecond > 0 && perSecond <= action.MaxRatePerSecond): // also rejects NaN
+		return 0, action.Invalid("PerSecond", "must be between 0 and 1,000,000")
+	case perSecond < action.MinRatePerSecond:
+		return 0, action.Invalid("PerSecond", "must be 0 or at least 0.001")
 	}
 	return time.Duration(float64(time.Second) / perSecond), nil
 }
@@ -251,9 +252,6 @@ const (
 	RedriveCancelled = notifyqtype.RedriveCancelled
 )
 
-// maxScanTime limits a count or a bulk cancellation, which blocks the caller.
-const maxScanTime = 2 * time.Second
-
 // StartRedrive counts the jobs that match p and starts a background redrive, which workers carry out. Use
 // [Client.GetRedrive] to follow its progress.
 //
@@ -266,15 +264,15 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 		return Redrive{}, err
 	}
 
-	count, more, err := c.store.CountChosen(ctx, c.pool, &row.Choice, maxScanTime)
+	count, more, err := c.base().Store.CountChosen(ctx, c.base().Pool, &row.Choice, action.MaxScanTime)
 	if err != nil {
-		return Redrive{}, databaseError("start a redrive", err)
+		return Redrive{}, action.DatabaseError("start a redrive", err)
 	}
 
 	row.Total = count.Jobs
 	row.More = more
 
-	target := c.warningTarget(p.Tenant, p.Channel)
+	target := c.base().WarningTarget(p.Tenant, p.Channel)
 	target.Evident = duplicateWarning(count)
 	if p.Channel != "" {
 		target.Exact = store.Filter{
@@ -288,22 +286,22 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 	}
 
 	if p.DryRun {
-		c.warn(ctx, "start a redrive", target)
+		c.base().Warn(ctx, "start a redrive", target)
 		row.State = string(RedriveCounted)
 		return c.redriveFromRow(&row), nil
 	}
 
-	return perform(ctx, c, ownTx, action[Redrive]{
-		name: "start a redrive",
-		op:   p.Operation,
-		run: func(q store.Querier) (Redrive, error) {
-			if err := c.store.LockRedriveStart(ctx, q, &row, c.options.AsOf); err != nil {
+	return action.Perform(ctx, c.base(), action.OwnTx, action.Action[Redrive]{
+		Name: "start a redrive",
+		Op:   p.Operation,
+		Run: func(q store.Querier) (Redrive, error) {
+			if err := c.base().Store.LockRedriveStart(ctx, q, &row, c.base().Options.AsOf); err != nil {
 				return Redrive{}, err
 			}
 
 			var started store.Redrive
-			err := c.store.WithinCap(ctx, q, store.CapRedrives, []string{c.tenantName()}, func() (err error) {
-				started, err = c.store.StartRedrive(ctx, q, &row)
+			err := c.base().Store.WithinCap(ctx, q, store.CapRedrives, []string{c.base().TenantName()}, func() (err error) {
+				started, err = c.base().Store.StartRedrive(ctx, q, &row)
 				return err
 			})
 			if err != nil {
@@ -311,11 +309,11 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 			}
 			return c.redriveFromRow(&started), nil
 		},
-		onCommit: func(r Redrive) {
-			c.log.Info("redrive.started", "redriveId", r.ID, "total", r.Total, "actor", p.Operation.Actor)
-			c.warn(ctx, "start a redrive", target)
+		OnCommit: func(r Redrive) {
+			c.base().Log.Info("redrive.started", "redriveId", r.ID, "total", r.Total, "actor", p.Operation.Actor)
+			c.base().Warn(ctx, "start a redrive", target)
 		},
-		wakes: c.redriveWakers,
+		Wakes: c.base().RedriveWakers,
 	})
 }
 
@@ -336,22 +334,22 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.R
 
 	row := store.Redrive{
 		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
-		Owner:     c.tenant,
+		Owner:     c.base().Tenant,
 		PerSecond: p.PerSecond,
 		By:        store.By(p.Operation),
 	}
 
-	if err := checkOptionalName("Channel", string(p.Channel)); err != nil {
+	if err := action.CheckOptionalName("Channel", string(p.Channel)); err != nil {
 		return row, err
 	}
-	if err := checkTime("Until", p.Until); err != nil {
+	if err := action.CheckTime("Until", p.Until); err != nil {
 		return row, err
 	}
 	if !p.Until.IsZero() && !p.Until.After(p.Since) {
-		return row, invalid("Until", "must be after Since")
+		return row, action.Invalid("Until", "must be after Since")
 	}
 
-	if asOf := c.options.AsOf; !asOf.IsZero() && (row.Before.IsZero() || asOf.Before(row.Before)) {
+	if asOf := c.base().Options.AsOf; !asOf.IsZero() && (row.Before.IsZero() || asOf.Before(row.Before)) {
 		row.Before = asOf
 	}
 
@@ -375,18 +373,18 @@ func (c *Client) redriveFromRow(row *store.Redrive) Redrive {
 		Status:        store.Statuses[row.Status],
 		Channel:       Channel(row.Channel),
 		Error:         row.Kind,
-		Since:         utc(row.Since),
-		Until:         utc(row.Before),
+		Since:         action.UTC(row.Since),
+		Until:         action.UTC(row.Before),
 		PerSecond:     row.PerSecond,
-		StartedAt:     utc(row.StartedAt),
-		EndedAt:       utc(row.EndedAt),
+		StartedAt:     action.UTC(row.StartedAt),
+		EndedAt:       action.UTC(row.EndedAt),
 		StartedBy:     Operation(row.By),
-		CreatedSince:  utc(row.Created.Since),
-		CreatedUntil:  utc(row.Created.Until),
+		CreatedSince:  action.UTC(row.Created.Since),
+		CreatedUntil:  action.UTC(row.Created.Until),
 		ErrorContains: row.Contains,
 	}
 
-	if c.tenant == nil {
+	if c.base().Tenant == nil {
 		out.ChangedBy = Operation(row.ChangedBy)
 	}
 	if row.Tenant != nil {
@@ -398,15 +396,15 @@ func (c *Client) redriveFromRow(row *store.Redrive) Redrive {
 // GetRedrive returns the redrive with the given ID, or [ErrNotFound]. A tenant-scoped client sees only redrives started
 // by clients of the same tenant.
 func (c *Client) GetRedrive(ctx context.Context, id uuid.UUID) (r Redrive, err error) {
-	if c.scopeErr != nil {
-		return Redrive{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return Redrive{}, c.base().ScopeErr
 	}
-	r, err = c.loadRedrive(ctx, c.pool, id)
-	return r, databaseError("get a redrive", err)
+	r, err = c.loadRedrive(ctx, c.base().Pool, id)
+	return r, action.DatabaseError("get a redrive", err)
 }
 
 func (c *Client) loadRedrive(ctx context.Context, q store.Querier, id uuid.UUID) (Redrive, error) {
-	row, ok, err := c.store.RedriveByID(ctx, q, id, c.tenant)
+	row, ok, err := c.base().Store.RedriveByID(ctx, q, id, c.base().Tenant)
 	if err != nil {
 		return Redrive{}, err
 	}
@@ -418,12 +416,12 @@ func (c *Client) loadRedrive(ctx context.Context, q store.Querier, id uuid.UUID)
 
 // Redrives returns up to 1,000 redrives, newest first. It lists those that [Client.GetRedrive] can see.
 func (c *Client) Redrives(ctx context.Context) ([]Redrive, error) {
-	if c.scopeErr != nil {
-		return nil, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, c.base().ScopeErr
 	}
 
-	rows, err := c.store.Redrives(ctx, c.pool, c.tenant)
-	return fromRows(rows, c.redriveFromRow), databaseError("list redrives", err)
+	rows, err := c.base().Store.Redrives(ctx, c.base().Pool, c.base().Tenant)
+	return action.FromRows(rows, c.redriveFromRow), action.DatabaseError("list redrives", err)
 }
 
 // PauseRedrive pauses a redrive until [Client.ResumeRedrive] is called. Jobs that are already requeued are still
@@ -451,19 +449,19 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 	}
 
 	changed := false
-	return perform(ctx, c, ownTx, action[Redrive]{
-		name:  "change a redrive",
-		op:    op,
-		owner: c.tenantName(),
-		run: func(q store.Querier) (Redrive, error) {
+	return action.Perform(ctx, c.base(), action.OwnTx, action.Action[Redrive]{
+		Name:  "change a redrive",
+		Op:    op,
+		Owner: c.base().TenantName(),
+		Run: func(q store.Querier) (Redrive, error) {
 			if to != RedriveCancelled { // a cancellation is right after any other change
-				if err := c.store.LockRedrive(ctx, q, id, c.tenant, c.options.AsOf); err != nil {
+				if err := c.base().Store.LockRedrive(ctx, q, id, c.base().Tenant, c.base().Options.AsOf); err != nil {
 					return Redrive{}, err
 				}
 			}
 
 			var err error
-			changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op))
+			changed, err = c.base().Store.ChangeRedrive(ctx, q, id, c.base().Tenant, states, string(to), store.By(op))
 			if err != nil {
 				return Redrive{}, err
 			}
@@ -475,17 +473,17 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 			if r.State != to && !r.EndedAt.IsZero() {
 				return r, ErrRedriveOver
 			}
-			if !changed && !c.options.AsOf.IsZero() {
+			if !changed && !c.base().Options.AsOf.IsZero() {
 				return Redrive{}, store.ErrNoEffect
 			}
 			return r, nil
 		},
-		onCommit: func(r Redrive) {
+		OnCommit: func(r Redrive) {
 			if changed {
-				c.log.Info("redrive.changed", "redriveId", id, "state", to, "done", r.Done, "actor", op.Actor)
+				c.base().Log.Info("redrive.changed", "redriveId", id, "state", to, "done", r.Done, "actor", op.Actor)
 			}
 			if to == RedriveRunning {
-				c.redriveWakers.wake(ctx)
+				c.base().RedriveWakers.Wake(ctx)
 			}
 		},
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/registration"
@@ -146,10 +147,10 @@ type Relay struct {
 // connection settings and opens three connections of its own, or two with PollOnly.
 func NewRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	if pool == nil {
-		return nil, invalid("pool", "must not be nil")
+		return nil, action.Invalid("pool", "must not be nil")
 	}
 	if cfg.Publisher == nil {
-		return nil, invalid("Publisher", "must not be nil")
+		return nil, action.Invalid("Publisher", "must not be nil")
 	}
 	return newRelay(pool, cfg)
 }
@@ -163,7 +164,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 
 	filter, err := topics.Parse(cfg.Topics)
 	if err != nil {
-		return nil, invalid("Topics", err.Error())
+		return nil, action.Invalid("Topics", err.Error())
 	}
 
 	s := newStore(cfg.Schema, marginsOf(&cfg, cfg.Client))
@@ -242,29 +243,29 @@ func (cfg *RelayConfig) validate() error {
 
 	switch {
 	case !schema.ValidName(cfg.Schema):
-		return invalid("Schema", schemaRule)
+		return action.Invalid("Schema", schemaRule)
 	case cfg.Concurrency < 1 || cfg.Concurrency > maxConcurrency:
-		return invalid("Concurrency", "must be between 1 and 10,000")
+		return action.Invalid("Concurrency", "must be between 1 and 10,000")
 	case endpointLimit > 0 && cfg.Concurrency > endpointLimit:
 		rule := fmt.Sprintf("must not exceed the concurrency of the publisher's only endpoint (%d)", endpointLimit)
-		return invalid("Concurrency", rule)
+		return action.Invalid("Concurrency", rule)
 	case cfg.MaxAttempts < 0 || cfg.MaxAttempts > MaxAttemptsLimit:
-		return invalid("MaxAttempts", fmt.Sprintf("must be between 0 and %d", MaxAttemptsLimit))
+		return action.Invalid("MaxAttempts", fmt.Sprintf("must be between 0 and %d", MaxAttemptsLimit))
 	case cfg.EventRetention != 0 && cfg.EventRetention < time.Minute:
-		return invalid("EventRetention", "must be 0 or at least 1m")
+		return action.Invalid("EventRetention", "must be 0 or at least 1m")
 	case cfg.ParkedRetention != 0 && cfg.ParkedRetention < time.Minute:
-		return invalid("ParkedRetention", "must be 0 or at least 1m")
+		return action.Invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
-		return invalid("Client", "must use the same schema as the relay")
+		return action.Invalid("Client", "must use the same schema as the relay")
 	}
 
 	return errors.Join(
-		checkName("ID", cfg.ID, maxTextBytes),
-		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
-		checkDuration("Timeout", cfg.Timeout, time.Millisecond, day/2),
-		checkDuration("Lease", cfg.Lease, max(time.Second, cfg.Timeout+LeaseMargin), day),
-		checkDuration("ShutdownTimeout", cfg.ShutdownTimeout, 0, time.Hour),
-		checkDuration("SampleInterval", cfg.SampleInterval, 100*time.Millisecond, day),
+		action.CheckName("ID", cfg.ID, action.MaxTextBytes),
+		action.CheckDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
+		action.CheckDuration("Timeout", cfg.Timeout, time.Millisecond, day/2),
+		action.CheckDuration("Lease", cfg.Lease, max(time.Second, cfg.Timeout+LeaseMargin), day),
+		action.CheckDuration("ShutdownTimeout", cfg.ShutdownTimeout, 0, time.Hour),
+		action.CheckDuration("SampleInterval", cfg.SampleInterval, 100*time.Millisecond, day),
 		cfg.Retry.validate(),
 	)
 }
@@ -278,7 +279,7 @@ func (r *Relay) Run(ctx context.Context) error { return r.run(ctx, r.engineConfi
 
 func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) relay.Config) error {
 	if !r.started.CompareAndSwap(false, true) {
-		return invalid("Relay", "must be run only once")
+		return action.Invalid("Relay", "must be run only once")
 	}
 
 	const poolSize = 2
@@ -299,11 +300,11 @@ func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) rela
 	r.engine.Store(e)
 
 	if r.cfg.Client != nil {
-		removeWaker := r.cfg.Client.relayWakers.addPeer(r.peer)
+		removeWaker := r.cfg.Client.base().RelayWakers.AddPeer(r.peer)
 		defer removeWaker()
 	}
 	if r.cfg.Client != nil && r.runsPurges() {
-		removeWaker := r.cfg.Client.redriveWakers.add(r.wakePurges)
+		removeWaker := r.cfg.Client.base().RedriveWakers.Add(r.wakePurges)
 		defer removeWaker()
 	}
 	if !r.cfg.PollOnly {
@@ -365,7 +366,7 @@ func (r *Relay) settings() []registration.Setting {
 	return append(all, registration.Outbox(&registration.Relay{
 		Topics:        r.topics.String(),
 		DefaultTopics: r.options.DefaultTopics,
-		Publisher:     cleanText(publisherType, maxTextBytes),
+		Publisher:     action.CleanText(publisherType, action.MaxTextBytes),
 		Purges:        r.runsPurges(),
 		Revision:      registration.RelayRevision,
 	}))
@@ -435,7 +436,7 @@ func (r *Relay) tasksWithPurges(db maintenance.Database) []maintenance.Task {
 // wakeOthers wakes all relays, for events that this one does not take.
 func (r *Relay) wakeOthers(ctx context.Context, ownPool *pgxpool.Pool) {
 	if r.cfg.Client != nil {
-		r.cfg.Client.relayWakers.wakeHere()
+		r.cfg.Client.base().RelayWakers.WakeHere()
 	}
 	_ = r.store.Notify(ctx, ownPool, store.KindEvents) // their next poll also finds the events
 }
@@ -477,7 +478,7 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Publish:         r.publish,
 		Delay:           r.retryDelay,
 		CancelCause:     ErrLeaseLost,
-		Clean:           cleanError,
+		Clean:           action.CleanError,
 		Random:          rand.Float64,
 		Thresholds:      failureThresholds(),
 		Clock:           r.cfg.clock,
@@ -521,8 +522,8 @@ func (r *Relay) engineEndpoint(ep Endpoint) relay.Endpoint {
 	}
 
 	err := errors.Join(
-		checkName("Endpoint.Name", ep.Name, maxEndpointBytes),
-		checkText("Endpoint.Target", ep.Target, maxEndpointBytes),
+		action.CheckName("Endpoint.Name", ep.Name, maxEndpointBytes),
+		action.CheckText("Endpoint.Target", ep.Target, maxEndpointBytes),
 	)
 	if err != nil {
 		r.log.Error("endpoint.invalid", "rule", err.Error())
@@ -548,9 +549,9 @@ func eventOf(e *relay.Event) Event {
 		Body:           e.Body,
 		Headers:        e.Headers,
 		Ordered:        e.OrderKey != uuid.Nil,
-		CreatedAt:      utc(e.CreatedAt),
+		CreatedAt:      action.UTC(e.CreatedAt),
 		Attempt:        int(e.Failures) + 1,
-		AttemptedAt:    utc(e.AttemptedAt()),
+		AttemptedAt:    action.UTC(e.AttemptedAt()),
 		Tenant:         e.Tenant,
 		Channel:        Channel(e.Channel),
 		IdempotencyKey: e.IdempotencyKey,
@@ -645,7 +646,7 @@ func publishResult(err error) relay.Result {
 		Class:      class,
 		RetryAfter: after,
 		Overloaded: errors.As(err, &overload) && overload.Overloaded(),
-		Error:      cleanText(string(class)+": "+err.Error(), maxEventErrorBytes),
+		Error:      action.CleanText(string(class)+": "+err.Error(), maxEventErrorBytes),
 	}
 }
 
@@ -775,7 +776,7 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 
 	relayCfg := t.webhooks.Relay
 	if relayCfg.Topics != "" {
-		return nil, invalid("TenantWebhooks.Relay.Topics", "must be empty, because each endpoint has its own filter")
+		return nil, action.Invalid("TenantWebhooks.Relay.Topics", "must be empty, because each endpoint has its own filter")
 	}
 
 	relayCfg.Concurrency = cmp.Or(relayCfg.Concurrency, defaultWebhookConcurrency)

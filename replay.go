@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -85,7 +86,7 @@ type Replayed = notifyqtype.Replayed
 //
 // [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
-	if err := cmp.Or(c.checkUnscoped("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.base().CheckUnscoped("a replay covers all tenants"), action.CheckOperation(p.Operation)); err != nil {
 		return Replayed{}, err
 	}
 
@@ -99,7 +100,7 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		client:   c,
 		op:       p.Operation,
 		events:   history.Events,
-		users:    c.users.Get().Directory,
+		users:    c.base().Users.Get().Directory,
 		warnings: map[string]bool{},
 		keptJobs: map[uuid.UUID]bool{},
 	}
@@ -111,13 +112,13 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 
 	err = r.run(ctx)
 	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) { // an interrupted replay has warnings too
-		core.Warn(ctx, c.log, "replay", warning)
+		core.Warn(ctx, c.base().Log, "replay", warning)
 	}
 	if err != nil {
-		return r.Replayed, databaseError("replay", err)
+		return r.Replayed, action.DatabaseError("replay", err)
 	}
 
-	c.log.Info("history.replayed", "actor", r.op.Actor)
+	c.base().Log.Info("history.replayed", "actor", r.op.Actor)
 	return r.Replayed, nil
 }
 
@@ -127,33 +128,33 @@ func (c *Client) readHistory(p *ReplayParams) (journal.History, error) {
 
 	if p.Events != nil {
 		if err := history.Read(p.Events, false); err != nil {
-			return history, invalid("Events", err.Error())
+			return history, action.Invalid("Events", err.Error())
 		}
 		if len(history.Events)+len(history.Unclear) == 0 {
-			return history, invalid("Events", "must have an event that can be replayed")
+			return history, action.Invalid("Events", "must have an event that can be replayed")
 		}
 	}
 
 	if p.VendorLog != nil {
 		before := len(history.Events)
 		if err := history.Read(p.VendorLog, true); err != nil {
-			return history, invalid("VendorLog", err.Error())
+			return history, action.Invalid("VendorLog", err.Error())
 		}
 		if len(history.Events)+len(history.Unclear) == before {
-			return history, invalid("VendorLog", "must have the delivery key of a sent message")
+			return history, action.Invalid("VendorLog", "must have the delivery key of a sent message")
 		}
 	}
 
 	history.Sort()
 	if len(history.Events)+len(history.Unclear) == 0 {
-		return history, invalid("Events", "must be set if VendorLog is not")
+		return history, action.Invalid("Events", "must be set if VendorLog is not")
 	}
 
 	for i := range history.Events {
 		event := &history.Events[i]
 		err := checkReplayedEvent(event)
 		if cause, ok := errors.AsType[*InvalidError](err); ok {
-			return history, invalid("Events", "must be valid: in event "+event.ID.String()+", "+cause.Field+" "+cause.Rule)
+			return history, action.Invalid("Events", "must be valid: in event "+event.ID.String()+", "+cause.Field+" "+cause.Rule)
 		}
 	}
 	return history, nil
@@ -163,14 +164,14 @@ func checkReplayedEvent(event *journal.Event) error {
 	const maxJobCategoryBytes = 4096
 
 	err := cmp.Or(
-		checkText("Tenant", event.Tenant, MaxTenantBytes),
-		checkOptionalName("Channel", event.Channel),
-		checkOptionalName("Category", event.Category),
-		checkText("Reason", event.Reason, maxTextBytes),
-		checkText("Source", event.Source, maxTextBytes),
-		checkText("JobCategory", event.JobCategory, maxJobCategoryBytes),
-		checkText("Provider", event.Provider, maxCodeBytes),
-		checkText("Address", event.Address, maxReportAddressBytes),
+		action.CheckText("Tenant", event.Tenant, MaxTenantBytes),
+		action.CheckOptionalName("Channel", event.Channel),
+		action.CheckOptionalName("Category", event.Category),
+		action.CheckText("Reason", event.Reason, action.MaxTextBytes),
+		action.CheckText("Source", event.Source, action.MaxTextBytes),
+		action.CheckText("JobCategory", event.JobCategory, maxJobCategoryBytes),
+		action.CheckText("Provider", event.Provider, action.MaxCodeBytes),
+		action.CheckText("Address", event.Address, maxReportAddressBytes),
 	)
 	if err != nil {
 		return err
@@ -212,19 +213,19 @@ const (
 // run applies the events, one kind after the other.
 func (r *replay) run(ctx context.Context) error {
 	// The audit entry comes first, so that an interrupted replay has one too.
-	err := r.client.inTx(ctx, func(q store.Querier) (err error) {
-		r.secret, err = r.client.store.Secret(ctx, q)
+	err := r.client.base().InTx(ctx, func(q store.Querier) (err error) {
+		r.secret, err = r.client.base().Store.Secret(ctx, q)
 		if err != nil {
 			return err
 		}
-		return r.client.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
+		return r.client.base().Store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
 	})
 	if err != nil {
 		return err
 	}
 
 	// The steps' own warnings are discarded, because an erasure's warnings name users.
-	quietCtx, _ := r.client.WithWarnings(ctx)
+	quietCtx, _ := r.client.base().WithWarnings(ctx)
 
 	// Erasures and purges come last, because they delete what the others need or add.
 	steps := []func(context.Context) error{
@@ -325,7 +326,7 @@ func (r *replay) applyPurges(ctx context.Context) error {
 
 // purge starts a purge again, unless the database already has it.
 func (r *replay) purge(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
-	last, err := c.store.Purge(ctx, c.pool, event.Tenant)
+	last, err := c.base().Store.Purge(ctx, c.base().Pool, event.Tenant)
 	if err != nil {
 		return false, err
 	}
@@ -334,7 +335,7 @@ func (r *replay) purge(ctx context.Context, c *Client, event *journal.Event) (bo
 	}
 
 	sincePurge := store.Filter{Tenant: &event.Tenant, Created: store.Period{Since: event.At}}
-	newer, err := c.store.List(ctx, c.pool, sincePurge, uuid.Max, 1, listScanTime)
+	newer, err := c.base().Store.List(ctx, c.base().Pool, sincePurge, uuid.Max, 1, action.ListScanTime)
 	if err != nil {
 		return false, err
 	}
@@ -344,8 +345,8 @@ func (r *replay) purge(ctx context.Context, c *Client, event *journal.Event) (bo
 
 	_, err = c.PurgeTenant(ctx, event.Tenant, r.op)
 	if errors.Is(err, ErrNotFound) { // there is nothing to delete, so only record the purge
-		noteErr := c.inTx(ctx, func(q store.Querier) error {
-			return c.store.NotePurge(ctx, q, event.Tenant, r.op.Actor, event.At)
+		noteErr := c.base().InTx(ctx, func(q store.Querier) error {
+			return c.base().Store.NotePurge(ctx, q, event.Tenant, r.op.Actor, event.At)
 		})
 		if noteErr != nil {
 			return false, noteErr

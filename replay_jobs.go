@@ -74,7 +74,7 @@ func (r *replay) applyJobOutcomes(ctx context.Context) error {
 
 	var waiting []store.WaitingItem
 	err = r.inTx(ctx, func(q store.Querier) (err error) {
-		waiting, err = r.client.store.WaitingItems(ctx, q)
+		waiting, err = r.client.base().Store.WaitingItems(ctx, q)
 		return err
 	})
 	if err != nil {
@@ -206,7 +206,7 @@ func (r *replay) changeJobs(
 func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) error {
 	for _, ids := range replayBatches(reasons) {
 		err := r.changeJobs(ctx, &r.Cancelled, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-			jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
+			jobs, err := r.client.base().Store.LockReplayedJobs(ctx, q, ids)
 			if err != nil {
 				return err
 			}
@@ -225,12 +225,12 @@ func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) e
 			}
 
 			for reason, ids := range byReason {
-				if _, err := r.client.store.Withdraw(ctx, q, ids, reason); err != nil {
+				if _, err := r.client.base().Store.Withdraw(ctx, q, ids, reason); err != nil {
 					return err
 				}
 			}
 
-			return r.client.store.EndLostClaims(ctx, q, ids)
+			return r.client.base().Store.EndLostClaims(ctx, q, ids)
 		})
 		if err != nil {
 			return err
@@ -286,11 +286,11 @@ func (r *replay) lockJobs(ctx context.Context, q store.Querier, ids []uuid.UUID,
 		}
 	}
 
-	if err := digest.Restore(ctx, r.client.store, q, lost); err != nil {
+	if err := digest.Restore(ctx, r.client.base().Store, q, lost); err != nil {
 		return nil, err
 	}
 
-	jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
+	jobs, err := r.client.base().Store.LockReplayedJobs(ctx, q, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -315,7 +315,7 @@ func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.U
 			}
 		}
 
-		return r.client.store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
+		return r.client.base().Store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
 	})
 }
 
@@ -334,7 +334,7 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 			}
 		}
 
-		dead, err = r.client.store.ReplayUnknown(ctx, q, dead, calls.at)
+		dead, err = r.client.base().Store.ReplayUnknown(ctx, q, dead, calls.at)
 		if err != nil {
 			return err
 		}
@@ -364,7 +364,7 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 
 		var stored bool
 		err := r.inTx(ctx, func(q store.Querier) (err error) {
-			stored, err = r.client.store.AddReplayedEvents(ctx, q, request, texts)
+			stored, err = r.client.base().Store.AddReplayedEvents(ctx, q, request, texts)
 			return err
 		})
 		if err != nil {
@@ -379,7 +379,7 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 		}
 	}
 
-	return r.inTx(ctx, func(q store.Querier) error { return r.client.store.MarkRestoredRequests(ctx, q) })
+	return r.inTx(ctx, func(q store.Querier) error { return r.client.base().Store.MarkRestoredRequests(ctx, q) })
 }
 
 // findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.
@@ -405,7 +405,7 @@ func (r *replay) findEventsOfRequests(ctx context.Context) (missing map[uuid.UUI
 
 	err = r.inTx(ctx, func(q store.Querier) error {
 		missing = map[uuid.UUID][]journal.RequestEvent{} // the transaction may be retried
-		return r.client.store.EachRequest(ctx, q, visit)
+		return r.client.base().Store.EachRequest(ctx, q, visit)
 	})
 	return missing, hasRequests, err
 }
@@ -442,7 +442,7 @@ func (c *Client) replayRequest(ctx context.Context, tx store.Querier, events jou
 		return err
 	}
 
-	waiting, err := c.store.WaitingItemsAmong(ctx, tx, jobs)
+	waiting, err := c.base().Store.WaitingItemsAmong(ctx, tx, jobs)
 	if err != nil {
 		return err
 	}
@@ -504,5 +504,5 @@ func (r *replay) inTx(ctx context.Context, do func(q store.Querier) error) error
 	if r.requestTx != nil {
 		return do(r.requestTx)
 	}
-	return r.client.inTx(ctx, do)
+	return r.client.base().InTx(ctx, do)
 }

@@ -40,7 +40,7 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		}
 	}
 
-	err := r.client.inTx(ctx, func(q store.Querier) error { return r.client.store.EachName(ctx, q, all, add) })
+	err := r.client.base().InTx(ctx, func(q store.Querier) error { return r.client.base().Store.EachName(ctx, q, all, add) })
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +172,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 	case event.Address == "":
 		return entry
 	default:
-		entry.Address = r.client.suppressionAddress(Channel(event.Channel), event.Address)
+		entry.Address = r.client.base().SuppressionAddress(Channel(event.Channel), event.Address)
 		entry.Hash = r.secret.Hash(entry.Address)
 
 		// Only the ID tells all tenants from the default tenant. An entry with a job has that job's tenant.
@@ -226,7 +226,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		}
 
 		var count int
-		err := c.inTx(ctx, func(q store.Querier) (err error) {
+		err := c.base().InTx(ctx, func(q store.Querier) (err error) {
 			count, err = apply(ctx, c, q, entry)
 			return err
 		})
@@ -235,7 +235,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 }
 
 func (r *replay) suppress(ctx context.Context, c *Client, q store.Querier, entry store.Suppression) (int, error) {
-	stored, err := c.store.Suppression(ctx, q, entry.ID)
+	stored, err := c.base().Store.Suppression(ctx, q, entry.ID)
 	isNew := errors.Is(err, pgx.ErrNoRows)
 	if err != nil && !isNew {
 		return 0, err
@@ -253,17 +253,17 @@ func (r *replay) suppress(ctx context.Context, c *Client, q store.Querier, entry
 		entry.Refused = stored.Refused
 	}
 
-	fresh, err := c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
+	fresh, err := c.base().Store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
 	if err != nil {
 		return 0, err
 	}
 
-	return c.store.AddSuppressions(ctx, q, fresh)
+	return c.base().Store.AddSuppressions(ctx, q, fresh)
 }
 
 func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, entry store.Suppression) (int, error) {
 	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: entry.ID}, At: entry.CreatedAt, Silent: true}
-	removed, err := c.store.RemoveSuppressions(ctx, q, removal)
+	removed, err := c.base().Store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
 		return removed, err
 	}
@@ -273,7 +273,7 @@ func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, ent
 		return removed, nil
 	}
 
-	chosen, err := c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
+	chosen, err := c.base().Store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
 	if err != nil {
 		return removed, err
 	}
@@ -284,7 +284,7 @@ func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, ent
 		}
 
 		removal.ID = optOut.ID
-		if _, err := c.store.RemoveUserOptOuts(ctx, q, removal); err != nil {
+		if _, err := c.base().Store.RemoveUserOptOuts(ctx, q, removal); err != nil {
 			return removed, err
 		}
 		removed++
@@ -306,8 +306,8 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 		}
 	}
 
-	err := r.client.inTx(ctx, func(q store.Querier) error {
-		return r.client.store.EachNoticeKey(ctx, q, func(key string) {
+	err := r.client.base().InTx(ctx, func(q store.Querier) error {
+		return r.client.base().Store.EachNoticeKey(ctx, q, func(key string) {
 			ref := store.TombstoneRef(key)
 			if _, wanted := keys[ref]; wanted {
 				keys[ref] = key
@@ -330,7 +330,7 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 			return false, errOtherKey
 		}
 
-		purge, err := c.store.Purge(ctx, c.pool, event.Tenant)
+		purge, err := c.base().Store.Purge(ctx, c.base().Pool, event.Tenant)
 		if err != nil {
 			return false, err
 		}
@@ -368,8 +368,8 @@ func (r *replay) applyContacts(ctx context.Context) error {
 		found[event.AddressHashes[0]] = nil
 	}
 
-	err := r.client.inTx(ctx, func(q store.Querier) error {
-		return r.client.store.EachContact(ctx, q, func(contact store.Contact) {
+	err := r.client.base().InTx(ctx, func(q store.Querier) error {
+		return r.client.base().Store.EachContact(ctx, q, func(contact store.Contact) {
 			hash := r.secret.Pseudonym(store.NameContact, contact.Canonical)
 			if others, wanted := found[hash]; wanted {
 				found[hash] = append(others, contact)
@@ -439,7 +439,7 @@ func (r *replay) applyErasures(ctx context.Context) error {
 
 		if !event.AllTenants {
 			c = c.ForTenant(event.Tenant)
-			c.options.AllTenants = event.SharedSuppressions
+			c.base().Options.AllTenants = event.SharedSuppressions
 		}
 
 		_, err := c.Erase(ctx, p)

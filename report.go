@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
@@ -56,8 +57,8 @@ const ReasonReported = notifyqtype.ReasonReported
 func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 	var jobs []store.Job
 	var rows []store.Report
-	err := c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
+	err := c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
+		jobs, err = c.base().Store.Jobs(ctx, from.Pool, c.base().Tenant, id)
 		if err != nil {
 			return false, err
 		}
@@ -65,11 +66,11 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 			return false, nil
 		}
 
-		rows, err = c.store.Reports(ctx, from.Pool, id)
+		rows, err = c.base().Store.Reports(ctx, from.Pool, id)
 		return true, err
 	})
 	if err != nil {
-		return nil, databaseError("read", err)
+		return nil, action.DatabaseError("read", err)
 	}
 	if len(jobs) == 0 {
 		return nil, ErrNotFound
@@ -88,7 +89,7 @@ func reportsFromRows(job *Job, rows []store.Report) []Report {
 			Kind:            ReportKind(r.Kind),
 			JobID:           job.ID,
 			Channel:         job.Channel,
-			At:              utc(r.At),
+			At:              action.UTC(r.At),
 			Code:            r.Code,
 			SuppressFor:     r.SuppressFor,
 			Unauthenticated: !r.Authenticated,
@@ -123,14 +124,14 @@ const (
 //
 // [docs/guides/bounces.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/bounces.md
 func (c *Client) RecordReports(ctx context.Context, reports []Report) (total RecordedReports, err error) {
-	if c.scopeErr != nil {
-		return total, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return total, c.base().ScopeErr
 	}
 	if len(reports) == 0 {
 		return total, nil
 	}
 	if len(reports) > MaxReports {
-		return total, invalid("reports", "must have at most 10,000 items")
+		return total, action.Invalid("reports", "must have at most 10,000 items")
 	}
 
 	hop := core.ReportHopOf(ctx)
@@ -145,17 +146,17 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	}
 
 	if len(batch) <= maxSharedReports {
-		batch, err = c.reports.Do(ctx, batch)
+		batch, err = c.base().Reports.Do(ctx, batch)
 	} else {
 		batch, err = c.commitReports(ctx, batch)
 	}
 	if err != nil {
-		return total, databaseError("record reports", err)
+		return total, action.DatabaseError("record reports", err)
 	}
 
 	i := slices.IndexFunc(batch, func(r deliveryreport.Report) bool { return r.Widened })
-	if i >= 0 && !c.warnedOfList.Swap(true) {
-		c.log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
+	if i >= 0 && !c.base().WarnedOfList.Swap(true) {
+		c.base().Log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
 			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. "+
 				"Give list mail a category.")
 	}
@@ -163,9 +164,9 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	c.noteMoved(batch, hop)
 
 	total = countRecorded(batch)
-	mayHaveEvents := total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0)
+	mayHaveEvents := total.Settled > 0 || (c.base().ReportEvents && total.Stored > 0)
 	if mayHaveEvents {
-		c.relayWakers.wake(ctx)
+		c.base().RelayWakers.Wake(ctx)
 	}
 	return total, nil
 }
@@ -177,31 +178,31 @@ func (c *Client) noteMoved(batch []deliveryreport.Report, hop *core.ReportHop) {
 	}
 
 	hop.Moved = true
-	if hop.HasNext || hop.Repeated || c.warnedOfMove.Swap(true) {
+	if hop.HasNext || hop.Repeated || c.base().WarnedOfMove.Swap(true) {
 		return
 	}
 
-	c.log.Warn("operation.warning", "action", "record reports", "warning",
+	c.base().Log.Warn("operation.warning", "action", "record reports", "warning",
 		"A report concerns a tenant that has moved, and does not reach its new database. See docs/reference/shards.md.")
 }
 
 func checkReport(r *Report, field string) error {
 	switch {
 	case !deliveryreport.IsKind(string(r.Kind)):
-		return invalid(field+"Kind", "must be a known kind of report")
+		return action.Invalid(field+"Kind", "must be a known kind of report")
 	case r.JobID == uuid.Nil && r.ProviderID == "" && r.Address == "":
-		return invalid(field+"JobID", "must be set if ProviderID and Address are empty")
+		return action.Invalid(field+"JobID", "must be set if ProviderID and Address are empty")
 	case len(r.EventID) > maxReportEventIDBytes:
-		return invalid(field+"EventID", "must be at most 512 bytes")
+		return action.Invalid(field+"EventID", "must be at most 512 bytes")
 	}
 
 	return cmp.Or(
-		checkChannel(field+"Provider", Channel(r.Provider)),
-		checkChannel(field+"Channel", cmp.Or(r.Channel, ChannelEmail)),
-		checkText(field+"Address", r.Address, maxReportAddressBytes),
-		checkText(field+"List", r.List, maxReportListBytes),
-		checkTime(field+"At", r.At),
-		checkDuration(field+"SuppressFor", r.SuppressFor, 0, Horizon),
+		action.CheckChannel(field+"Provider", Channel(r.Provider)),
+		action.CheckChannel(field+"Channel", cmp.Or(r.Channel, ChannelEmail)),
+		action.CheckText(field+"Address", r.Address, maxReportAddressBytes),
+		action.CheckText(field+"List", r.List, maxReportListBytes),
+		action.CheckTime(field+"At", r.At),
+		action.CheckDuration(field+"SuppressFor", r.SuppressFor, 0, Horizon),
 	)
 }
 
@@ -211,35 +212,35 @@ func (c *Client) normalizeReport(r *Report) deliveryreport.Report {
 		ReportID:      store.ReportID{JobID: r.JobID},
 		Kind:          string(r.Kind),
 		Provider:      r.Provider,
-		ProviderID:    cleanText(r.ProviderID, maxTextBytes),
-		Tenant:        c.tenant,
+		ProviderID:    action.CleanText(r.ProviderID, action.MaxTextBytes),
+		Tenant:        c.base().Tenant,
 		Channel:       string(channel),
 		At:            r.At,
-		Code:          cleanText(r.Code, maxCodeBytes),
-		Detail:        cleanText(r.Detail, maxReportDetailBytes),
+		Code:          action.CleanText(r.Code, action.MaxCodeBytes),
+		Detail:        action.CleanText(r.Detail, maxReportDetailBytes),
 		SuppressFor:   r.SuppressFor,
 		Authenticated: !r.Unauthenticated,
-		Events:        c.cfg.ReportEvents,
+		Events:        c.base().ReportEvents,
 		MayBeOptOut:   r.MayBeOptOut,
 		List:          r.List,
 	}
 
 	if r.Address != "" {
-		row.Address = c.suppressionAddress(channel, r.Address)
+		row.Address = c.base().SuppressionAddress(channel, r.Address)
 		if r.JobID == uuid.Nil && r.ProviderID != "" {
-			row.RecipientKey = c.recipientKey(channel, r.Address)
+			row.RecipientKey = c.base().RecipientKey(channel, r.Address)
 		}
 	}
-	return deliveryreport.Report{Report: row, EventID: r.EventID, International: c.internationalNumber}
+	return deliveryreport.Report{Report: row, EventID: r.EventID, International: c.base().InternationalNumber}
 }
 
 // knownChannel corrects the case of a configured channel's name, because a report for "email" would suppress nothing on EMAIL.
 func (c *Client) knownChannel(name Channel) Channel {
-	i := slices.IndexFunc(c.cfg.Channels, func(known Channel) bool { return strings.EqualFold(string(known), string(name)) })
-	if i < 0 || slices.Contains(c.cfg.Channels, name) {
+	i := slices.IndexFunc(c.base().CustomChannels, func(known Channel) bool { return strings.EqualFold(string(known), string(name)) })
+	if i < 0 || slices.Contains(c.base().CustomChannels, name) {
 		return name
 	}
-	return c.cfg.Channels[i]
+	return c.base().CustomChannels[i]
 }
 
 func countRecorded(batch []deliveryreport.Report) RecordedReports {
@@ -265,25 +266,21 @@ func countRecorded(batch []deliveryreport.Report) RecordedReports {
 // commitReports returns a copy of the batch with its results.
 func (c *Client) commitReports(ctx context.Context, batch []deliveryreport.Report) ([]deliveryreport.Report, error) {
 	var done []deliveryreport.Report
-	err := c.inTx(ctx, func(tx store.Querier) error {
+	err := c.base().InTx(ctx, func(tx store.Querier) error {
 		done = slices.Clone(batch)
-		return deliveryreport.Record(ctx, c.store, tx, done)
+		return deliveryreport.Record(ctx, c.base().Store, tx, done)
 	})
 	return done, err
 }
 
-// reportCommits lets concurrent calls share a transaction, because most vendors send one report per request.
-type (
-	reportCommits = groupcommit.Doer[[]deliveryreport.Report, []deliveryreport.Report]
-	reportCall    = groupcommit.Call[[]deliveryreport.Report, []deliveryreport.Report]
-)
+type reportCall = groupcommit.Call[[]deliveryreport.Report, []deliveryreport.Report]
 
-func newReportCommits(c *Client) reportCommits {
+func newReportCommits(c *Client) action.ReportCommits {
 	return &groupcommit.Group[[]deliveryreport.Report, []deliveryreport.Report]{
 		Run:      c.commitReportCalls,
 		Name:     "RecordReports",
-		Logger:   c.log,
-		Unshared: c.hasPoolHook,
+		Logger:   c.base().Log,
+		Unshared: c.base().HasPoolHook,
 		Alone: func(ctx context.Context, call *reportCall) {
 			call.Result, call.Err = c.commitReports(ctx, call.Request)
 		},
@@ -317,7 +314,7 @@ func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (se
 // 30 days; see WorkerConfig.ReportWait. Every authenticated report of a delivery has the same effect, so call it at
 // startup to cover the time before the first one. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
-	if err := c.checkUnscoped("channels are shared by all tenants"); err != nil {
+	if err := c.base().CheckUnscoped("channels are shared by all tenants"); err != nil {
 		return err
 	}
 	if len(channels) == 0 {
@@ -327,15 +324,17 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 	var counts []store.ReportCounts
 	sorted := slices.Sorted(slices.Values(channels))
 	for _, channel := range slices.Compact(sorted) {
-		if err := checkChannel("channels", channel); err != nil {
+		if err := action.CheckChannel("channels", channel); err != nil {
 			return err
 		}
 		counts = append(counts, store.ReportCounts{Channel: string(channel), Expected: true})
 	}
 
-	_, err := perform(ctx, c, ownTx, action[none]{
-		name: "expect reports",
-		run:  func(q store.Querier) (none, error) { return none{}, c.store.CountReports(ctx, q, counts) },
+	_, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
+		Name: "expect reports",
+		Run: func(q store.Querier) (action.None, error) {
+			return action.None{}, c.base().Store.CountReports(ctx, q, counts)
+		},
 	})
 	return err
 }
@@ -344,11 +343,11 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 // [Client.Health] returns [notifyqtype.ProblemReportsRejected] until an authentic one arrives, or for a day. The handler of package
 // reports calls it.
 func (c *Client) RecordReportAuth(ctx context.Context, provider string, authentic bool) error {
-	_, err := perform(ctx, c, ownTx, action[none]{
-		name:          "record report authentication",
-		validationErr: checkChannel("provider", Channel(provider)),
-		run: func(q store.Querier) (none, error) {
-			return none{}, c.store.RecordReportAuth(ctx, q, c.tenantName(), provider, authentic)
+	_, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
+		Name:          "record report authentication",
+		ValidationErr: action.CheckChannel("provider", Channel(provider)),
+		Run: func(q store.Querier) (action.None, error) {
+			return action.None{}, c.base().Store.RecordReportAuth(ctx, q, c.base().TenantName(), provider, authentic)
 		},
 	})
 	return err
@@ -376,18 +375,18 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 		return page, err
 	}
 
-	before, err := deliveryCursor.decode(p.Cursor)
+	before, err := deliveryCursor.Decode(p.Cursor)
 	if err != nil {
 		return page, err
 	}
 
 	var found store.DeliveryPage
-	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		found, err = c.store.CountDeliveries(ctx, from.Pool, filter, before, deliverabilityScan)
+	err = c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		found, err = c.base().Store.CountDeliveries(ctx, from.Pool, filter, before, deliverabilityScan)
 		return true, err
 	})
 	if err != nil {
-		return page, databaseError("deliverability", err)
+		return page, action.DatabaseError("deliverability", err)
 	}
 
 	for _, s := range slices.SortedFunc(maps.Keys(found.Counts), store.Source.Compare) {
@@ -414,7 +413,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 	})
 
 	if found.More {
-		page.Next = deliveryCursor.encode(found.Last)
+		page.Next = deliveryCursor.Encode(found.Last)
 		if filter.Tenant != nil || filter.Group == nil {
 			page.ScannedTo = store.TimeOf(found.Last.ID)
 		}
@@ -436,7 +435,7 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 	}
 
 	filter := store.CountFilter{
-		Tenant:     c.tenant,
+		Tenant:     c.base().Tenant,
 		Channel:    list.Channel,
 		Created:    list.Created,
 		ByGroup:    p.ByGroup,
@@ -455,13 +454,13 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 	return filter, nil
 }
 
-var deliveryCursor = cursorFormat[store.DeliveryCursor]{
-	marshal: func(m store.DeliveryCursor) []byte { return append(m.ID[:], m.Tenant...) },
-	unmarshal: func(b []byte) (m store.DeliveryCursor, ok bool) {
+var deliveryCursor = action.CursorFormat[store.DeliveryCursor]{
+	Marshal: func(m store.DeliveryCursor) []byte { return append(m.ID[:], m.Tenant...) },
+	Unmarshal: func(b []byte) (m store.DeliveryCursor, ok bool) {
 		if len(b) < len(m.ID) {
 			return m, false
 		}
 		m = store.DeliveryCursor{ID: uuid.UUID(b), Tenant: string(b[len(m.ID):])}
-		return m, m.ID != uuid.Nil && checkText("", m.Tenant, MaxTenantBytes) == nil
+		return m, m.ID != uuid.Nil && action.CheckText("", m.Tenant, MaxTenantBytes) == nil
 	},
 }

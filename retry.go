@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/engine"
 )
 
@@ -52,13 +53,13 @@ func (p RetryPolicy) withDefaults() RetryPolicy {
 
 func (p RetryPolicy) validate() error {
 	if p.BaseDelay < time.Millisecond {
-		return invalid("Retry.BaseDelay", "must be at least 1ms")
+		return action.Invalid("Retry.BaseDelay", "must be at least 1ms")
 	}
 	if p.MaxDelay < p.BaseDelay || p.MaxDelay > 24*time.Hour {
-		return invalid("Retry.MaxDelay", fmt.Sprintf("must be between BaseDelay (%v) and 24h", p.BaseDelay))
+		return action.Invalid("Retry.MaxDelay", fmt.Sprintf("must be between BaseDelay (%v) and 24h", p.BaseDelay))
 	}
 	if p.GiveUpAfter < time.Second || p.GiveUpAfter > Horizon {
-		return invalid("Retry.GiveUpAfter", "must be between 1s and 365 days")
+		return action.Invalid("Retry.GiveUpAfter", "must be between 1s and 365 days")
 	}
 	return nil
 }

@@ -142,7 +142,7 @@ func TestRecoveryMatchesRetryPolicy(t *testing.T) {
 			started_at = case when $4 then now() - interval '1 hour' end where id = $1`, job.ID, c.attempt, c.granted, c.started, c.attempts)
 		require.NoError(t, err)
 	}
-	_, err = client.store.Recover(t.Context(), db.Pool, len(cases), false)
+	_, err = client.base().Store.Recover(t.Context(), db.Pool, len(cases), false)
 	require.NoError(t, err)
 	for id, c := range cases {
 		job, err := client.Get(t.Context(), id)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
@@ -32,19 +33,19 @@ type Revealed = notifyqtype.Revealed
 // returns an error and no data. For an erased job, it returns the fields that remain. It returns [ErrNotFound] for an
 // unknown job.
 func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {
-	if c.scopeErr != nil {
-		return Revealed{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return Revealed{}, c.base().ScopeErr
 	}
 	if strings.TrimSpace(op.Reason) == "" {
-		return Revealed{}, invalid("Reason", "must not be blank")
+		return Revealed{}, action.Invalid("Reason", "must not be blank")
 	}
 
 	var state store.RenderState // for an item, that of its digest
-	revealed, err := perform(ctx, c, ownTx, action[Revealed]{
-		name: "reveal",
-		op:   op,
-		run: func(q store.Querier) (Revealed, error) {
-			found, err := c.store.Reveal(ctx, q, id, c.tenant, store.By(op))
+	revealed, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[Revealed]{
+		Name: "reveal",
+		Op:   op,
+		Run: func(q store.Querier) (Revealed, error) {
+			found, err := c.base().Store.Reveal(ctx, q, id, c.base().Tenant, store.By(op))
 			if err != nil {
 				return Revealed{}, err
 			}
@@ -53,13 +54,13 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 			}
 			row := &found[0]
 
-			state, err = c.store.RenderState(ctx, q, cmp.Or(row.Job.DigestID, id))
+			state, err = c.base().Store.RenderState(ctx, q, cmp.Or(row.Job.DigestID, id))
 			if err != nil {
 				return Revealed{}, err
 			}
 			return Revealed{Job: c.visibleJob(&row.Job), Payload: row.Payload}, nil
 		},
-		onCommit: func(revealed Revealed) { c.logJob("job.revealed", op)(revealed.Job) },
+		OnCommit: func(revealed Revealed) { c.logJob("job.revealed", op)(revealed.Job) },
 	})
 	if err != nil {
 		return Revealed{}, err
@@ -104,8 +105,8 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 // addMessage sets revealed.Message, or adds a note that says why it cannot.
 func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store.RenderState) {
 	job := &revealed.Job
-	set := cmp.Or(c.users.Get().Templates, c.stages.Templates)
-	if find := c.stages.SampleTemplates; find != nil {
+	set := cmp.Or(c.base().Users.Get().Templates, c.base().Templates)
+	if find := c.base().SampleTemplates; find != nil {
 		set = cmp.Or(find(job.Category, ""), set)
 	}
 
@@ -137,7 +138,7 @@ func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store
 	if !templated {
 		set = nil
 		wasRendered := state.Rendering.ChosenTitle != nil || state.Rendering.Locale != ""
-		if plain := c.users.Get().PlainTemplates; plain != nil && wasRendered {
+		if plain := c.base().Users.Get().PlainTemplates; plain != nil && wasRendered {
 			set = plain()
 		}
 	} else if set == nil {
@@ -177,7 +178,7 @@ func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known 
 
 	const unreadable = "The category's policy could not be read, so an unsubscribe link may be missing."
 
-	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(job.Tenant, job.Category))
+	p, err := category.ForJob(ctx, c.base().Store, c.base().Pool, category.Key(job.Tenant, job.Category))
 	if err != nil {
 		addNote(revealed, unreadable)
 		return assumed
@@ -264,7 +265,7 @@ func renderTemplates(
 		Link:           link,
 		Essential:      record.Essential,
 		HasCC:          record.HasCC,
-		FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)),
+		FirstAttemptAt: action.UTC(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)),
 		Payload:        payload,
 		IsDigest:       j.DigestSize > 0,
 		DigestKey:      j.Digest.Key,

@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/producer"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -31,8 +32,8 @@ import (
 // [ErrCapReached], [ErrTenantPurging] or [ErrTenantMoved]. After any other error, the job may or may not have been
 // stored, and it is safe to repeat the call.
 func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error) {
-	if c.scopeErr != nil {
-		return Scheduled{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return Scheduled{}, c.base().ScopeErr
 	}
 
 	large := len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload)
@@ -41,17 +42,17 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 		return singleResult(c.scheduleMany(ctx, []Notification{n}))
 	}
 
-	c, err := c.withSenders(ctx, c.pool, []Notification{n})
+	c, err := c.withSenders(ctx, c.base().Pool, []Notification{n})
 	if err != nil {
 		return Scheduled{}, err
 	}
 
-	c, err = c.withChannels(ctx, c.pool, []Notification{n})
+	c, err = c.withChannels(ctx, c.base().Pool, []Notification{n})
 	if err != nil {
 		return Scheduled{}, err
 	}
 
-	job, err := c.withTemplateWarnings(ctx).withPolicies(ctx, c.pool, []Notification{n}).newJob(n)
+	job, err := c.withTemplateWarnings(ctx).withPolicies(ctx, c.base().Pool, []Notification{n}).newJob(n)
 	if err != nil {
 		// The request may repeat one that was valid when it was stored. A batch looks for that job before it refuses.
 		if job.Key != "" {
@@ -61,15 +62,15 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 
 	job.TraceContext = c.traceContext(ctx)
-	result, err := c.producer.Schedule(ctx, job)
+	result, err := c.base().Producer.Schedule(ctx, job)
 
 	all := []Scheduled{c.scheduledFromResult(&result)}
-	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the job is committed
+	_ = c.warnOfExpiringItems(ctx, c.base().Pool, all) // the job is committed
 
 	if result.Err != nil {
 		return all[0], result.Err
 	}
-	return all[0], databaseError("schedule", err)
+	return all[0], action.DatabaseError("schedule", err)
 }
 
 // singleResult returns the result of a batch with one item.
@@ -93,12 +94,12 @@ func singleResult(many []Scheduled, err error) (Scheduled, error) {
 //
 // [docs/guides/schedule.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/schedule.md
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
-	return singleResult(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
+	return singleResult(c.scheduleIn(ctx, action.PgxTx(tx), []Notification{n}))
 }
 
 // ScheduleSQLTx is like [Client.ScheduleTx] but takes a database/sql transaction.
 func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (Scheduled, error) {
-	return singleResult(c.scheduleIn(ctx, sqlTx(tx), []Notification{n}))
+	return singleResult(c.scheduleIn(ctx, action.SQLTx(tx), []Notification{n}))
 }
 
 // ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
@@ -118,32 +119,32 @@ func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 
 func (c *Client) scheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
 	if anyReplaces(ns) { // the cancellations must commit with the new jobs
-		return c.scheduleIn(ctx, ownTx, ns)
+		return c.scheduleIn(ctx, action.OwnTx, ns)
 	}
 
-	batch, err := c.newBatch(ctx, c.pool, ns)
+	batch, err := c.newBatch(ctx, c.base().Pool, ns)
 	if err != nil {
 		return nil, err
 	}
 
 	results, err := batch.Commit(ctx)
 	if err != nil {
-		return nil, databaseError("schedule", err)
+		return nil, action.DatabaseError("schedule", err)
 	}
 
-	all := fromRows(results, c.scheduledFromResult)
-	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the jobs are committed
+	all := action.FromRows(results, c.scheduledFromResult)
+	_ = c.warnOfExpiringItems(ctx, c.base().Pool, all) // the jobs are committed
 	return all, nil
 }
 
 // ScheduleManyTx is like [Client.ScheduleMany] but runs in tx; see [Client.ScheduleTx].
 func (c *Client) ScheduleManyTx(ctx context.Context, tx pgx.Tx, ns []Notification) ([]Scheduled, error) {
-	results, err := c.scheduleIn(ctx, pgxTx(tx), ns)
+	results, err := c.scheduleIn(ctx, action.PgxTx(tx), ns)
 	if err != nil {
 		return nil, err
 	}
 
-	if c.options.Notice == nil { // Notify handles each refusal itself
+	if c.base().Options.Notice == nil { // Notify handles each refusal itself
 		c.warnOfRefusals(ctx, results)
 	}
 	return results, nil
@@ -151,7 +152,7 @@ func (c *Client) ScheduleManyTx(ctx context.Context, tx pgx.Tx, ns []Notificatio
 
 // ScheduleManySQLTx is like [Client.ScheduleManyTx] but takes a database/sql transaction.
 func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notification) (results []Scheduled, err error) {
-	results, err = c.scheduleIn(ctx, sqlTx(tx), ns)
+	results, err = c.scheduleIn(ctx, action.SQLTx(tx), ns)
 	if err != nil {
 		return nil, err
 	}
@@ -160,11 +161,11 @@ func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notificat
 	return results, nil
 }
 
-func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification) ([]Scheduled, error) {
-	return perform(ctx, c, tx, action[[]Scheduled]{
-		name:  "schedule",
-		wakes: c.jobWakers,
-		run: func(q store.Querier) ([]Scheduled, error) {
+func (c *Client) scheduleIn(ctx context.Context, tx action.Tx, ns []Notification) ([]Scheduled, error) {
+	return action.Perform(ctx, c.base(), tx, action.Action[[]Scheduled]{
+		Name:  "schedule",
+		Wakes: c.base().JobWakers,
+		Run: func(q store.Querier) ([]Scheduled, error) {
 			batch, err := c.newBatch(ctx, q, ns)
 			if err != nil {
 				return nil, err
@@ -172,18 +173,18 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 
 			results, err := batch.StoreIn(ctx, q)
 			if err != nil {
-				return nil, databaseError("schedule", err)
+				return nil, action.DatabaseError("schedule", err)
 			}
 
 			if tx != nil && !store.IsOwnUnit(q) { // Notify wakes workers after its own commit
 				batch.WakeAfterCommit(ctx)
 			}
 
-			all := fromRows(results, c.scheduledFromResult)
+			all := action.FromRows(results, c.scheduledFromResult)
 			for i := range all {
 				if ns[i].Replace && results[i].Replayed && wasWithdrawn(results[i].Existing) {
 					all[i].Job.Warning = withdrawnWarning
-					c.warnSparingly(ctx, "schedule", &c.lastLogged.withdrawn, withdrawnWarning)
+					c.base().WarnSparingly(ctx, "schedule", &c.base().LastLogged.Withdrawn, withdrawnWarning)
 				}
 			}
 
@@ -233,7 +234,7 @@ func (c *Client) warnOfRefusals(ctx context.Context, results []Scheduled) {
 
 	warning := fmt.Sprintf("The batch did not store %d of its %d notifications: %s. Each result has its error.",
 		total, len(results), strings.Join(parts, ", "))
-	c.warnSparingly(ctx, "schedule", &c.lastLogged.refused, warning)
+	c.base().WarnSparingly(ctx, "schedule", &c.base().LastLogged.Refused, warning)
 }
 
 func refusalCode(err error) string {
@@ -264,10 +265,10 @@ func anyReplaces(ns []Notification) bool {
 
 func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notification) (*producer.Batch, error) {
 	switch {
-	case c.scopeErr != nil:
-		return nil, c.scopeErr
+	case c.base().ScopeErr != nil:
+		return nil, c.base().ScopeErr
 	case len(ns) > MaxBatch:
-		return nil, invalid("Notifications", fmt.Sprintf("must be at most %d", MaxBatch))
+		return nil, action.Invalid("Notifications", fmt.Sprintf("must be at most %d", MaxBatch))
 	}
 
 	payloads := 0
@@ -279,7 +280,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	}
 
 	if payloads > MaxBatchPayloadBytes {
-		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
+		return nil, action.Invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
 	}
 
 	c, err := c.withSenders(ctx, q, ns)
@@ -298,11 +299,11 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	c = c.withTemplateWarnings(ctx).withPolicies(ctx, q, ns)
 
 	trace := c.traceContext(ctx)
-	forwarded := c.options.Forwarded
-	batch := c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
+	forwarded := c.base().Options.Forwarded
+	batch := c.base().Producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
 		job, err := c.newJob(ns[i])
 		job.TraceContext = trace
-		if notice := c.options.Notice; notice != nil {
+		if notice := c.base().Options.Notice; notice != nil {
 			job.WrittenAt = notice.WrittenAt
 			if notice.Transits != nil {
 				job.Transit = notice.Transits[i]
@@ -325,7 +326,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		return job, cmp.Or(err, forwarded[i].Refusal)
 	})
 
-	batch.SkipTotalSize = c.options.Notice != nil // a notice has its own limits
+	batch.SkipTotalSize = c.base().Options.Notice != nil // a notice has its own limits
 	if forwarded != nil {
 		batch.LockWait = store.ForwardedLockWait
 	}
@@ -376,7 +377,7 @@ func (c *Client) traceContext(ctx context.Context) string {
 	}
 
 	trace := c.cfg.TraceContext(ctx)
-	if checkText("TraceContext", trace, maxBytes) != nil {
+	if action.CheckText("TraceContext", trace, maxBytes) != nil {
 		return ""
 	}
 	return trace
@@ -398,19 +399,19 @@ const defaultEmailPayloadBytes = 10 << 20
 func (c *Client) StoreContent(ctx context.Context, text string) (id string, err error) {
 	switch {
 	case text == "" || len(text) > content.MaxBytes:
-		return "", invalid("Content", fmt.Sprintf("must be 1 to %d bytes", content.MaxBytes))
+		return "", action.Invalid("Content", fmt.Sprintf("must be 1 to %d bytes", content.MaxBytes))
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
-		return "", invalid("Content", "must be UTF-8 text without U+0000; encode a file as base64")
+		return "", action.Invalid("Content", "must be UTF-8 text without U+0000; encode a file as base64")
 	}
 
-	id, err = perform(ctx, c, ownTx, action[string]{
-		name: "store content",
-		run: func(q store.Querier) (string, error) {
-			return c.store.StoreContent(ctx, q, c.tenantName(), text)
+	id, err = action.Perform(ctx, c.base(), action.OwnTx, action.Action[string]{
+		Name: "store content",
+		Run: func(q store.Querier) (string, error) {
+			return c.base().Store.StoreContent(ctx, q, c.base().TenantName(), text)
 		},
 	})
 	if errors.Is(err, ErrCapReached) { // the refusal has aborted the transaction, so the cap's value is read outside it
-		return "", c.store.CapReached(ctx, c.pool, store.CapContentBytes, c.tenantName())
+		return "", c.base().Store.CapReached(ctx, c.base().Pool, store.CapContentBytes, c.base().TenantName())
 	}
 	return id, err
 }
@@ -438,10 +439,10 @@ func (c *Client) PayloadLimit(channel Channel) int {
 func checkPayloadLimits(limits map[Channel]int) error {
 	var err error
 	for channel, limit := range limits {
-		err = errors.Join(err, checkChannel("PayloadLimits", channel))
+		err = errors.Join(err, action.CheckChannel("PayloadLimits", channel))
 		if limit < MaxPayloadBytes || limit > content.MaxBytes {
 			rule := fmt.Sprintf("must be between %d and %d", MaxPayloadBytes, content.MaxBytes)
-			err = errors.Join(err, invalid(fmt.Sprintf("PayloadLimits[%s]", channel), rule))
+			err = errors.Join(err, action.Invalid(fmt.Sprintf("PayloadLimits[%s]", channel), rule))
 		}
 	}
 	return err

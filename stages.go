@@ -24,6 +24,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
@@ -46,7 +47,7 @@ func (c *Client) validateRecipient(n Notification) error {
 
 	n.Payload = nil // it has not been rendered
 	if err := c.cfg.ValidateRecipient(n); err != nil {
-		return asInvalid("Recipient", err)
+		return action.AsInvalid("Recipient", err)
 	}
 	return nil
 }
@@ -62,7 +63,7 @@ func (c *Client) validate(n Notification) error {
 		rendered := n
 		rendered.Payload = payload
 		if err := c.cfg.Validate(rendered); err != nil {
-			return asInvalid("Notification", err)
+			return action.AsInvalid("Notification", err)
 		}
 	}
 
@@ -72,7 +73,7 @@ func (c *Client) validate(n Notification) error {
 
 	if c.cfg.ValidateSender != nil {
 		if err := c.cfg.ValidateSender(n, c.senders[n.Tenant]); err != nil {
-			return asInvalid("Notification", err)
+			return action.AsInvalid("Notification", err)
 		}
 	}
 	return nil
@@ -98,7 +99,7 @@ func (c *Client) checkPlaceholder(n Notification, payload json.RawMessage) error
 	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
 	refusedByEntry := check != nil && errors.Is(check(n.Payload), optout.ErrBrokenLink)
 	if refusedByEntry || (c.cfg.Validate != nil && errors.Is(c.cfg.Validate(n), optout.ErrBrokenLink)) {
-		return invalid("Payload.html", optout.NoCategoryRule)
+		return action.Invalid("Payload.html", optout.NoCategoryRule)
 	}
 	return nil
 }
@@ -108,17 +109,17 @@ const noTemplates = "names a template, but the client has none; call templates.S
 // withTemplateWarnings returns a client for one call, which passes the warnings of rendering to its notice, to ctx's collector,
 // or to the log.
 func (c *Client) withTemplateWarnings(ctx context.Context) *Client {
-	if c.stages.Templates == nil {
+	if c.base().Templates == nil {
 		return c
 	}
 
 	clone := *c
-	if notice := c.options.Notice; notice != nil {
+	if notice := c.base().Options.Notice; notice != nil {
 		clone.warnOfTemplate = notice.Warn
 		return &clone
 	}
 
-	clone.warnOfTemplate = func(text string) { c.warnSparingly(ctx, "schedule", &c.lastLogged.template, text) }
+	clone.warnOfTemplate = func(text string) { c.base().WarnSparingly(ctx, "schedule", &c.base().LastLogged.Template, text) }
 	return &clone
 }
 
@@ -138,7 +139,7 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 
 		rendered, err := render(n, checkRendered, c.warnOfTemplate)
 		if err != nil {
-			return nil, asInvalid("Notification", err)
+			return nil, action.AsInvalid("Notification", err)
 		}
 		return rendered, nil
 	}
@@ -168,7 +169,7 @@ func (c *Client) checkCC(n *Notification, payload json.RawMessage) error {
 	}
 
 	if c.givesLink(c.policiesFrom, category.Key(n.Tenant, n.Category)) {
-		return invalid("Payload.cc", optout.CCRule)
+		return action.Invalid("Payload.cc", optout.CCRule)
 	}
 	return nil
 }
@@ -188,9 +189,9 @@ func (c *Client) withPolicies(ctx context.Context, q store.Querier, ns []Notific
 		}
 
 		// A refusal is final, so an error must not cause one. A worker still leaves out the link, and warns.
-		p, err := category.ForJob(ctx, c.store, q, key)
+		p, err := category.ForJob(ctx, c.base().Store, q, key)
 		if err != nil {
-			c.log.Debug("operation.check_failed", "action", "schedule", "error", store.Describe(err))
+			c.base().Log.Debug("operation.check_failed", "action", "schedule", "error", store.Describe(err))
 		}
 
 		known[key] = p != nil && p.Unsubscribe
@@ -202,14 +203,14 @@ func (c *Client) withPolicies(ctx context.Context, q store.Querier, ns []Notific
 // payloadError converts a validator's error about a payload that was not rendered.
 func (c *Client) payloadError(n Notification, err error) error {
 	if !content.IsTemplate(n.Payload) {
-		return asInvalid("Payload", err)
+		return action.AsInvalid("Payload", err)
 	}
 	if store.EntryFor(c.providerChecks, n.Channel, n.User) {
-		return invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
+		return action.Invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
 	}
 
-	cause := asInvalid("Payload", err) // the application's validator may render the payload itself
-	return invalid("Payload", noTemplates+" (its validator says: "+cause.Field+" "+cause.Rule+")")
+	cause := action.AsInvalid("Payload", err) // the application's validator may render the payload itself
+	return action.Invalid("Payload", noTemplates+" (its validator says: "+cause.Field+" "+cause.Rule+")")
 }
 
 func (cfg *WorkerConfig) stages() *core.WorkerStages[Client, Target, Delivery] { return core.Of(cfg) }
@@ -290,66 +291,66 @@ func (cc coreClient) ForTenant(tenant string) core.Client {
 	return coreClient{client: cc.client.ForTenant(tenant)}
 }
 
-func (cc coreClient) Tenant() *string         { return cc.client.tenant }
-func (cc coreClient) Store() *store.Store     { return cc.client.store }
-func (cc coreClient) Pool() *pgxpool.Pool     { return cc.client.pool }
-func (cc coreClient) Log() *slog.Logger       { return cc.client.log }
-func (cc coreClient) HasPoolHook() bool       { return cc.client.hasPoolHook }
-func (cc coreClient) ReportEvents() bool      { return cc.client.cfg.ReportEvents }
-func (cc coreClient) Margins() timing.Margins { return cc.client.margins }
+func (cc coreClient) Tenant() *string         { return cc.client.base().Tenant }
+func (cc coreClient) Store() *store.Store     { return cc.client.base().Store }
+func (cc coreClient) Pool() *pgxpool.Pool     { return cc.client.base().Pool }
+func (cc coreClient) Log() *slog.Logger       { return cc.client.base().Log }
+func (cc coreClient) HasPoolHook() bool       { return cc.client.base().HasPoolHook }
+func (cc coreClient) ReportEvents() bool      { return cc.client.base().ReportEvents }
+func (cc coreClient) Margins() timing.Margins { return cc.client.base().Margins }
 func (cc coreClient) AlwaysShares() bool      { return testmode.Get(&cc.client.cfg).AlwaysShare }
-func (cc coreClient) Users() core.Users       { return cc.client.users.Get() }
-func (cc coreClient) SetUsers(u core.Users)   { cc.client.users.Set(u) }
+func (cc coreClient) Users() core.Users       { return cc.client.base().Users.Get() }
+func (cc coreClient) SetUsers(u core.Users)   { cc.client.base().Users.Set(u) }
 
 func (cc coreClient) SampleTemplates(category, user string) core.Templates {
-	if find := cc.client.stages.SampleTemplates; find != nil {
+	if find := cc.client.base().SampleTemplates; find != nil {
 		return find(category, user)
 	}
 	return nil
 }
 
 func (cc coreClient) Wake(ctx context.Context) {
-	cc.client.jobWakers.wake(ctx)
-	cc.client.relayWakers.wake(ctx)
+	cc.client.base().JobWakers.Wake(ctx)
+	cc.client.base().RelayWakers.Wake(ctx)
 }
 
 func (cc coreClient) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
-	err := cc.client.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := cc.client.base().Read(ctx, action.StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		return true, query(ctx, from.Pool)
 	})
-	return databaseError(what, err)
+	return action.DatabaseError(what, err)
 }
 
 func (cc coreClient) Canonical(channel, recipient string) string {
-	return cc.client.suppressionAddress(Channel(channel), recipient)
+	return cc.client.base().SuppressionAddress(Channel(channel), recipient)
 }
 
 func (cc coreClient) Canonicals(recipient string) []string {
-	return cc.client.suppressionAddresses(recipient)
+	return cc.client.base().SuppressionAddresses(recipient)
 }
 
 func (cc coreClient) ServedChannels(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+cc.client.margins.Warning)
+	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+cc.client.base().Margins.Warning)
 	defer cancel()
-	return cc.client.channels.Served(ctx, cc.client.store, cc.client.pool)
+	return cc.client.base().Channels.Served(ctx, cc.client.base().Store, cc.client.base().Pool)
 }
 
 func (cc coreClient) KnownChannels(ctx context.Context) ([]string, error) {
 	c := cc.client
-	if c.scopeErr != nil {
-		return nil, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, c.base().ScopeErr
 	}
 
 	// The configured channels are returned even if the query fails.
-	names, err := c.store.ServedChannels(ctx, c.pool)
-	for _, channel := range c.cfg.Channels {
+	names, err := c.base().Store.ServedChannels(ctx, c.base().Pool)
+	for _, channel := range c.base().CustomChannels {
 		names = append(names, string(channel))
 	}
-	for channel := range c.cfg.Recipients {
+	for channel := range c.base().Converters {
 		names = append(names, string(channel))
 	}
 
-	return names, databaseError("read channels", err)
+	return names, action.DatabaseError("read channels", err)
 }
 
 func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
@@ -364,12 +365,12 @@ func (cc coreClient) Link(ctx context.Context, token string) (core.Link, error) 
 	return cc.client.Suppressions().link(ctx, token)
 }
 
-func (coreClient) DatabaseError(what string, err error) error { return databaseError(what, err) }
+func (coreClient) DatabaseError(what string, err error) error { return action.DatabaseError(what, err) }
 
 func (coreClient) With(c *Client, options core.Options) *Client { return c.with(options) }
 
 func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
-func (coreClient) Jobs(rows []store.Job) []Job { return fromRows(rows, jobFromRow) }
+func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobFromRow) }
 
 func (coreClient) Rules(p *Policy) (category.Rules, error) { return rulesOf(p) }

@@ -138,10 +138,10 @@ var schedulingOperations = []jobOperation{
 	}},
 	{"handoff", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		handoff := store.Handoff{Claimant: store.Claimant{Worker: "w", Token: id, Lease: time.Minute}, Channels: []string{"EMAIL"}}
-		return errorOf(c.store.InsertCommitted(ctx, c.pool, []store.NewJob{*anyNewJob()}, []int{0}, handoff, 0))
+		return errorOf(c.base().Store.InsertCommitted(ctx, c.base().Pool, []store.NewJob{*anyNewJob()}, []int{0}, handoff, 0))
 	}},
 	{"schedule()", "", func(ctx context.Context, c *Client, _ uuid.UUID) error {
-		return errorOf(c.pool.Exec(ctx, "select "+c.cfg.Schema+".schedule($1, 'ann@example.com', 'EMAIL', '{}')", uuid.NewString()))
+		return errorOf(c.base().Pool.Exec(ctx, "select "+c.cfg.Schema+".schedule($1, 'ann@example.com', 'EMAIL', '{}')", uuid.NewString()))
 	}},
 }
 
@@ -163,43 +163,43 @@ var recordingOperations = []jobOperation{
 var workerOperations = []jobOperation{
 	{"claim", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		lane := store.Lane{Channel: "EMAIL", Limit: 10, Ranges: []store.Range{{Priority: 2, Limit: 10}}}
-		_, _, err := c.store.Claim(ctx, c.pool, store.Claimant{Worker: "w", Token: id, Lease: time.Minute}, lane)
+		_, _, err := c.base().Store.Claim(ctx, c.base().Pool, store.Claimant{Worker: "w", Token: id, Lease: time.Minute}, lane)
 		return err
 	}},
 	{"rate limit deferral", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		decide := func(now, _ time.Time, _ []store.Reservation) ([]store.Reservation, []store.Deferral) {
 			return nil, []store.Deferral{{ID: id, Token: id, Due: now.Add(time.Hour)}}
 		}
-		return errorOf(c.store.Admit(ctx, c.pool, nil, nil, []uuid.UUID{id}, &store.UsageCheck{}, decide))
+		return errorOf(c.base().Store.Admit(ctx, c.base().Pool, nil, nil, []uuid.UUID{id}, &store.UsageCheck{}, decide))
 	}},
 	{"move", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		return errorOf(c.store.MoveJobs(ctx, c.pool, []store.Move{{Job: &store.Claimed{ID: id}, Token: id, Recipient: "new", RecipientKey: "new"}}))
+		return errorOf(c.base().Store.MoveJobs(ctx, c.base().Pool, []store.Move{{Job: &store.Claimed{ID: id}, Token: id, Recipient: "new", RecipientKey: "new"}}))
 	}},
 	{"release of orphaned claims", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		return errorOf(c.store.ReleaseOrphans(ctx, c.pool, []uuid.UUID{id}))
+		return errorOf(c.base().Store.ReleaseOrphans(ctx, c.base().Pool, []uuid.UUID{id}))
 	}},
 	{"recovery", leaseExpired, recoverClaims},
 	{"recovery of the last attempt", leaseExpired + ", " + lastAttempt, recoverClaims},
 	{"recovery after a cancellation", leaseExpired + ", " + lastAttempt + ", " + cancelRequested, recoverClaims},
 	{"expiry", "expires_at = now() - interval '1 second'", func(ctx context.Context, c *Client, _ uuid.UUID) error {
-		_, _, err := c.store.Expire(ctx, c.pool, 10, false)
+		_, _, err := c.base().Store.Expire(ctx, c.base().Pool, 10, false)
 		return err
 	}},
 	{"requested cancellation", cancelRequested, func(ctx context.Context, c *Client, _ uuid.UUID) error {
-		return errorOf(c.store.CancelMarked(ctx, c.pool, 10))
+		return errorOf(c.base().Store.CancelMarked(ctx, c.base().Pool, 10))
 	}},
 	{"unused fallback", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		return errorOf(c.store.Withdraw(ctx, c.pool, []uuid.UUID{id}, ReasonFallbackUnused))
+		return errorOf(c.base().Store.Withdraw(ctx, c.base().Pool, []uuid.UUID{id}, ReasonFallbackUnused))
 	}},
 	{"split digest", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		_, err := c.store.EndSplitDigest(ctx, c.pool, id, id)
+		_, err := c.base().Store.EndSplitDigest(ctx, c.base().Pool, id, id)
 		if errors.Is(err, store.ErrDigestEnded) {
 			return nil
 		}
 		return err
 	}},
 	{"digest", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		return c.store.InsertDigests(ctx, c.pool, []*store.NewDigest{{Job: *anyNewJob(), Items: []uuid.UUID{id}}})
+		return c.base().Store.InsertDigests(ctx, c.base().Pool, []*store.NewDigest{{Job: *anyNewJob(), Items: []uuid.UUID{id}}})
 	}},
 }
 
@@ -259,14 +259,14 @@ var reportOperations = []jobOperation{
 		return errorOf(c.RecordReports(ctx, []Report{{Provider: "p", EventID: id.String(), Kind: ReportDelivered, JobID: id}}))
 	}},
 	{"report found by the gate", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
-		_, _, err := c.store.Settle(ctx, c.pool, []store.Settlement{{ID: id, Token: id}})
+		_, _, err := c.base().Store.Settle(ctx, c.base().Pool, []store.Settlement{{ID: id, Token: id}})
 		return err
 	}},
 }
 
 func recordBatch(batch func(id uuid.UUID) store.Batch) func(context.Context, *Client, uuid.UUID) error {
 	return func(ctx context.Context, c *Client, id uuid.UUID) error {
-		return errorOf(c.store.Record(ctx, c.pool, new(batch(id))))
+		return errorOf(c.base().Store.Record(ctx, c.base().Pool, new(batch(id))))
 	}
 }
 
@@ -277,7 +277,7 @@ func recordEnd(status int16) func(context.Context, *Client, uuid.UUID) error {
 }
 
 func recoverClaims(ctx context.Context, c *Client, _ uuid.UUID) error {
-	return errorOf(c.store.Recover(ctx, c.pool, 10, false))
+	return errorOf(c.base().Store.Recover(ctx, c.base().Pool, 10, false))
 }
 
 func anyNotification() Notification {

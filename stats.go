@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -24,11 +25,11 @@ type Stats = notifyqtype.Stats
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	var rows store.Stats
 	var outbox store.Outbox
-	err := c.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		if c.tenant != nil {
-			rows, err = c.store.TenantStats(ctx, from.Pool, *c.tenant)
+	err := c.base().Read(ctx, action.StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		if c.base().Tenant != nil {
+			rows, err = c.base().Store.TenantStats(ctx, from.Pool, *c.base().Tenant)
 		} else {
-			rows, err = c.store.Stats(ctx, from.Pool)
+			rows, err = c.base().Store.Stats(ctx, from.Pool)
 		}
 		if err != nil {
 			return true, err
@@ -38,7 +39,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		if err != nil {
 			return true, err
 		}
-		if c.tenant != nil {
+		if c.base().Tenant != nil {
 			return true, nil
 		}
 
@@ -46,11 +47,11 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 			rows.DeadRows, rows.SnapshotAge = c.deadRows(ctx)
 		}
 
-		outbox, err = c.store.Outbox(ctx, from.Pool, failureThresholds())
+		outbox, err = c.base().Store.Outbox(ctx, from.Pool, failureThresholds())
 		return true, err
 	})
 	if err != nil {
-		return Stats{}, databaseError("stats", err)
+		return Stats{}, action.DatabaseError("stats", err)
 	}
 
 	stats := Stats{
@@ -65,7 +66,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		stats.Jobs[status] = rows.ByStatus[int16(i)]
 	}
 
-	if c.tenant == nil {
+	if c.base().Tenant == nil {
 		stats.Outbox = outboxStats(outbox)
 	}
 	return stats, nil
@@ -73,10 +74,10 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 
 // deadRows reads DeadRows and SnapshotAge from the primary. The timeout is short because Stats is useful without them.
 func (c *Client) deadRows(ctx context.Context) (rows, age int64) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second+c.margins.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, time.Second+c.base().Margins.Timeout)
 	defer cancel()
 
-	rows, age, err := c.store.Dead(ctx, c.pool)
+	rows, age, err := c.base().Store.Dead(ctx, c.base().Pool)
 	if err != nil {
 		return -1, -1
 	}
@@ -89,12 +90,12 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 		return 0, nil
 	}
 
-	rules, err := c.store.Rules(ctx, pool)
+	rules, err := c.base().Store.Rules(ctx, pool)
 	if err != nil {
 		return lag, err
 	}
 
-	accounts, err := c.store.AccountWaits(ctx, pool, c.tenant)
+	accounts, err := c.base().Store.AccountWaits(ctx, pool, c.base().Tenant)
 	if err != nil {
 		return lag, err
 	}
@@ -102,7 +103,7 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 		return lag, nil
 	}
 
-	rows, err := c.store.ChannelStates(ctx, pool, false)
+	rows, err := c.base().Store.ChannelStates(ctx, pool, false)
 	if err != nil {
 		return lag, err
 	}
@@ -114,7 +115,7 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 		}
 	}
 
-	reader := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}
+	reader := diagnose.Reader{Store: c.base().Store, Pool: pool, Tenant: c.base().Tenant}
 	partitions, err := reader.LongestBacklogs(ctx, channels, nil)
 	if err != nil {
 		return lag, err
@@ -137,7 +138,7 @@ const (
 // Outcomes returns a time series of delivery results and latency, ordered by time and channel. Data is kept for eight
 // days. Steps are aligned to 2000-01-01 UTC, and empty steps are omitted. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, error) {
-	if err := c.checkUnscoped("outcomes are counted for all tenants"); err != nil {
+	if err := c.base().CheckUnscoped("outcomes are counted for all tenants"); err != nil {
 		return nil, err
 	}
 
@@ -147,19 +148,19 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	}
 
 	var rows []store.OutcomesStep
-	err := c.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		rows, err = c.store.Outcomes(ctx, from.Pool, p.Since, p.Until, p.Step, string(p.Channel))
+	err := c.base().Read(ctx, action.StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		rows, err = c.base().Store.Outcomes(ctx, from.Pool, p.Since, p.Until, p.Step, string(p.Channel))
 		return true, err
 	})
 	if err != nil {
-		return nil, databaseError("outcomes", err)
+		return nil, action.DatabaseError("outcomes", err)
 	}
 
 	all := make([]Outcomes, len(rows))
 	for i := range rows {
 		r := &rows[i]
 		all[i] = Outcomes{
-			At:           utc(r.At),
+			At:           action.UTC(r.At),
 			Channel:      Channel(r.Channel),
 			Sent:         r.Sent,
 			Retried:      r.Retried,
@@ -175,12 +176,12 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 
 // checkOutcomesParams validates p against the local clock. The query itself uses the database clock.
 func checkOutcomesParams(p *OutcomesParams, now time.Time) error {
-	if err := cmp.Or(checkTime("Since", p.Since), checkTime("Until", p.Until)); err != nil {
+	if err := cmp.Or(action.CheckTime("Since", p.Since), action.CheckTime("Until", p.Until)); err != nil {
 		return err
 	}
 
 	if p.Channel != "" {
-		if err := checkChannel("Channel", p.Channel); err != nil {
+		if err := action.CheckChannel("Channel", p.Channel); err != nil {
 			return err
 		}
 	}
@@ -197,11 +198,11 @@ func checkOutcomesParams(p *OutcomesParams, now time.Time) error {
 
 	switch {
 	case p.Step < time.Minute || p.Step%time.Minute != 0:
-		return invalid("Step", "must be a whole number of minutes")
+		return action.Invalid("Step", "must be a whole number of minutes")
 	case !p.Since.IsZero() && !p.Until.IsZero() && !p.Since.Before(p.Until):
-		return invalid("Until", "must be after Since")
+		return action.Invalid("Until", "must be after Since")
 	case span/p.Step > maxOutcomesSteps || (span%p.Step != 0 && span/p.Step == maxOutcomesSteps):
-		return invalid("Step", fmt.Sprintf("must divide the time range into at most %d steps", maxOutcomesSteps))
+		return action.Invalid("Step", fmt.Sprintf("must divide the time range into at most %d steps", maxOutcomesSteps))
 	}
 	return nil
 }
@@ -223,27 +224,27 @@ const (
 
 // Failures groups recently failed and dead-lettered jobs by error.
 func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, error) {
-	if c.scopeErr != nil {
-		return Failures{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return Failures{}, c.base().ScopeErr
 	}
 
 	numbers := []int16{store.StatusFailed, store.StatusDeadLettered}
 	if p.Status != "" {
 		if p.Status != StatusDeadLettered && p.Status != StatusFailed {
-			return Failures{}, invalid("Status", "must be DEAD_LETTERED or FAILED")
+			return Failures{}, action.Invalid("Status", "must be DEAD_LETTERED or FAILED")
 		}
 		number, _ := store.StatusNumber(p.Status)
 		numbers = []int16{number}
 	}
 
-	tenant, err := c.tenantFilter(p.Tenant)
+	tenant, err := c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return Failures{}, err
 	}
 
-	rows, err := c.store.LatestFailures(ctx, c.pool, tenant, numbers, maxFailures)
+	rows, err := c.base().Store.LatestFailures(ctx, c.base().Pool, tenant, numbers, maxFailures)
 	if err != nil {
-		return Failures{}, databaseError("failures", err)
+		return Failures{}, action.DatabaseError("failures", err)
 	}
 
 	return groupFailures(rows), nil
@@ -281,7 +282,7 @@ func groupFailures(rows []store.FailureRow) Failures {
 		}
 
 		if r.EndedAt.After(kind.LatestAt) || kind.Count == 1 {
-			kind.LatestAt = utc(r.EndedAt)
+			kind.LatestAt = action.UTC(r.EndedAt)
 			kind.JobID = r.ID
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -46,7 +47,7 @@ func checkSuppressionReason(r SuppressionReason) error {
 	case "", SuppressionBounce, SuppressionInvalid, SuppressionComplaint, SuppressionUnsubscribe, SuppressionStop, SuppressionManual:
 		return nil
 	}
-	return invalid("Reason", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
+	return action.Invalid("Reason", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
 }
 
 func suppressionFromRow(entry *store.Suppression) Suppression {
@@ -61,8 +62,8 @@ func suppressionFromRow(entry *store.Suppression) Suppression {
 		Provider:   entry.Provider,
 		Code:       entry.Code,
 		JobID:      entry.JobID,
-		CreatedAt:  utc(entry.CreatedAt),
-		ExpiresAt:  utc(entry.ExpiresAt),
+		CreatedAt:  action.UTC(entry.CreatedAt),
+		ExpiresAt:  action.UTC(entry.ExpiresAt),
 	}
 }
 
@@ -87,22 +88,22 @@ func (c *Client) Suppressions() Suppressions { return Suppressions{client: c} }
 // Add suppresses an address and returns the stored entry. If the entry exists, the one that expires later is kept. It
 // applies to every job claimed after the commit, and within two seconds to jobs that are already claimed.
 func (ss Suppressions) Add(ctx context.Context, s Suppression, op Operation) (stored Suppression, err error) {
-	return ss.add(ctx, ownTx, s, op)
+	return ss.add(ctx, action.OwnTx, s, op)
 }
 
 // AddTx is like [Suppressions.Add] but runs in tx.
 func (ss Suppressions) AddTx(ctx context.Context, tx pgx.Tx, s Suppression, op Operation) (Suppression, error) {
-	return ss.add(ctx, pgxTx(tx), s, op)
+	return ss.add(ctx, action.PgxTx(tx), s, op)
 }
 
 // AddSQLTx is like [Suppressions.AddTx] but takes a database/sql transaction.
 func (ss Suppressions) AddSQLTx(ctx context.Context, tx SQLTx, s Suppression, op Operation) (stored Suppression, err error) {
-	return ss.add(ctx, sqlTx(tx), s, op)
+	return ss.add(ctx, action.SQLTx(tx), s, op)
 }
 
-func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op Operation) (Suppression, error) {
-	if ss.client.scopeErr != nil {
-		return Suppression{}, ss.client.scopeErr
+func (ss Suppressions) add(ctx context.Context, tx action.Tx, s Suppression, op Operation) (Suppression, error) {
+	if ss.client.base().ScopeErr != nil {
+		return Suppression{}, ss.client.base().ScopeErr
 	}
 
 	entry, err := ss.toEntry(&s)
@@ -110,14 +111,14 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 		return Suppression{}, err
 	}
 	if !s.ExpiresAt.IsZero() && time.Until(s.ExpiresAt) < 0 { // AddMany accepts it, because an export may be old
-		return Suppression{}, invalid("ExpiresAt", "must be in the future")
+		return Suppression{}, action.Invalid("ExpiresAt", "must be in the future")
 	}
 
-	return perform(ctx, ss.client, tx, action[Suppression]{
-		name: "add suppression",
-		op:   op,
-		run: func(q store.Querier) (Suppression, error) {
-			secret, err := ss.client.store.Secret(ctx, q)
+	return action.Perform(ctx, ss.client.base(), tx, action.Action[Suppression]{
+		Name: "add suppression",
+		Op:   op,
+		Run: func(q store.Querier) (Suppression, error) {
+			secret, err := ss.client.base().Store.Secret(ctx, q)
 			if err != nil {
 				return Suppression{}, err
 			}
@@ -128,12 +129,12 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 				return Suppression{}, err
 			}
 			if refused > 0 {
-				return Suppression{}, ss.client.store.CapReached(ctx, q, store.CapSuppressions, entry.Tenant)
+				return Suppression{}, ss.client.base().Store.CapReached(ctx, q, store.CapSuppressions, entry.Tenant)
 			}
 
 			return ss.readBack(ctx, q, &secret, entry)
 		},
-		onCommit: func(Suppression) { ss.warnOfEntry(ctx, &s, &entry) },
+		OnCommit: func(Suppression) { ss.warnOfEntry(ctx, &s, &entry) },
 	})
 }
 
@@ -143,7 +144,7 @@ func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *st
 		entry.Hash = secret.Hash(entry.Address)
 	}
 
-	stored, err := ss.client.store.Suppression(ctx, q, entry.NewID())
+	stored, err := ss.client.base().Store.Suppression(ctx, q, entry.NewID())
 	if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
 		stored, err = ss.findUserOptOut(ctx, q, &entry)
 	}
@@ -156,7 +157,7 @@ func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *st
 
 // findUserOptOut returns the opt-out of a user that has the same address and scope as entry, or pgx.ErrNoRows.
 func (ss Suppressions) findUserOptOut(ctx context.Context, q store.Querier, entry *store.Suppression) (store.Suppression, error) {
-	optOuts, err := ss.client.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}})
+	optOuts, err := ss.client.base().Store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}})
 	if err != nil {
 		return store.Suppression{}, err
 	}
@@ -175,7 +176,7 @@ func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, entry *s
 	ss.addTarget(&target, s)
 
 	if entry.Address != "" && !target.Covering {
-		key := ss.client.recipientKey(s.Channel, s.Address)
+		key := ss.client.base().RecipientKey(s.Channel, s.Address)
 		target.Exact = store.Filter{Channel: &entry.Channel, RecipientKey: &key}
 		if !entry.AllTenants {
 			target.Exact.Tenant = &entry.Tenant
@@ -183,12 +184,12 @@ func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, entry *s
 		target.Entry = store.SuppressionFilter{Tenant: target.Exact.Tenant, Addresses: []string{entry.Address}}
 	}
 
-	ss.client.warn(ctx, "add suppression", target)
+	ss.client.base().Warn(ctx, "add suppression", target)
 }
 
 // addTarget adds an entry's tenant, channel and category to target.
 func (ss Suppressions) addTarget(target *diagnose.Target, s *Suppression) {
-	if s.Tenant == "" && !s.AllTenants && ss.client.tenant == nil {
+	if s.Tenant == "" && !s.AllTenants && ss.client.base().Tenant == nil {
 		target.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
 	}
 
@@ -201,7 +202,7 @@ func (ss Suppressions) addTarget(target *diagnose.Target, s *Suppression) {
 	isFirst := len(target.Channels) == 0
 	target.Covering = (isFirst || target.Covering) && store.CoversSubchannels(string(cmp.Or(s.Reason, SuppressionManual)))
 	target.Stored = store.HasSuppressions
-	add(&target.Tenants, cmp.Or(s.Tenant, ss.client.tenantName()))
+	add(&target.Tenants, cmp.Or(s.Tenant, ss.client.base().TenantName()))
 	add(&target.Channels, string(s.Channel))
 
 	if s.Category != "" {
@@ -215,14 +216,14 @@ func (ss Suppressions) addTarget(target *diagnose.Target, s *Suppression) {
 // If some manual entries do not fit into [Caps.Suppressions], it stores all the other entries and returns [ErrCapReached].
 func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppression, error], op Operation) (added int, err error) {
 	c := ss.client
-	if err := cmp.Or(c.scopeErr, checkOperation(op)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, action.CheckOperation(op)); err != nil {
 		return 0, err
 	}
 
 	// Get the secret first, because creating it inside the long transaction would block other writers.
-	secret, err := c.store.Secret(ctx, c.pool)
+	secret, err := c.base().Store.Secret(ctx, c.base().Pool)
 	if err != nil {
-		return 0, databaseError("add suppressions", err)
+		return 0, action.DatabaseError("add suppressions", err)
 	}
 
 	var yielded error // the caller's error must not be reported as a database error
@@ -238,25 +239,25 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 		})
 	}
 
-	err = store.InTx(ctx, c.pool, func(q store.Querier) (err error) { // not retried, because entries may be single-use
+	err = store.InTx(ctx, c.base().Pool, func(q store.Querier) (err error) { // not retried, because entries may be single-use
 		added, refused, err = ss.addAll(ctx, q, &secret, watched, op)
 		return err
 	})
 	if yielded != nil { // a dry run yields an error to roll back, and still gets the warnings
-		c.warn(ctx, "add suppressions", target)
+		c.base().Warn(ctx, "add suppressions", target)
 		if refused > 0 {
 			warning := fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused)
-			core.Warn(ctx, c.log, "add suppressions", warning)
+			core.Warn(ctx, c.base().Log, "add suppressions", warning)
 		}
 		return 0, yielded
 	}
 	if err != nil {
-		return 0, databaseError("add suppressions", err)
+		return 0, action.DatabaseError("add suppressions", err)
 	}
 
-	c.warn(ctx, "add suppressions", target)
+	c.base().Warn(ctx, "add suppressions", target)
 	if refused > 0 {
-		reached := c.store.CapReached(ctx, c.pool, store.CapSuppressions, c.tenantName())
+		reached := c.base().Store.CapReached(ctx, c.base().Pool, store.CapSuppressions, c.base().TenantName())
 		reached.Refused = refused
 		return added, reached
 	}
@@ -280,7 +281,7 @@ type suppressionWriter struct {
 // applyCap removes the entries that do not fit into the tenant's cap from the batch. An operator's client has no cap.
 func (w *suppressionWriter) applyCap(ctx context.Context) error {
 	c := w.client
-	fitting, err := c.store.SuppressionsWithinCap(ctx, w.tx, c.tenantName(), w.secret, w.batch, c.options.WithoutSuppressionCap)
+	fitting, err := c.base().Store.SuppressionsWithinCap(ctx, w.tx, c.base().TenantName(), w.secret, w.batch, c.base().Options.WithoutSuppressionCap)
 	w.refused += len(w.batch) - len(fitting)
 	w.batch = fitting
 	return err
@@ -291,7 +292,7 @@ func (w *suppressionWriter) flush(ctx context.Context) error {
 	for i := range w.batch {
 		tenants[i] = w.batch[i].Tenant
 	}
-	if err := w.client.store.CheckNotMoved(ctx, w.tx, tenants...); err != nil {
+	if err := w.client.base().Store.CheckNotMoved(ctx, w.tx, tenants...); err != nil {
 		return err
 	}
 
@@ -299,12 +300,12 @@ func (w *suppressionWriter) flush(ctx context.Context) error {
 		return err
 	}
 
-	fresh, err := w.client.store.WithoutUserOptOuts(ctx, w.tx, w.batch)
+	fresh, err := w.client.base().Store.WithoutUserOptOuts(ctx, w.tx, w.batch)
 	if err != nil {
 		return err
 	}
 
-	added, err := w.client.store.AddSuppressions(ctx, w.tx, fresh)
+	added, err := w.client.base().Store.AddSuppressions(ctx, w.tx, fresh)
 	if err != nil {
 		return err
 	}
@@ -334,7 +335,7 @@ func (ss Suppressions) addAll(
 			return 0, 0, err
 		}
 		if entry.Address == "" && s.AddressHash != secret.Format(entry.Hash) {
-			return 0, 0, invalid("AddressHash", "must come from this schema's suppression list")
+			return 0, 0, action.Invalid("AddressHash", "must come from this schema's suppression list")
 		}
 
 		if first && !entry.AllTenants {
@@ -365,7 +366,7 @@ func (ss Suppressions) addAll(
 		return 0, writer.refused, nil
 	}
 
-	err = ss.client.store.Audit(ctx, q, store.AuditRecord{
+	err = ss.client.base().Store.Audit(ctx, q, store.AuditRecord{
 		What:     "add_suppressions",
 		By:       store.By(op),
 		Tenant:   tenant,
@@ -393,19 +394,19 @@ func (ss Suppressions) toEntry(s *Suppression) (store.Suppression, error) {
 		ExpiresAt:  s.ExpiresAt,
 	}
 
-	tenant, err := ss.client.tenantFilter(s.Tenant)
+	tenant, err := ss.client.base().TenantFilter(s.Tenant)
 	if err != nil {
 		return entry, err
 	}
 
 	err = cmp.Or(
-		checkChannel("Channel", s.Channel),
-		checkOptionalName("Category", s.Category),
+		action.CheckChannel("Channel", s.Channel),
+		action.CheckOptionalName("Category", s.Category),
 		checkSuppressionReason(s.Reason),
-		checkText("Provider", s.Provider, maxCodeBytes),
-		checkText("Code", s.Code, maxCodeBytes),
-		checkTime("CreatedAt", s.CreatedAt),
-		checkTime("ExpiresAt", s.ExpiresAt),
+		action.CheckText("Provider", s.Provider, action.MaxCodeBytes),
+		action.CheckText("Code", s.Code, action.MaxCodeBytes),
+		action.CheckTime("CreatedAt", s.CreatedAt),
+		action.CheckTime("ExpiresAt", s.ExpiresAt),
 	)
 	if err != nil {
 		return entry, err
@@ -413,7 +414,7 @@ func (ss Suppressions) toEntry(s *Suppression) (store.Suppression, error) {
 
 	if tenant != nil {
 		if s.AllTenants {
-			return entry, invalid("AllTenants", "must not be set together with a tenant")
+			return entry, action.Invalid("AllTenants", "must not be set together with a tenant")
 		}
 		entry.Tenant = *tenant
 	}
@@ -424,41 +425,25 @@ func (ss Suppressions) toEntry(s *Suppression) (store.Suppression, error) {
 	}
 
 	clean, rule := address.Clean(entry.Channel, s.Address)
-	if err := checkRecipient("Address", s.Channel, clean); err != nil {
+	if err := action.CheckRecipient("Address", s.Channel, clean); err != nil {
 		return entry, err
 	}
 
 	// The recipient of a job or a user may be a gateway's ID that looks like a domain, such as ann.lee.
 	isKnownRecipient := s.JobID != uuid.Nil || s.Provider == store.FromPreference
 	if blockRule := address.BlockRule(entry.Channel, clean); blockRule != "" && !isKnownRecipient {
-		return entry, invalid("Address", blockRule)
+		return entry, action.Invalid("Address", blockRule)
 	}
 
-	entry.Address = ss.client.suppressionAddress(s.Channel, clean)
+	entry.Address = ss.client.base().SuppressionAddress(s.Channel, clean)
 	if s.Channel == ChannelEmail && strings.Count(entry.Address, "@") > 1 {
-		return entry, invalid("Address", "must be a single email address")
+		return entry, action.Invalid("Address", "must be a single email address")
 	}
 	if rule != "" {
-		return entry, invalid("Address", rule)
+		return entry, action.Invalid("Address", rule)
 	}
 
-	return entry, checkRecipient("Address", s.Channel, entry.Address)
-}
-
-// suppressionAddress returns the canonical form of the recipient that a job scheduled for text would have.
-func (c *Client) suppressionAddress(channel Channel, text string) string {
-	clean, _ := address.Clean(string(channel), text)
-	converted, _ := c.convertRecipient(channel, clean)
-	return address.Canonical(string(channel), converted)
-}
-
-// internationalNumber returns the form that the client would have given a national phone number, or "". Jobs that were scheduled
-// from SQL keep the national form, but vendors report the international one.
-func (c *Client) internationalNumber(channel, recipient string) string {
-	if c.cfg.Recipients[Channel(channel)] == nil || strings.HasPrefix(recipient, "+") || address.Number(recipient) == "" {
-		return ""
-	}
-	return c.suppressionAddress(Channel(channel), recipient)
+	return entry, action.CheckRecipient("Address", s.Channel, entry.Address)
 }
 
 // parseAddressHash does not validate text; the caller formats the result and compares.
@@ -480,11 +465,11 @@ func listedSuppression(secret *store.Secret, entry *store.Suppression) Suppressi
 type SuppressionFilter = notifyqtype.SuppressionFilter
 
 func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilter, error) {
-	if ss.client.scopeErr != nil {
-		return store.SuppressionFilter{}, ss.client.scopeErr
+	if ss.client.base().ScopeErr != nil {
+		return store.SuppressionFilter{}, ss.client.base().ScopeErr
 	}
 
-	tenant, err := ss.client.tenantFilter(f.Tenant)
+	tenant, err := ss.client.base().TenantFilter(f.Tenant)
 	if err != nil {
 		return store.SuppressionFilter{}, err
 	}
@@ -500,11 +485,11 @@ func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilte
 	}
 
 	err = cmp.Or(
-		checkOptionalName("Channel", found.Channel),
-		checkOptionalName("Category", f.Category),
+		action.CheckOptionalName("Channel", found.Channel),
+		action.CheckOptionalName("Category", f.Category),
 		checkSuppressionReason(f.Reason),
-		checkTime("Since", f.Since),
-		checkTime("Until", f.Until),
+		action.CheckTime("Since", f.Since),
+		action.CheckTime("Until", f.Until),
 	)
 	if err != nil {
 		return found, err
@@ -514,30 +499,17 @@ func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilte
 	}
 
 	clean, _ := address.Clean(found.Channel, f.Address)
-	if err := checkRecipient("Address", f.Channel, clean); err != nil {
+	if err := action.CheckRecipient("Address", f.Channel, clean); err != nil {
 		return found, err
 	}
 
 	for channel := range store.Covering(found.Channel) {
-		found.Addresses = mailsyntax.AppendSpellings(found.Addresses, ss.client.suppressionAddress(Channel(channel), clean))
+		found.Addresses = mailsyntax.AppendSpellings(found.Addresses, ss.client.base().SuppressionAddress(Channel(channel), clean))
 	}
 	if f.Channel == "" {
-		found.Addresses = ss.client.suppressionAddresses(clean)
+		found.Addresses = ss.client.base().SuppressionAddresses(clean)
 	}
 	return found, nil
-}
-
-// suppressionAddresses returns the canonical forms that text has on any channel.
-func (c *Client) suppressionAddresses(text string) []string {
-	forms := []string{
-		c.suppressionAddress("", text),
-		c.suppressionAddress(ChannelSMS, text),
-	}
-	forms = mailsyntax.AppendSpellings(forms, c.suppressionAddress(ChannelEmail, text))
-	for channel := range c.cfg.Recipients {
-		forms = append(forms, c.suppressionAddress(channel, text))
-	}
-	return forms
 }
 
 // List returns a page of entries, newest first. limit is at most 1,000, and 0 means 50.
@@ -549,28 +521,28 @@ func (ss Suppressions) List(
 		return nil, "", err
 	}
 
-	before, err := timeAndIDCursor.decode(cursor)
+	before, err := action.TimeAndIDCursor.Decode(cursor)
 	if err != nil {
 		return nil, "", err
 	}
 
-	limit = cmp.Or(limit, defaultPageSize)
-	if err := checkPageSize(limit); err != nil {
+	limit = cmp.Or(limit, action.DefaultPageSize)
+	if err := action.CheckPageSize(limit); err != nil {
 		return nil, "", err
 	}
 
 	filter.Inherited = true
-	rows, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, filter, before, limit+1)
+	rows, err := ss.client.base().Store.ListSuppressions(ctx, ss.client.base().Pool, filter, before, limit+1)
 	if err != nil {
-		return nil, "", databaseError("list suppressions", err)
+		return nil, "", action.DatabaseError("list suppressions", err)
 	}
 
-	secret, err := ss.client.store.ReadSecret(ctx, ss.client.pool)
+	secret, err := ss.client.base().Store.ReadSecret(ctx, ss.client.base().Pool)
 	if err != nil {
-		return nil, "", databaseError("list suppressions", err)
+		return nil, "", action.DatabaseError("list suppressions", err)
 	}
 
-	rows, next = cutPage(rows, limit, timeAndIDCursor, func(r *store.Suppression) store.Cursor {
+	rows, next = action.CutPage(rows, limit, action.TimeAndIDCursor, func(r *store.Suppression) store.Cursor {
 		return store.Cursor{At: r.CreatedAt, ID: r.ID}
 	})
 
@@ -588,20 +560,20 @@ func (ss Suppressions) List(
 //
 // Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved] event, and resets a stored user's preference.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
-	return ss.remove(ctx, ownTx, &f, op)
+	return ss.remove(ctx, action.OwnTx, &f, op)
 }
 
 // RemoveTx is like [Suppressions.Remove] but runs in tx.
 func (ss Suppressions) RemoveTx(ctx context.Context, tx pgx.Tx, f SuppressionFilter, op Operation) (int, error) {
-	return ss.remove(ctx, pgxTx(tx), &f, op)
+	return ss.remove(ctx, action.PgxTx(tx), &f, op)
 }
 
 // RemoveSQLTx is like [Suppressions.RemoveTx] but takes a database/sql transaction.
 func (ss Suppressions) RemoveSQLTx(ctx context.Context, tx SQLTx, f SuppressionFilter, op Operation) (removed int, err error) {
-	return ss.remove(ctx, sqlTx(tx), &f, op)
+	return ss.remove(ctx, action.SQLTx(tx), &f, op)
 }
 
-func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFilter, op Operation) (int, error) {
+func (ss Suppressions) remove(ctx context.Context, tx action.Tx, f *SuppressionFilter, op Operation) (int, error) {
 	filter, err := ss.storeFilter(f)
 	if err != nil {
 		return 0, err
@@ -609,18 +581,18 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 
 	byTypeAndTime := !f.Since.IsZero() && f.Reason != ""
 	if f.ID == uuid.Nil && f.Address == "" && !byTypeAndTime {
-		return 0, invalid("Address", "is required, except to remove one type of entry since a given time")
+		return 0, action.Invalid("Address", "is required, except to remove one type of entry since a given time")
 	}
 
-	return perform(ctx, ss.client, tx, action[int]{
-		name: "remove suppressions",
-		op:   op,
-		run: func(q store.Querier) (int, error) {
+	return action.Perform(ctx, ss.client.base(), tx, action.Action[int]{
+		Name: "remove suppressions",
+		Op:   op,
+		Run: func(q store.Querier) (int, error) {
 			return ss.removeMatching(ctx, q, filter, op)
 		},
-		onCommit: func(removed int) {
+		OnCommit: func(removed int) {
 			if removed == 0 { // removing the entry of a misspelled tenant is no mistake
-				ss.client.warn(ctx, "remove suppressions", ss.client.warningTarget(f.Tenant, f.Channel))
+				ss.client.base().Warn(ctx, "remove suppressions", ss.client.base().WarningTarget(f.Tenant, f.Channel))
 			}
 		},
 	})
@@ -629,12 +601,12 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 // removeMatching removes stored entries and users' opt-outs, and returns their number.
 func (ss Suppressions) removeMatching(ctx context.Context, q store.Querier, filter store.SuppressionFilter, op Operation) (int, error) {
 	if filter.Tenant != nil {
-		if err := ss.client.store.CheckNotMoved(ctx, q, *filter.Tenant); err != nil {
+		if err := ss.client.base().Store.CheckNotMoved(ctx, q, *filter.Tenant); err != nil {
 			return 0, err
 		}
 	}
 
-	removal := store.Removal{SuppressionFilter: filter, Seen: ss.client.options.AsOf, Event: ss.client.cfg.ReportEvents}
+	removal := store.Removal{SuppressionFilter: filter, Seen: ss.client.base().Options.AsOf, Event: ss.client.base().ReportEvents}
 	channel := cmp.Or(filter.Channel, string(ChannelSMS))
 	for _, number := range filter.Addresses {
 		removal.Nationals = append(removal.Nationals, address.Nationals(channel, number)...)
@@ -653,7 +625,7 @@ func (ss Suppressions) removeMatching(ctx context.Context, q store.Querier, filt
 		return 0, ss.checkNotInherited(ctx, q, removal)
 	}
 
-	return removed, ss.client.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
+	return removed, ss.client.base().Store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
 }
 
 // checkNotInherited refuses a removal that found nothing on its subchannel, if a parent channel has such an entry. Removing that
@@ -666,12 +638,12 @@ func (ss Suppressions) checkNotInherited(ctx context.Context, q store.Querier, r
 		}
 
 		removal.Channel = parent
-		types, err := ss.client.store.RemovableTypes(ctx, q, removal)
+		types, err := ss.client.base().Store.RemovableTypes(ctx, q, removal)
 		if err != nil {
 			return err
 		}
 		if slices.ContainsFunc(types, store.CoversSubchannels) {
-			return invalid("Channel", "must be "+parent+", because the entry is on that channel and covers all of its subchannels")
+			return action.Invalid("Channel", "must be "+parent+", because the entry is on that channel and covers all of its subchannels")
 		}
 	}
 	return nil
@@ -679,12 +651,12 @@ func (ss Suppressions) checkNotInherited(ctx context.Context, q store.Querier, r
 
 // removeNamed is for a removal that has an ID or a type.
 func (ss Suppressions) removeNamed(ctx context.Context, q store.Querier, removal store.Removal) (int, error) {
-	entries, err := ss.client.store.RemoveSuppressions(ctx, q, removal)
+	entries, err := ss.client.base().Store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
 		return 0, err
 	}
 
-	preferences, err := ss.client.store.RemoveUserOptOuts(ctx, q, removal)
+	preferences, err := ss.client.base().Store.RemoveUserOptOuts(ctx, q, removal)
 	return entries + preferences, err
 }
 
@@ -696,7 +668,7 @@ func (ss Suppressions) removeUndeliverable(ctx context.Context, q store.Querier,
 		typed := removal
 		typed.Reason = string(reason)
 
-		count, err := ss.client.store.RemoveSuppressions(ctx, q, typed)
+		count, err := ss.client.base().Store.RemoveSuppressions(ctx, q, typed)
 		if err != nil {
 			return 0, err
 		}
@@ -706,13 +678,13 @@ func (ss Suppressions) removeUndeliverable(ctx context.Context, q store.Querier,
 		return removed, nil
 	}
 
-	remaining, err := ss.client.store.RemovableTypes(ctx, q, removal)
+	remaining, err := ss.client.base().Store.RemovableTypes(ctx, q, removal)
 	if err != nil {
 		return 0, err
 	}
 	if len(remaining) > 0 {
 		rule := "is required, because the address has only entries that may be opt-outs: " + strings.Join(remaining, ", ")
-		return 0, &core.TypeError{Err: invalid("Reason", rule), Rule: rule}
+		return 0, &core.TypeError{Err: action.Invalid("Reason", rule), Rule: rule}
 	}
 	return 0, nil
 }
@@ -728,7 +700,7 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 		return Subscription{}, err
 	}
 	found, err := ss.optOutsCovering(ctx, &entry)
-	return subscriptionOf(&entry, len(found) > 0), databaseError("read subscription", err)
+	return subscriptionOf(&entry, len(found) > 0), action.DatabaseError("read subscription", err)
 }
 
 // link is like Subscription, but has everything that the link's page shows.
@@ -739,14 +711,14 @@ func (ss Suppressions) link(ctx context.Context, token string) (core.Link, error
 		return core.Link{}, err
 	}
 
-	declared, err := c.store.ReadLinkCategory(ctx, c.pool, entry.Category)
+	declared, err := c.base().Store.ReadLinkCategory(ctx, c.base().Pool, entry.Category)
 	if err != nil {
-		return core.Link{}, databaseError("read subscription", err)
+		return core.Link{}, action.DatabaseError("read subscription", err)
 	}
 
-	stored, err := c.store.SuppressionsOfHash(ctx, c.pool, entry.Hash)
+	stored, err := c.base().Store.SuppressionsOfHash(ctx, c.base().Pool, entry.Hash)
 	if err != nil {
-		return core.Link{}, databaseError("read subscription", err)
+		return core.Link{}, action.DatabaseError("read subscription", err)
 	}
 
 	var job store.Claimed
@@ -790,10 +762,10 @@ func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscript
 		return Subscription{}, err
 	}
 
-	return perform(ctx, ss.client, ownTx, action[Subscription]{
-		name: "unsubscribe",
-		run: func(q store.Querier) (Subscription, error) {
-			recipient, err := ss.client.store.LockRecipient(ctx, q, entry.JobID)
+	return action.Perform(ctx, ss.client.base(), action.OwnTx, action.Action[Subscription]{
+		Name: "unsubscribe",
+		Run: func(q store.Querier) (Subscription, error) {
+			recipient, err := ss.client.base().Store.LockRecipient(ctx, q, entry.JobID)
 			if err != nil {
 				return Subscription{}, err
 			}
@@ -804,8 +776,8 @@ func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscript
 			}
 
 			entry.Spelling = address.Bare(recipient)
-			entry.Event = ss.client.cfg.ReportEvents
-			if _, err := ss.client.store.AddSuppressions(ctx, q, []store.Suppression{entry}); err != nil {
+			entry.Event = ss.client.base().ReportEvents
+			if _, err := ss.client.base().Store.AddSuppressions(ctx, q, []store.Suppression{entry}); err != nil {
 				return Subscription{}, err
 			}
 			return subscriptionOf(&entry, true), nil
@@ -820,12 +792,12 @@ func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, entry *
 		return canonical, nil
 	}
 
-	secret, err := ss.client.store.ReadSecret(ctx, q)
+	secret, err := ss.client.base().Store.ReadSecret(ctx, q)
 	if err != nil {
 		return "", err
 	}
 
-	international := ss.client.internationalNumber(entry.Channel, recipient)
+	international := ss.client.base().InternationalNumber(entry.Channel, recipient)
 	switch entry.Hash {
 	case secret.Hash(canonical):
 		return canonical, nil
@@ -846,12 +818,12 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 
 	stored, err := ss.optOutsCovering(ctx, &entry)
 	if err != nil {
-		return Subscription{}, databaseError("resubscribe", err)
+		return Subscription{}, action.DatabaseError("resubscribe", err)
 	}
 
-	return perform(ctx, ss.client, ownTx, action[Subscription]{
-		name: "resubscribe",
-		run: func(q store.Querier) (Subscription, error) {
+	return action.Perform(ctx, ss.client.base(), action.OwnTx, action.Action[Subscription]{
+		Name: "resubscribe",
+		Run: func(q store.Querier) (Subscription, error) {
 			kept, err := ss.userOptedOut(ctx, q, &entry, stored)
 			if err != nil {
 				return Subscription{}, err
@@ -860,11 +832,11 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 
 			removal := store.Removal{
 				SuppressionFilter: optOutsLike(&entry),
-				Seen:              ss.client.options.SeenOptOut,
-				Event:             ss.client.cfg.ReportEvents,
+				Seen:              ss.client.base().Options.SeenOptOut,
+				Event:             ss.client.base().ReportEvents,
 				Silent:            kept,
 			}
-			if _, err := ss.client.store.RemoveSuppressions(ctx, q, removal); err != nil {
+			if _, err := ss.client.base().Store.RemoveSuppressions(ctx, q, removal); err != nil {
 				return Subscription{}, err
 			}
 			return subscriptionOf(&entry, kept), nil
@@ -877,17 +849,17 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 func (ss Suppressions) userOptedOut(
 	ctx context.Context, q store.Querier, entry *store.Suppression, stored []store.Suppression,
 ) (bool, error) {
-	recipient, err := ss.client.store.LockRecipient(ctx, q, entry.JobID)
+	recipient, err := ss.client.base().Store.LockRecipient(ctx, q, entry.JobID)
 	if err != nil {
 		return false, err
 	}
 
-	addresses := []string{address.Canonical(entry.Channel, recipient), ss.client.internationalNumber(entry.Channel, recipient)}
+	addresses := []string{address.Canonical(entry.Channel, recipient), ss.client.base().InternationalNumber(entry.Channel, recipient)}
 	for _, s := range stored {
 		addresses = append(addresses, s.Address)
 	}
 
-	optOuts, err := ss.client.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &entry.Tenant, Addresses: addresses})
+	optOuts, err := ss.client.base().Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &entry.Tenant, Addresses: addresses})
 	if err != nil {
 		return false, err
 	}
@@ -906,25 +878,25 @@ func (ss Suppressions) userOptedOut(
 // entryFromToken returns the entry that a token describes, without its address.
 func (ss Suppressions) entryFromToken(ctx context.Context, token string) (store.Suppression, error) {
 	c := ss.client
-	if c.scopeErr != nil {
-		return store.Suppression{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return store.Suppression{}, c.base().ScopeErr
 	}
 
-	secret, err := c.store.ReadSecret(ctx, c.pool)
+	secret, err := c.base().Store.ReadSecret(ctx, c.base().Pool)
 	if err != nil {
-		return store.Suppression{}, databaseError("read subscription", err)
+		return store.Suppression{}, action.DatabaseError("read subscription", err)
 	}
 
 	t, ok := optout.NewKey(secret).Open(token)
 	if !ok || secret == (store.Secret{}) {
 		return store.Suppression{}, ErrNotFound
 	}
-	if c.tenant != nil && *c.tenant != t.Tenant {
+	if c.base().Tenant != nil && *c.base().Tenant != t.Tenant {
 		return store.Suppression{}, ErrNotFound
 	}
 
-	if err := c.store.CheckNotMoved(ctx, c.pool, t.Tenant); err != nil {
-		return store.Suppression{}, databaseError("read subscription", err)
+	if err := c.base().Store.CheckNotMoved(ctx, c.base().Pool, t.Tenant); err != nil {
+		return store.Suppression{}, action.DatabaseError("read subscription", err)
 	}
 
 	return store.Suppression{
@@ -943,7 +915,7 @@ func (ss Suppressions) entryFromToken(ctx context.Context, token string) (store.
 func (ss Suppressions) optOutsCovering(ctx context.Context, entry *store.Suppression) ([]store.Suppression, error) {
 	filter := optOutsLike(entry)
 	filter.Inherited = true
-	return ss.client.store.ListSuppressions(ctx, ss.client.pool, filter, store.Cursor{}, defaultPageSize)
+	return ss.client.base().Store.ListSuppressions(ctx, ss.client.base().Pool, filter, store.Cursor{}, action.DefaultPageSize)
 }
 
 // optOutsLike selects entry, and the entries that differ from it only in the case of their category.

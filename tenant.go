@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/core"
@@ -42,16 +43,16 @@ const (
 
 func checkLimits(l *TenantLimits) error {
 	switch {
-	case !isValidRate(l.RatePerSecond):
-		return invalid("RatePerSecond", "must be between 0.001 and 1000000, or 0 for no limit")
+	case !action.IsValidRate(l.RatePerSecond):
+		return action.Invalid("RatePerSecond", "must be between 0.001 and 1000000, or 0 for no limit")
 	case l.Backlog < 0 || l.Backlog > maxTenantBacklog:
-		return invalid("Backlog", "must be between 1 and 10000000, or 0 for no limit")
+		return action.Invalid("Backlog", "must be between 1 and 10000000, or 0 for no limit")
 	case l.BacklogReserve < 0 || l.BacklogReserve >= max(l.Backlog, 1):
-		return invalid("BacklogReserve", "must be less than the backlog limit, or 0 for no reserve")
-	case !isWholeSecondsUpTo(l.Horizon, maxTenantHorizon):
-		return invalid("Horizon", "must be whole seconds up to 3650 days, or 0 for the default")
+		return action.Invalid("BacklogReserve", "must be less than the backlog limit, or 0 for no reserve")
+	case !action.IsWholeSecondsUpTo(l.Horizon, maxTenantHorizon):
+		return action.Invalid("Horizon", "must be whole seconds up to 3650 days, or 0 for the default")
 	case l.Weight < 0 || l.Weight > maxTenantWeight:
-		return invalid("Weight", "must be between 1 and 100, or 0 for the default")
+		return action.Invalid("Weight", "must be between 1 and 100, or 0 for the default")
 	}
 
 	if err := checkQuotas(l); err != nil {
@@ -67,19 +68,19 @@ func checkQuotas(l *TenantLimits) error {
 	for _, channel := range slices.Sorted(maps.Keys(l.Quotas)) {
 		q := l.Quotas[channel]
 		switch {
-		case checkChannel("", channel) != nil:
-			return invalid("Quotas", "must have valid channel names")
+		case action.CheckChannel("", channel) != nil:
+			return action.Invalid("Quotas", "must have valid channel names")
 		case min(q.Daily, q.Monthly) < 0 || max(q.Daily, q.Monthly) > maxQuota:
-			return invalid("Quotas", fmt.Sprintf("must be between 1 and %d, or 0 for no limit", int64(maxQuota)))
+			return action.Invalid("Quotas", fmt.Sprintf("must be between 1 and %d, or 0 for no limit", int64(maxQuota)))
 		case !hasValidReserve(q):
-			return invalid("Quotas", "must have a reserve that is less than each of its channel's quotas, or 0 for no reserve")
+			return action.Invalid("Quotas", "must have a reserve that is less than each of its channel's quotas, or 0 for no reserve")
 		case q != Quota{}:
 			channels++
 		}
 	}
 
 	if channels > maxQuotaChannels {
-		return invalid("Quotas", "must have at most 100 channels")
+		return action.Invalid("Quotas", "must have at most 100 channels")
 	}
 
 	return nil
@@ -95,12 +96,12 @@ func checkLimitOptions(l *TenantLimits) error {
 	for _, name := range store.AllCaps() {
 		if n := *caps.Of(name); n < 0 || n > maxCap {
 			field := strings.ToUpper(string(name[:1])) + string(name[1:])
-			return invalid(field, fmt.Sprintf("must be between 1 and %d, or 0 for no cap", int64(maxCap)))
+			return action.Invalid(field, fmt.Sprintf("must be between 1 and %d, or 0 for no cap", int64(maxCap)))
 		}
 	}
 
 	if len(l.Exempt) > maxExempt || slices.ContainsFunc(l.Exempt, func(name string) bool { return !isLimitName(name) }) {
-		return invalid("Exempt", "must have at most 400 names of limits, such as backlog, contentBytes or quotas.EMAIL.daily")
+		return action.Invalid("Exempt", "must have at most 400 names of limits, such as backlog, contentBytes or quotas.EMAIL.daily")
 	}
 	return nil
 }
@@ -120,7 +121,7 @@ func isLimitName(name string) bool {
 // isQuotaName reports whether name has a form such as "EMAIL.daily".
 func isQuotaName(name string) bool {
 	dot := strings.LastIndexByte(name, '.')
-	if dot <= 0 || checkChannel("", Channel(name[:dot])) != nil {
+	if dot <= 0 || action.CheckChannel("", Channel(name[:dot])) != nil {
 		return false
 	}
 
@@ -132,9 +133,9 @@ func isQuotaName(name string) bool {
 func checkDefaultLimits(l *TenantLimits) error {
 	switch {
 	case l.Paused:
-		return invalid("Paused", "must not be set in the default limits; pause a tenant or a channel")
+		return action.Invalid("Paused", "must not be set in the default limits; pause a tenant or a channel")
 	case len(l.Exempt) > 0:
-		return invalid("Exempt", "must not be set in the default limits")
+		return action.Invalid("Exempt", "must not be set in the default limits")
 	}
 	return nil
 }
@@ -188,8 +189,8 @@ func storedLimits(row store.TenantLimits, defaults *store.TenantLimits) StoredLi
 		TenantLimits: limitsFromRow(row),
 		Effective:    effective,
 		Tenant:       row.Tenant,
-		PausedAt:     utc(row.PausedAt),
-		UpdatedAt:    utc(row.UpdatedAt),
+		PausedAt:     action.UTC(row.PausedAt),
+		UpdatedAt:    action.UTC(row.UpdatedAt),
 	}
 }
 
@@ -235,7 +236,7 @@ func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op
 		return err
 	}
 
-	core.Warn(ctx, ls.client.log, "change limits", warning)
+	core.Warn(ctx, ls.client.base().Log, "change limits", warning)
 	return nil
 }
 
@@ -243,7 +244,7 @@ func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op
 // whose Quotas map is not nil. change must not block, and may be called more than once. Removing a limit also removes
 // its reserve.
 func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
-	if err := cmp.Or(ls.client.scopeErr, checkLimitedTenant(tenant)); err != nil {
+	if err := cmp.Or(ls.client.base().ScopeErr, action.CheckLimitedTenant(tenant)); err != nil {
 		return StoredLimits{}, err
 	}
 	return ls.update(ctx, tenant, change, op)
@@ -257,26 +258,26 @@ func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits),
 
 func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
 	c := ls.client
-	if c.scopeErr != nil {
-		return StoredLimits{}, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return StoredLimits{}, c.base().ScopeErr
 	}
-	if c.tenant != nil {
-		return StoredLimits{}, invalid("Tenant", "limits can be changed only by an operator with access to all tenants")
+	if c.base().Tenant != nil {
+		return StoredLimits{}, action.Invalid("Tenant", "limits can be changed only by an operator with access to all tenants")
 	}
 	if change == nil {
-		return StoredLimits{}, invalid("change", "must not be nil")
+		return StoredLimits{}, action.Invalid("change", "must not be nil")
 	}
 
-	return perform(ctx, c, ownTx, action[StoredLimits]{
-		name: "change limits",
-		op:   op,
-		run: func(q store.Querier) (StoredLimits, error) {
-			old, err := c.store.LockTenantLimits(ctx, q, tenant)
+	return action.Perform(ctx, c.base(), action.OwnTx, action.Action[StoredLimits]{
+		Name: "change limits",
+		Op:   op,
+		Run: func(q store.Querier) (StoredLimits, error) {
+			old, err := c.base().Store.LockTenantLimits(ctx, q, tenant)
 			if err != nil {
 				return StoredLimits{}, err
 			}
 
-			if err := c.store.CheckWritable(ctx, q, tenant); err != nil {
+			if err := c.base().Store.CheckWritable(ctx, q, tenant); err != nil {
 				return StoredLimits{}, err
 			}
 
@@ -288,7 +289,7 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			change(&limits)
 			removeReserves(&limits, old)
 
-			if err := c.store.CheckTenantPause(ctx, q, old, limits.Paused, c.options.AsOf); err != nil {
+			if err := c.base().Store.CheckTenantPause(ctx, q, old, limits.Paused, c.base().Options.AsOf); err != nil {
 				return StoredLimits{}, err
 			}
 			if err := checkLimits(&limits); err != nil {
@@ -302,8 +303,8 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 
 			return ls.replace(ctx, q, old, &limits, op)
 		},
-		onCommit: func(stored StoredLimits) {
-			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
+		OnCommit: func(stored StoredLimits) {
+			c.base().Log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
 			c.warnOfLimits(ctx, tenant, &stored)
 		},
 	})
@@ -324,14 +325,14 @@ func (c *Client) warnOfLimits(ctx context.Context, tenant string, stored *Stored
 		target.Waits = &diagnose.Waits{Tenant: &tenant}
 	}
 
-	c.warn(ctx, "change limits", target)
+	c.base().Warn(ctx, "change limits", target)
 }
 
 // replace stores limits in place of a locked row.
 func (ls Limits) replace(
 	ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation,
 ) (StoredLimits, error) {
-	s := ls.client.store
+	s := ls.client.base().Store
 	stored, err := s.SetTenantLimits(ctx, q, replacementRow(limits, old))
 	if err != nil {
 		return StoredLimits{}, err
@@ -380,7 +381,7 @@ func (ls Limits) audit(ctx context.Context, q store.Querier, old, stored store.T
 	if old.Tenant != store.DefaultLimits {
 		record.Tenant = &old.Tenant
 	}
-	return ls.client.store.Audit(ctx, q, record)
+	return ls.client.base().Store.Audit(ctx, q, record)
 }
 
 // limitsOperation names a change in the audit log.
@@ -397,10 +398,10 @@ func limitsOperation(wasPaused, paused bool) string {
 // Get returns a tenant's own and effective limits, also if it is new. A tenant-scoped client gets [ErrNotFound] for other tenants.
 func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 	c := ls.client
-	if err := cmp.Or(c.scopeErr, checkLimitedTenant(tenant)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, action.CheckLimitedTenant(tenant)); err != nil {
 		return StoredLimits{}, err
 	}
-	if c.tenant != nil && *c.tenant != tenant {
+	if c.base().Tenant != nil && *c.base().Tenant != tenant {
 		return StoredLimits{}, ErrNotFound
 	}
 	return ls.get(ctx, tenant)
@@ -408,61 +409,54 @@ func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 
 // Defaults returns the default limits, with an empty Tenant. A tenant-scoped client gets [ErrNotFound].
 func (ls Limits) Defaults(ctx context.Context) (StoredLimits, error) {
-	if ls.client.scopeErr != nil {
-		return StoredLimits{}, ls.client.scopeErr
+	if ls.client.base().ScopeErr != nil {
+		return StoredLimits{}, ls.client.base().ScopeErr
 	}
-	if ls.client.tenant != nil {
+	if ls.client.base().Tenant != nil {
 		return StoredLimits{}, ErrNotFound
 	}
 	return ls.get(ctx, store.DefaultLimits)
 }
 
 func (ls Limits) get(ctx context.Context, tenant string) (StoredLimits, error) {
-	own, err := ls.client.store.OwnLimits(ctx, ls.client.pool, tenant)
+	own, err := ls.client.base().Store.OwnLimits(ctx, ls.client.base().Pool, tenant)
 	row := cmp.Or(own[tenant], &store.TenantLimits{Tenant: tenant})
-	return storedLimits(*row, own[store.DefaultLimits]), databaseError("get limits", err)
+	return storedLimits(*row, own[store.DefaultLimits]), action.DatabaseError("get limits", err)
 }
 
 const limitsPage = 100
 
-var limitsCursor = cursorFormat[string]{
-	marshal:   func(tenant string) []byte { return []byte(tenant) },
-	unmarshal: func(b []byte) (string, bool) { return string(b), checkLimitedTenant(string(b)) == nil },
+var limitsCursor = action.CursorFormat[string]{
+	Marshal:   func(tenant string) []byte { return []byte(tenant) },
+	Unmarshal: func(b []byte) (string, bool) { return string(b), action.CheckLimitedTenant(string(b)) == nil },
 }
 
 // List returns up to 100 tenants that have limits of their own, in name order.
 func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, next string, err error) {
 	c := ls.client
-	if c.scopeErr != nil {
-		return nil, "", c.scopeErr
+	if c.base().ScopeErr != nil {
+		return nil, "", c.base().ScopeErr
 	}
 
-	after, err := limitsCursor.decode(cursor)
+	after, err := limitsCursor.Decode(cursor)
 	if err != nil {
 		return nil, "", err
 	}
 
-	rows, err := c.store.ListTenantLimits(ctx, c.pool, c.tenant, after, limitsPage+1)
+	rows, err := c.base().Store.ListTenantLimits(ctx, c.base().Pool, c.base().Tenant, after, limitsPage+1)
 	if err != nil {
-		return nil, "", databaseError("list limits", err)
+		return nil, "", action.DatabaseError("list limits", err)
 	}
 
 	// If the defaults cannot be read, the page is returned without them.
-	own, err := c.store.OwnLimits(ctx, c.pool)
+	own, err := c.base().Store.OwnLimits(ctx, c.base().Pool)
 
-	rows, next = cutPage(rows, limitsPage, limitsCursor, func(r *store.TenantLimits) string { return r.Tenant })
+	rows, next = action.CutPage(rows, limitsPage, limitsCursor, func(r *store.TenantLimits) string { return r.Tenant })
 	for _, row := range rows {
 		page = append(page, storedLimits(row, own[store.DefaultLimits]))
 	}
 
-	return page, next, databaseError("list limits", err)
-}
-
-func checkLimitedTenant(tenant string) error {
-	if tenant == "" {
-		return invalid("Tenant", "must not be empty")
-	}
-	return checkText("Tenant", tenant, MaxTenantBytes)
+	return page, next, action.DatabaseError("list limits", err)
 }
 
 // Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one. See
@@ -477,10 +471,10 @@ func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Op
 
 func checkBudget(b Budget) error {
 	if b.Daily < 1 || b.Daily > maxDailyBudget {
-		return invalid("Daily", "must be between 1 and 1000000000")
+		return action.Invalid("Daily", "must be between 1 and 1000000000")
 	}
 	if b.Reserve < 0 || b.Reserve >= b.Daily {
-		return invalid("Reserve", "must be less than the daily budget, or 0 for no reserve")
+		return action.Invalid("Reserve", "must be less than the daily budget, or 0 for no reserve")
 	}
 	return nil
 }
@@ -495,25 +489,25 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 	name := string(channel)
 	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
 	var removed []string
-	_, err := perform(ctx, c, ownTx, action[none]{
-		name:          "change budget",
-		op:            op,
-		wakes:         c.jobWakers,
-		validationErr: cmp.Or(c.checkUnscoped("a budget covers all tenants"), checkChannel("Channel", channel), check),
-		run: func(q store.Querier) (none, error) {
-			old, err := c.store.LockTenantLimits(ctx, q, store.AllTenants)
+	_, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
+		Name:          "change budget",
+		Op:            op,
+		Wakes:         c.base().JobWakers,
+		ValidationErr: cmp.Or(c.base().CheckUnscoped("a budget covers all tenants"), action.CheckChannel("Channel", channel), check),
+		Run: func(q store.Querier) (action.None, error) {
+			old, err := c.base().Store.LockTenantLimits(ctx, q, store.AllTenants)
 			if err != nil {
-				return none{}, err
+				return action.None{}, err
 			}
 			if _, exists := old.Quotas[name]; !exists && b.Daily == 0 {
-				return none{}, ErrNotFound
+				return action.None{}, ErrNotFound
 			}
 
 			budgets := map[string]store.Quota{}
 			maps.Copy(budgets, old.Quotas)
 			delete(budgets, name)
 			if len(budgets) >= maxBudgetChannels {
-				return none{}, invalid("Channel", "at most 100 channels can have a budget")
+				return action.None{}, action.Invalid("Channel", "at most 100 channels can have a budget")
 			}
 
 			if b.Daily > 0 {
@@ -522,16 +516,16 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			}
 
 			target.Budgets = slices.Collect(maps.Keys(budgets))
-			if err := c.store.SetBudgets(ctx, q, budgets); err != nil {
-				return none{}, err
+			if err := c.base().Store.SetBudgets(ctx, q, budgets); err != nil {
+				return action.None{}, err
 			}
-			return none{}, c.auditBudget(ctx, q, name, old.Quotas[name], budgets[name], op)
+			return action.None{}, c.auditBudget(ctx, q, name, old.Quotas[name], budgets[name], op)
 		},
-		onCommit: func(none) {
-			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
+		OnCommit: func(action.None) {
+			c.base().Log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
-				c.warn(ctx, "set budget", target)
-				core.Warn(ctx, c.log, "set budget", settingdiff.Warning("the whole budget", removed))
+				c.base().Warn(ctx, "set budget", target)
+				core.Warn(ctx, c.base().Log, "set budget", settingdiff.Warning("the whole budget", removed))
 			}
 		},
 	})
@@ -549,7 +543,7 @@ func (c *Client) auditBudget(ctx context.Context, q store.Querier, channel strin
 		what = "delete_budget"
 	}
 
-	return c.store.Audit(ctx, q, store.AuditRecord{
+	return c.base().Store.Audit(ctx, q, store.AuditRecord{
 		What:     what,
 		By:       store.By(op),
 		Channel:  channel,
@@ -577,8 +571,8 @@ const (
 //
 // [docs/guides/tenants.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/tenants.md
 func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err error) {
-	if c.scopeErr != nil {
-		return page, c.scopeErr
+	if c.base().ScopeErr != nil {
+		return page, c.base().ScopeErr
 	}
 
 	filter, err := usageFilter(p)
@@ -586,18 +580,18 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 		return page, err
 	}
 
-	filter.Tenant, err = c.tenantFilter(p.Tenant)
+	filter.Tenant, err = c.base().TenantFilter(p.Tenant)
 	if err != nil {
 		return page, err
 	}
 
 	limit := cmp.Or(p.Limit, maxUsagePage)
-	rows, err := c.store.DailyUsage(ctx, c.pool, filter, limit+1)
+	rows, err := c.base().Store.DailyUsage(ctx, c.base().Pool, filter, limit+1)
 	if err != nil {
-		return page, databaseError("usage", err)
+		return page, action.DatabaseError("usage", err)
 	}
 
-	rows, page.Next = cutPage(rows, limit, usageCursor, func(r *store.DailyUsage) store.DailyUsage { return *r })
+	rows, page.Next = action.CutPage(rows, limit, usageCursor, func(r *store.DailyUsage) store.DailyUsage { return *r })
 	for _, r := range rows {
 		page.Items = append(page.Items, DailyUsage{
 			Day:     r.Day.Start(),
@@ -622,16 +616,16 @@ func usageFilter(p UsageParams) (store.UsageFilter, error) {
 
 	switch {
 	case p.Limit < 0 || p.Limit > maxUsagePage:
-		return filter, invalid("Limit", "must be between 1 and 1,000")
+		return filter, action.Invalid("Limit", "must be between 1 and 1,000")
 	case p.From.Year() < 1 || p.From.Year() > maxUsageYear:
-		return filter, invalid("From", "must be in the years 1 to 9999")
+		return filter, action.Invalid("From", "must be in the years 1 to 9999")
 	case p.To.Year() < 1 || p.To.Year() > maxUsageYear:
-		return filter, invalid("To", "must be in the years 1 to 9999")
+		return filter, action.Invalid("To", "must be in the years 1 to 9999")
 	case filter.Last < filter.After.Day:
-		return filter, invalid("To", "must not be before the first day")
+		return filter, action.Invalid("To", "must not be before the first day")
 	}
 
-	after, err := usageCursor.decode(p.Cursor)
+	after, err := usageCursor.Decode(p.Cursor)
 	if err != nil {
 		return filter, err
 	}
@@ -640,16 +634,16 @@ func usageFilter(p UsageParams) (store.UsageFilter, error) {
 	}
 
 	if p.Channel != "" {
-		return filter, checkChannel("Channel", p.Channel)
+		return filter, action.CheckChannel("Channel", p.Channel)
 	}
 	return filter, nil
 }
 
-var usageCursor = cursorFormat[store.DailyUsage]{
-	marshal: func(u store.DailyUsage) []byte {
+var usageCursor = action.CursorFormat[store.DailyUsage]{
+	Marshal: func(u store.DailyUsage) []byte {
 		return []byte(u.Day.Start().Format(time.DateOnly) + " " + u.Channel + " " + u.Tenant)
 	},
-	unmarshal: func(b []byte) (u store.DailyUsage, ok bool) {
+	Unmarshal: func(b []byte) (u store.DailyUsage, ok bool) {
 		parts := strings.SplitN(string(b), " ", 3)
 		if len(parts) != 3 {
 			return u, false
@@ -661,6 +655,6 @@ var usageCursor = cursorFormat[store.DailyUsage]{
 		}
 
 		u = store.DailyUsage{Day: store.DayOf(day), Channel: parts[1], Tenant: parts[2]}
-		return u, checkChannel("", Channel(u.Channel)) == nil && checkText("", u.Tenant, MaxTenantBytes) == nil
+		return u, action.CheckChannel("", Channel(u.Channel)) == nil && action.CheckText("", u.Tenant, MaxTenantBytes) == nil
 	},
 }

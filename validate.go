@@ -8,22 +8,14 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
-	"github.com/notifyq/notifyq/internal/base/textrule"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
-)
-
-// Size limits of stored text.
-const (
-	maxCodeBytes  = 64  // a vendor's name or error code
-	maxTextBytes  = 255 // an ID, a name or a reason
-	maxErrorBytes = 2048
 )
 
 // newJob validates n and applies defaults. It returns both a job and an error if the request is invalid here but may
@@ -39,11 +31,11 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	n.MaxAttempts = cmp.Or(n.MaxAttempts, c.cfg.MaxAttempts)
 	n.OnAmbiguous = cmp.Or(n.OnAmbiguous, c.cfg.OnAmbiguous)
 
-	if c.tenant != nil {
-		if n.Tenant != "" && n.Tenant != *c.tenant {
-			return store.NewJob{}, invalid("Tenant", "must be empty or match the client's tenant")
+	if c.base().Tenant != nil {
+		if n.Tenant != "" && n.Tenant != *c.base().Tenant {
+			return store.NewJob{}, action.Invalid("Tenant", "must be empty or match the client's tenant")
 		}
-		n.Tenant = *c.tenant
+		n.Tenant = *c.base().Tenant
 	}
 
 	clean, brokenRule := address.Clean(string(n.Channel), n.Recipient)
@@ -57,8 +49,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		return store.NewJob{}, err
 	}
 
-	n.SendAt = wholeMicros(n.SendAt)
-	n.ExpiresAt = wholeMicros(n.ExpiresAt)
+	n.SendAt = action.WholeMicros(n.SendAt)
+	n.ExpiresAt = action.WholeMicros(n.ExpiresAt)
 
 	job := store.NewJob{
 		Tenant:          n.Tenant,
@@ -79,13 +71,13 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	}
 
 	if intended := c.intendedChannels[n.Channel]; intended != "" {
-		return job, invalid("Channel", fmt.Sprintf("must be spelled %q, as the workers serve it; names are case-sensitive", intended))
+		return job, action.Invalid("Channel", fmt.Sprintf("must be spelled %q, as the workers serve it; names are case-sensitive", intended))
 	}
 	if brokenRule != "" {
-		return job, invalid("Recipient", brokenRule)
+		return job, action.Invalid("Recipient", brokenRule)
 	}
 
-	converted, err := c.convertRecipient(n.Channel, n.Recipient)
+	converted, err := c.base().ConvertRecipient(n.Channel, n.Recipient)
 	if err != nil {
 		return job, err
 	}
@@ -97,8 +89,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		return job, err
 	}
 
-	job.RecipientKey = c.cfg.RecipientKey(n.Channel, address.Bare(converted))
-	if err := checkRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
+	job.RecipientKey = c.base().KeyFunc(n.Channel, address.Bare(converted))
+	if err := action.CheckRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
 		return store.NewJob{}, err
 	}
 
@@ -109,8 +101,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 // withChannels returns a client whose newJob refuses the channels of ns that are certainly in the wrong case.
 func (c *Client) withChannels(ctx context.Context, q store.Querier, ns []Notification) (*Client, error) {
 	// A forwarded request and a notice from SQL are already stored, and their caller has gone.
-	notice := c.options.Notice
-	if c.options.Forwarded != nil || (notice != nil && !notice.WrittenAt.IsZero()) {
+	notice := c.base().Options.Notice
+	if c.base().Options.Forwarded != nil || (notice != nil && !notice.WrittenAt.IsZero()) {
 		return c, nil
 	}
 
@@ -124,7 +116,7 @@ func (c *Client) withChannels(ctx context.Context, q store.Querier, ns []Notific
 
 			intended, err := c.channelCase.Intended(ctx, q, string(channel))
 			if err != nil {
-				return nil, databaseError("schedule", err)
+				return nil, action.DatabaseError("schedule", err)
 			}
 			if intended == "" {
 				continue
@@ -157,28 +149,13 @@ func (n *Notification) channels() [2]Channel {
 // channelNames returns the channels that a client knows without the database.
 func (cfg *ClientConfig) channelNames() []string {
 	channels := slices.Concat([]Channel{ChannelEmail, ChannelSMS, ChannelPush}, cfg.Channels)
-	return fromRows(channels, func(channel *Channel) string { return string(*channel) })
-}
-
-// wholeMicros rounds t up to PostgreSQL's precision, so that returned and stored times match. Rounding down could
-// deliver early.
-func wholeMicros(t time.Time) time.Time {
-	if t.IsZero() {
-		return t
-	}
-
-	whole := t.Truncate(time.Microsecond)
-	if whole.Before(t) {
-		whole = whole.Add(time.Microsecond)
-	}
-
-	return whole.UTC()
+	return action.FromRows(channels, func(channel *Channel) string { return string(*channel) })
 }
 
 // newJobWithFallback is newJob for a notification with a Fallback. Validators see the two messages separately.
 func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 	if n.Digest != nil {
-		return store.NewJob{}, invalid("Fallback", fallbackWithDigestRule)
+		return store.NewJob{}, action.Invalid("Fallback", fallbackWithDigestRule)
 	}
 
 	fallback := n.Fallback
@@ -204,7 +181,7 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 		return store.NewJob{}, err
 	}
 
-	fallbackJob.ExpiresAt = wholeMicros(fallback.ExpiresAt)
+	fallbackJob.ExpiresAt = action.WholeMicros(fallback.ExpiresAt)
 
 	// A payload with references is validated later, and those errors must name the fallback too.
 	if validate := fallbackJob.Validate; validate != nil {
@@ -231,7 +208,7 @@ func (n Notification) checkWithoutClient() error {
 
 	clean, brokenRule := address.Clean(string(n.Channel), n.Recipient)
 	n.Recipient = clean
-	if err := cmp.Or(n.check(content.MaxBytes), invalidIf("Recipient", brokenRule)); err != nil {
+	if err := cmp.Or(n.check(content.MaxBytes), action.InvalidIf("Recipient", brokenRule)); err != nil {
 		return err
 	}
 	if _, err := n.options(); err != nil {
@@ -241,11 +218,11 @@ func (n Notification) checkWithoutClient() error {
 	fallback := n.Fallback
 	switch {
 	case !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(n.SendAt):
-		return invalid("ExpiresAt", "must be after the due time")
+		return action.Invalid("ExpiresAt", "must be after the due time")
 	case fallback == nil:
 		return nil
 	case n.Digest != nil:
-		return invalid("Fallback", fallbackWithDigestRule)
+		return action.Invalid("Fallback", fallbackWithDigestRule)
 	}
 
 	n.Fallback = nil
@@ -259,7 +236,7 @@ func (n Notification) checkWithoutClient() error {
 func inFallback(err error) error {
 	var cause *InvalidError
 	if errors.As(err, &cause) {
-		return invalid("Fallback."+cause.Field, cause.Rule)
+		return action.Invalid("Fallback."+cause.Field, cause.Rule)
 	}
 	return err
 }
@@ -267,31 +244,31 @@ func inFallback(err error) error {
 func (f *Fallback) checkTimes(primaryExpiresAt time.Time) error {
 	switch {
 	case f.After < 0:
-		return invalid("After", "must not be negative")
+		return action.Invalid("After", "must not be negative")
 	case f.After > Horizon:
-		return invalid("After", "must be at most 365 days")
+		return action.Invalid("After", "must be at most 365 days")
 	case f.ExpiresAt.IsZero():
 		return nil
 	case primaryExpiresAt.IsZero():
-		return invalid("ExpiresAt", "requires an expiry on the notification")
+		return action.Invalid("ExpiresAt", "requires an expiry on the notification")
 	case f.ExpiresAt.Before(primaryExpiresAt):
-		return invalid("ExpiresAt", "must not be before the notification's expiry")
+		return action.Invalid("ExpiresAt", "must not be before the notification's expiry")
 	}
 
 	return nil
 }
 
 func (n *Notification) check(maxPayloadBytes int) error {
-	if err := checkName("IdempotencyKey", n.IdempotencyKey, MaxIdempotencyKeyBytes); err != nil {
+	if err := action.CheckName("IdempotencyKey", n.IdempotencyKey, MaxIdempotencyKeyBytes); err != nil {
 		return err
 	}
-	if err := checkRecipient("Recipient", n.Channel, n.Recipient); err != nil {
+	if err := action.CheckRecipient("Recipient", n.Channel, n.Recipient); err != nil {
 		return err
 	}
-	if err := checkChannel("Channel", n.Channel); err != nil {
+	if err := action.CheckChannel("Channel", n.Channel); err != nil {
 		return err
 	}
-	if err := checkText("Tenant", n.Tenant, MaxTenantBytes); err != nil {
+	if err := action.CheckText("Tenant", n.Tenant, MaxTenantBytes); err != nil {
 		return err
 	}
 	if err := n.checkSchedule(); err != nil {
@@ -300,36 +277,34 @@ func (n *Notification) check(maxPayloadBytes int) error {
 
 	switch {
 	case n.Priority < PriorityLow || n.Priority > PriorityHigh:
-		return invalid("Priority", "must be low (1), normal (2) or high (3)")
+		return action.Invalid("Priority", "must be low (1), normal (2) or high (3)")
 	case n.MaxAttempts < 1 || n.MaxAttempts > MaxAttemptsLimit:
-		return invalid("MaxAttempts", fmt.Sprintf("must be between 1 and %d", MaxAttemptsLimit))
+		return action.Invalid("MaxAttempts", fmt.Sprintf("must be between 1 and %d", MaxAttemptsLimit))
 	case n.OnAmbiguous != AmbiguousRetry && n.OnAmbiguous != AmbiguousPark:
-		return invalid("OnAmbiguous", `must be "retry" or "park"`)
+		return action.Invalid("OnAmbiguous", `must be "retry" or "park"`)
 	}
 
 	return checkPayload(n.Payload, maxPayloadBytes)
 }
 
 func (n *Notification) checkSchedule() error {
-	if err := checkTime("SendAt", n.SendAt); err != nil {
+	if err := action.CheckTime("SendAt", n.SendAt); err != nil {
 		return err
 	}
-	if err := checkTime("ExpiresAt", n.ExpiresAt); err != nil {
+	if err := action.CheckTime("ExpiresAt", n.ExpiresAt); err != nil {
 		return err
 	}
 
 	switch {
 	case !n.SendAt.IsZero() && n.Delay != 0:
-		return invalid("Delay", "must not be given together with SendAt")
+		return action.Invalid("Delay", "must not be given together with SendAt")
 	case n.Delay < 0:
-		return invalid("Delay", "must not be negative")
+		return action.Invalid("Delay", "must not be negative")
 	case n.Delay > Horizon && n.Tenant == "": // a tenant may have its own horizon
-		return invalid("Delay", "must be at most 365 days")
+		return action.Invalid("Delay", "must be at most 365 days")
 	}
 	return nil
 }
-
-const maxGroupBytes = 255
 
 // options validates and returns the fields that the pre-send checks act on.
 func (n *Notification) options() (store.Options, error) {
@@ -342,24 +317,24 @@ func (n *Notification) options() (store.Options, error) {
 		Templated: content.IsTemplate(n.Payload),
 	}
 
-	if err := checkOptionalUser(n.User); err != nil {
+	if err := action.CheckOptionalUser(n.User); err != nil {
 		return options, err
 	}
 	if n.Replace && n.Group == "" {
-		return options, invalid("Replace", "requires a group")
+		return options, action.Invalid("Replace", "requires a group")
 	}
 
 	if n.Group != "" {
-		if err := checkName("Group", n.Group, maxGroupBytes); err != nil {
+		if err := action.CheckName("Group", n.Group, action.MaxGroupBytes); err != nil {
 			return options, err
 		}
 	}
 
-	if err := checkOptionalName("Category", n.Category); err != nil {
+	if err := action.CheckOptionalName("Category", n.Category); err != nil {
 		return options, err
 	}
 	if n.TimeZone != "" && timing.Zone(n.TimeZone) == nil {
-		return options, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+		return options, action.Invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
 	}
 
 	if n.Digest != nil {
@@ -381,13 +356,13 @@ const (
 func (n *Notification) checkDigest() error {
 	switch {
 	case n.Digest.Window < time.Second || n.Digest.Window > maxDigestWindow:
-		return invalid("Digest.Window", "must be from 1 second to 90 days")
+		return action.Invalid("Digest.Window", "must be from 1 second to 90 days")
 	case n.Sensitive:
-		return invalid("Digest", "cannot be combined with Sensitive")
+		return action.Invalid("Digest", "cannot be combined with Sensitive")
 	case needsPacking(n.Payload):
-		return invalid("Payload", fmt.Sprintf("must be at most %d bytes and reference no content in a digest item", MaxPayloadBytes))
+		return action.Invalid("Payload", fmt.Sprintf("must be at most %d bytes and reference no content in a digest item", MaxPayloadBytes))
 	}
-	return checkText("Digest.Key", n.Digest.Key, maxDigestKeyBytes)
+	return action.CheckText("Digest.Key", n.Digest.Key, maxDigestKeyBytes)
 }
 
 // needsPacking reports whether a payload is stored as a manifest. Small payloads are not packed even if jobs share them.
@@ -405,7 +380,7 @@ func (c *Client) validateAndPack(job *store.NewJob, n Notification) error {
 
 	parsed, err := content.Parse(n.Payload)
 	if err != nil {
-		return invalid("Payload", err.Error())
+		return action.Invalid("Payload", err.Error())
 	}
 
 	if content.HasReference(n.Payload) {
@@ -468,7 +443,7 @@ func (s *similarJobs) verdict() (known bool, err error) {
 
 // withNotice returns a client for one batch, if package users is scheduling a notice for several users.
 func (c *Client) withNotice(ns []Notification) *Client {
-	notice := c.options.Notice
+	notice := c.base().Options.Notice
 	if notice == nil || !slices.ContainsFunc(ns, func(n Notification) bool { return n.User != ns[0].User }) {
 		return c
 	}
@@ -563,174 +538,29 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 //   - On SMS, a number loses the spaces, hyphens, dots and parentheses between its digits, except "(0)".
 func (c *Client) NormalizeRecipient(channel Channel, recipient string) (string, error) {
 	clean, brokenRule := address.Clean(string(channel), recipient)
-	if err := cmp.Or(c.scopeErr, checkChannel("Channel", channel), checkRecipient("Recipient", channel, clean)); err != nil {
+	if err := cmp.Or(c.base().ScopeErr, action.CheckChannel("Channel", channel), action.CheckRecipient("Recipient", channel, clean)); err != nil {
 		return "", err
 	}
 	if brokenRule != "" {
-		return "", invalid("Recipient", brokenRule)
+		return "", action.Invalid("Recipient", brokenRule)
 	}
 
-	converted, err := c.convertRecipient(channel, clean)
+	converted, err := c.base().ConvertRecipient(channel, clean)
 	if err != nil {
 		return "", err
 	}
 	return converted, nil
-}
-
-// convertRecipient returns a normalized recipient in the form that the channel's provider requires. If the provider
-// would reject the recipient, it is returned unchanged with an error.
-func (c *Client) convertRecipient(channel Channel, recipient string) (string, error) {
-	convert := c.cfg.Recipients[channel]
-	if convert == nil {
-		c.warnOfUnusedConversion(channel)
-		return recipient, nil
-	}
-
-	converted, err := convert(recipient)
-	if err != nil {
-		return recipient, asInvalid("Recipient", err)
-	}
-	if err := checkRecipient("Recipient", channel, converted); err != nil {
-		return recipient, asInvalid("Recipient", err)
-	}
-	return converted, nil
-}
-
-// warnOfUnusedConversion warns once for each entry of Recipients that misses a subchannel. Applying the entry would be wrong:
-// each provider has its own kind of address, and stored suppressions have the unconverted form.
-func (c *Client) warnOfUnusedConversion(channel Channel) {
-	general := store.NearestEntry(c.cfg.Recipients, channel)
-	if c.cfg.Recipients[general] == nil {
-		return
-	}
-
-	if _, warned := c.unusedConversions.LoadOrStore(general, true); !warned {
-		warning := fmt.Sprintf("ClientConfig.Recipients[%q] does not apply to %q. Give that channel its own entry, which may be nil.",
-			general, channel)
-		c.log.Warn("operation.warning", "action", "check recipient", "warning", warning)
-	}
-}
-
-// checkRecipient validates the text and length of a recipient or recipient key.
-func checkRecipient(field string, channel Channel, recipient string) error {
-	return checkName(field, recipient, address.MaxBytes(string(channel), recipient))
-}
-
-// asInvalid converts a validator's error to an InvalidError for field, unless it already names a field.
-func asInvalid(field string, err error) *InvalidError {
-	known, ok := errors.AsType[*InvalidError](err)
-	switch {
-	case !ok:
-		return &InvalidError{Field: field, Rule: err.Error()}
-	case known.Field == "":
-		return &InvalidError{Field: field, Rule: known.Rule}
-	}
-	return known
-}
-
-func checkOptionalUser(user string) error {
-	if user == "" {
-		return nil
-	}
-	return checkName("User", user, MaxUserBytes)
-}
-
-// checkOptionalName validates a channel or category that may be empty.
-func checkOptionalName(field, name string) error {
-	if name == "" {
-		return nil
-	}
-	return checkChannel(field, Channel(name))
-}
-
-func checkText(field, value string, maxBytes int) error {
-	return invalidIf(field, textrule.Text(value, maxBytes))
-}
-
-// checkName is like checkText but also rejects blank values.
-func checkName(field, value string, maxBytes int) error {
-	return invalidIf(field, textrule.Name(value, maxBytes))
-}
-
-func checkChannel(field string, c Channel) error {
-	return invalidIf(field, textrule.Channel(string(c)))
-}
-
-// checkCategory validates a category's name, which has the rules of a channel's.
-func checkCategory(field, name string) error { return invalidIf(field, textrule.Channel(name)) }
-
-// invalidIf returns nil if no rule is broken.
-func invalidIf(field, brokenRule string) error {
-	if brokenRule == "" {
-		return nil
-	}
-	return invalid(field, brokenRule)
 }
 
 func checkPayload(payload []byte, maxBytes int) error {
 	if len(payload) == 0 {
-		return invalid("Payload", "must be a JSON value")
+		return action.Invalid("Payload", "must be a JSON value")
 	}
 
 	err := strictjson.Check(payload, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: MaxPayloadDepth})
 	var cause *strictjson.Error
 	if errors.As(err, &cause) {
-		return invalid("Payload", cause.Rule)
+		return action.Invalid("Payload", cause.Rule)
 	}
 	return err
-}
-
-// checkTime rejects times that RFC 3339 cannot represent. It rounds first, because rounding can change the year.
-func checkTime(field string, t time.Time) error {
-	if year := wholeMicros(t).Year(); year < 1 || year > 9999 {
-		return invalid(field, "must be between the years 1 and 9999")
-	}
-	return nil
-}
-
-// The range of every rate that is not zero.
-const (
-	minRatePerSecond = 0.001
-	maxRatePerSecond = 1_000_000
-)
-
-// isValidRate accepts zero, which means no limit, and rejects NaN.
-func isValidRate(perSecond float64) bool {
-	return perSecond == 0 || (perSecond >= minRatePerSecond && perSecond <= maxRatePerSecond)
-}
-
-func checkDuration(field string, d, least, most time.Duration) error {
-	if d < least || d > most {
-		return invalid(field, fmt.Sprintf("must be between %v and %v", least, most))
-	}
-	return nil
-}
-
-func checkOperation(op Operation) error {
-	if err := checkText("Actor", op.Actor, maxTextBytes); err != nil {
-		return err
-	}
-	return checkText("Reason", op.Reason, maxTextBytes)
-}
-
-// cleanError sanitizes external error text for storage: valid UTF-8 without NUL, at most 2 KB.
-func cleanError(text string) string { return cleanText(text, maxErrorBytes) }
-
-func cleanText(text string, maxBytes int) string {
-	text = truncateUTF8(text, 2*maxBytes) // bounds the cost of the next steps
-	text = strings.ToValidUTF8(text, "\uFFFD")
-	text = strings.ReplaceAll(text, "\x00", "\uFFFD")
-	return truncateUTF8(text, maxBytes)
-}
-
-// truncateUTF8 truncates text to at most maxBytes at a rune boundary.
-func truncateUTF8(text string, maxBytes int) string {
-	if len(text) <= maxBytes {
-		return text
-	}
-
-	for maxBytes > 0 && !utf8.RuneStart(text[maxBytes]) {
-		maxBytes--
-	}
-	return text[:maxBytes]
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/core"
@@ -31,23 +32,23 @@ type WebhookEvent = notifyqtype.WebhookEvent
 // SendTx returns the event's ID and the number of new deliveries. That number is 0 if no endpoint subscribes, and nothing is
 // stored then. An [*InvalidError], [ErrWebhooksNotConfigured], [ErrTenantMoved] and [ErrTenantPurging] leave tx usable.
 func (ws WebhookEndpoints) SendTx(ctx context.Context, tx pgx.Tx, e WebhookEvent) (id uuid.UUID, deliveries int, err error) {
-	return ws.send(ctx, pgxTx(tx), &e)
+	return ws.send(ctx, action.PgxTx(tx), &e)
 }
 
 // SendSQLTx is like [WebhookEndpoints.SendTx] but takes a database/sql transaction.
 func (ws WebhookEndpoints) SendSQLTx(ctx context.Context, tx SQLTx, e WebhookEvent) (id uuid.UUID, deliveries int, err error) {
-	return ws.send(ctx, sqlTx(tx), &e)
+	return ws.send(ctx, action.SQLTx(tx), &e)
 }
 
-func (ws WebhookEndpoints) send(ctx context.Context, tx callerTx, e *WebhookEvent) (uuid.UUID, int, error) {
+func (ws WebhookEndpoints) send(ctx context.Context, tx action.Tx, e *WebhookEvent) (uuid.UUID, int, error) {
 	c := ws.client
-	sent, err := perform(ctx, c, tx, action[store.SentWebhook]{
-		name:          "send webhook",
-		validationErr: ws.checkEvent(e),
-		run: func(q store.Querier) (store.SentWebhook, error) {
-			return c.producer.SendWebhook(ctx, q, store.NewWebhook{
+	sent, err := action.Perform(ctx, c.base(), tx, action.Action[store.SentWebhook]{
+		Name:          "send webhook",
+		ValidationErr: ws.checkEvent(e),
+		Run: func(q store.Querier) (store.SentWebhook, error) {
+			return c.base().Producer.SendWebhook(ctx, q, store.NewWebhook{
 				ID:     e.ID,
-				Tenant: c.tenantName(),
+				Tenant: c.base().TenantName(),
 				Topic:  e.Topic,
 				Data:   string(e.Data),
 			})
@@ -59,7 +60,7 @@ func (ws WebhookEndpoints) send(ctx context.Context, tx callerTx, e *WebhookEven
 
 	// Only the server knows how deeply its parser can nest.
 	if sent.Refusal != "" {
-		return uuid.Nil, 0, invalid("Data", strings.TrimPrefix(sent.Refusal, "data: "))
+		return uuid.Nil, 0, action.Invalid("Data", strings.TrimPrefix(sent.Refusal, "data: "))
 	}
 	return sent.ID, sent.Deliveries, nil
 }
@@ -70,16 +71,16 @@ func (ws WebhookEndpoints) checkEvent(e *WebhookEvent) error {
 	}
 
 	switch {
-	case e.Topic == topics.Own || !slices.Contains(ws.client.webhookTopics, e.Topic):
-		return invalid("Topic", "must be one of the application's topics in TenantWebhooks.Topics")
+	case e.Topic == topics.Own || !slices.Contains(ws.client.base().WebhookTopics, e.Topic):
+		return action.Invalid("Topic", "must be one of the application's topics in TenantWebhooks.Topics")
 	case len(e.Data) > MaxWebhookDataBytes:
-		return invalid("Data", "must be at most 256 KiB")
+		return action.Invalid("Data", "must be at most 256 KiB")
 	case !utf8.Valid(e.Data):
-		return invalid("Data", "must be valid UTF-8")
+		return action.Invalid("Data", "must be valid UTF-8")
 	case !isJSONObject(e.Data):
-		return invalid("Data", "must be a JSON object")
+		return action.Invalid("Data", "must be a JSON object")
 	case e.ID.Version() == 8:
-		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
+		return action.Invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
 	return nil
 }
@@ -91,20 +92,20 @@ func isJSONObject(data []byte) bool {
 // topicsSetting must match among the processes that check endpoints' filters.
 func (ws WebhookEndpoints) topicsSetting() registration.Setting {
 	key := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
-	return registration.Unordered(key, ws.client.webhookTopics...)
+	return registration.Unordered(key, ws.client.base().WebhookTopics...)
 }
 
 // checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An
 // endpoint may keep the patterns of its current filter, which is nil for a new endpoint.
 func (ws WebhookEndpoints) checkFilter(filter, current []string) error {
-	offer := ws.client.webhookTopics
+	offer := ws.client.base().WebhookTopics
 	if len(filter) > maxEndpointTopics {
-		return invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
+		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
 	}
 
 	wasEmpty := current != nil && len(current) == 0
 	if len(filter) == 0 && !wasEmpty && !offer.HasOwn() {
-		return invalid("Events", "must list at least one topic, such as "+offer[0])
+		return action.Invalid("Events", "must list at least one topic, such as "+offer[0])
 	}
 
 	for i, pattern := range filter {
@@ -112,7 +113,7 @@ func (ws WebhookEndpoints) checkFilter(filter, current []string) error {
 			continue
 		}
 		if err := offer.CheckPattern(pattern); err != nil {
-			return invalid(fmt.Sprintf("Events[%d]", i), err.Error())
+			return action.Invalid(fmt.Sprintf("Events[%d]", i), err.Error())
 		}
 	}
 	return nil
@@ -120,11 +121,11 @@ func (ws WebhookEndpoints) checkFilter(filter, current []string) error {
 
 // warnOfFilter warns of a filter such as *, which seems to select the application's events.
 func (ws WebhookEndpoints) warnOfFilter(ctx context.Context, action string, filter []string) {
-	missed := ws.client.webhookTopics.Missed(filter)
+	missed := ws.client.base().WebhookTopics.Missed(filter)
 	if len(missed) == 0 {
 		return
 	}
 
 	const format = "The endpoint will not receive topics such as %s. Add their names, or a pattern with a longer prefix."
-	core.Warn(ctx, ws.client.log, action, fmt.Sprintf(format, missed[0]))
+	core.Warn(ctx, ws.client.base().Log, action, fmt.Sprintf(format, missed[0]))
 }

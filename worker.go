@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -91,7 +92,7 @@ type Worker struct {
 // [docs/guides/database.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/database.md
 func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if pool == nil {
-		return nil, invalid("pool", "must not be nil")
+		return nil, action.Invalid("pool", "must not be nil")
 	}
 
 	cfg, err := cfg.withDefaults()
@@ -178,7 +179,7 @@ func (w *Worker) warnOfListMistakes() {
 // missing or too old, or if the role lacks privileges on it. Run may be called only once.
 func (w *Worker) Run(ctx context.Context) error {
 	if !w.started.CompareAndSwap(false, true) {
-		return invalid("Worker", "must be run only once")
+		return action.Invalid("Worker", "must be run only once")
 	}
 	if w.cfg.outboxOnly() {
 		return w.runOutboxOnly(ctx)
@@ -199,7 +200,7 @@ func (w *Worker) Run(ctx context.Context) error {
 
 	if w.cfg.AuditRetention != 0 && w.store.AuditIsProtected(ctx, ownPool) {
 		grant := "grant delete on " + w.store.Schema() + ".operations to <the worker's role>"
-		return invalid("AuditRetention", "needs a privilege; as the schema's owner, run: "+grant)
+		return action.Invalid("AuditRetention", "needs a privilege; as the schema's owner, run: "+grant)
 	}
 
 	w.detectEngine(ctx, ownPool)
@@ -352,13 +353,13 @@ func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
 	defer stopWatching()
 
 	if client := w.cfg.Client; client != nil {
-		removeWaker := client.jobWakers.addPeer(e.Peer())
+		removeWaker := client.base().JobWakers.AddPeer(e.Peer())
 		defer removeWaker()
 
-		removeRedriveWaker := client.redriveWakers.add(e.WakeRedrives)
+		removeRedriveWaker := client.base().RedriveWakers.Add(e.WakeRedrives)
 		defer removeRedriveWaker()
 
-		if client.pool == w.pool { // a handoff needs both on the same database
+		if client.base().Pool == w.pool { // a handoff needs both on the same database
 			removeWorker := client.workers.Add(e)
 			defer removeWorker()
 		}
@@ -663,7 +664,7 @@ func (w *Worker) engineConfig(ownPool *pgxpool.Pool, notifyRelays func()) engine
 		KeepPrefetched:   test.KeepPrefetched,
 		QuickHook:        test.QuickHook,
 		CancelCause:      ErrLeaseLost,
-		Clean:            cleanError,
+		Clean:            action.CleanError,
 		Random:           rand.Float64,
 		Cooldown:         breaker.Cooldown{First: cooldown, Max: max(breaker.DefaultCooldown.Max, cooldown)},
 		Clock:            w.cfg.clock,
@@ -734,7 +735,7 @@ func awaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 	case store.IsMismatch(err):
 		return fmt.Errorf("notifyq: %w: %w", ErrSchema, err)
 	default:
-		return &dbError{what: "connect", err: err}
+		return &action.DBError{What: "connect", Err: err}
 	}
 }
 

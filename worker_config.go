@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
@@ -270,7 +271,7 @@ func marginsOf(cfg timing.HasMargins, client *Client) timing.Margins {
 	if client == nil {
 		return timing.MarginsOf(cfg)
 	}
-	return cmp.Or(timing.MarginsOf(cfg), client.margins)
+	return cmp.Or(timing.MarginsOf(cfg), client.base().Margins)
 }
 
 // DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
@@ -302,7 +303,7 @@ func (cfg *WorkerConfig) relayConfig(field string, relayCfg RelayConfig) (RelayC
 		relayCfg.EventRetention != 0 ||
 		relayCfg.ParkedRetention != 0
 	if setsInheritedField {
-		return relayCfg, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
+		return relayCfg, action.Invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
 	}
 
 	relayCfg.Schema = cfg.Schema
@@ -384,14 +385,14 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
 
 	if cfg.Concurrency < 1 {
-		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
+		return cfg, action.Invalid("Concurrency", "must be between 1 and 10,000")
 	}
 
 	if cfg.UnsubscribeURL != "" {
 		var err error
 		cfg.UnsubscribeURL, err = baseurl.Parse(cfg.UnsubscribeURL)
 		if err != nil {
-			return cfg, invalid("UnsubscribeURL", err.Error())
+			return cfg, action.Invalid("UnsubscribeURL", err.Error())
 		}
 	}
 
@@ -474,7 +475,7 @@ func hostName() string {
 	if err != nil {
 		return placeholder
 	}
-	if checkText("ID", host, maxBytes) != nil {
+	if action.CheckText("ID", host, maxBytes) != nil {
 		return placeholder
 	}
 	return host
@@ -483,50 +484,50 @@ func hostName() string {
 func (cfg *WorkerConfig) validate() error {
 	const day = 24 * time.Hour
 	if !schema.ValidName(cfg.Schema) {
-		return invalid("Schema", schemaRule)
+		return action.Invalid("Schema", schemaRule)
 	}
 
 	switch {
 	case cfg.stages().AttachCalls > 1:
-		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
+		return action.Invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
 	case cfg.Concurrency > maxConcurrency:
-		return invalid("Concurrency", "must be between 1 and 10,000")
+		return action.Invalid("Concurrency", "must be between 1 and 10,000")
 	case cfg.BatchSize < cfg.Concurrency || cfg.BatchSize > maxBatch:
-		return invalid("BatchSize", fmt.Sprintf("must be between the Concurrency (%d) and 10,000", cfg.Concurrency))
+		return action.Invalid("BatchSize", fmt.Sprintf("must be between the Concurrency (%d) and 10,000", cfg.Concurrency))
 	case !(cfg.LowPriorityShare >= 0 && cfg.LowPriorityShare <= 0.9):
-		return invalid("LowPriorityShare", "must be between 0 and 0.9")
+		return action.Invalid("LowPriorityShare", "must be between 0 and 0.9")
 	case cfg.MaxUnansweredCalls < 1 || cfg.MaxUnansweredCalls > MaxAttemptsLimit:
-		return invalid("MaxUnansweredCalls", "must be between 1 and 1,000")
+		return action.Invalid("MaxUnansweredCalls", "must be between 1 and 1,000")
 	case cfg.ReportWait > time.Hour:
-		return invalid("ReportWait", "must be at most 1h")
+		return action.Invalid("ReportWait", "must be at most 1h")
 	case cfg.PayloadMemoryBytes < 1<<20:
-		return invalid("PayloadMemoryBytes", "must be at least 1 MiB")
+		return action.Invalid("PayloadMemoryBytes", "must be at least 1 MiB")
 	case cfg.Retention != 0 && cfg.Retention < time.Minute:
-		return invalid("Retention", "must be 0 or at least 1m")
+		return action.Invalid("Retention", "must be 0 or at least 1m")
 	case cfg.Archive != nil && cfg.Retention == 0:
-		return invalid("Archive", "must not be set without a Retention")
+		return action.Invalid("Archive", "must not be set without a Retention")
 	case cfg.EventRetention != 0 && cfg.EventRetention < time.Minute:
-		return invalid("EventRetention", "must be 0 or at least 1m")
+		return action.Invalid("EventRetention", "must be 0 or at least 1m")
 	case cfg.AuditRetention != 0 && cfg.AuditRetention < 24*time.Hour:
-		return invalid("AuditRetention", "must be 0 or at least 24h")
+		return action.Invalid("AuditRetention", "must be 0 or at least 24h")
 	case cfg.ParkedRetention != 0 && cfg.ParkedRetention < time.Minute:
-		return invalid("ParkedRetention", "must be 0 or at least 1m")
+		return action.Invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
-		return invalid("Client", "must use the same schema as the worker")
+		return action.Invalid("Client", "must use the same schema as the worker")
 	case cfg.hasResolveHook() && cfg.Client == nil:
-		return invalid("Resolve", "must not be set without a Client, which normalizes new addresses")
+		return action.Invalid("Resolve", "must not be set without a Client, which normalizes new addresses")
 	case cfg.DatabaseHints != HintsAuto && cfg.DatabaseHints != HintsOn && cfg.DatabaseHints != HintsOff:
-		return invalid("DatabaseHints", `must be "auto", "on" or "off"`)
+		return action.Invalid("DatabaseHints", `must be "auto", "on" or "off"`)
 	case cfg.Publisher == nil && cfg.Relay != RelayConfig{}:
-		return invalid("Relay", "must not be set without a Publisher")
+		return action.Invalid("Relay", "must not be set without a Publisher")
 	}
 
 	err := errors.Join(
-		checkName("ID", cfg.ID, maxTextBytes),
-		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
-		checkDuration("Lease", cfg.Lease, time.Second, day),
-		checkDuration("RecoveryInterval", cfg.RecoveryInterval, 100*time.Millisecond, day),
-		checkDuration("ShutdownTimeout", cfg.ShutdownTimeout, 0, time.Hour),
+		action.CheckName("ID", cfg.ID, action.MaxTextBytes),
+		action.CheckDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
+		action.CheckDuration("Lease", cfg.Lease, time.Second, day),
+		action.CheckDuration("RecoveryInterval", cfg.RecoveryInterval, 100*time.Millisecond, day),
+		action.CheckDuration("ShutdownTimeout", cfg.ShutdownTimeout, 0, time.Hour),
 		cfg.Retry.validate(),
 		cfg.validateProviders(),
 		checkSettings(cfg.Settings),
@@ -541,19 +542,19 @@ func (cfg *WorkerConfig) validate() error {
 func (cfg *WorkerConfig) validateProviders() error {
 	switch {
 	case cfg.MaintenanceOnly && len(cfg.Providers) > 0:
-		return invalid("Providers", "must be empty when MaintenanceOnly is set")
+		return action.Invalid("Providers", "must be empty when MaintenanceOnly is set")
 	case cfg.leavesJobs():
 		return cfg.validateWithoutProviders()
 	}
 
 	for channel, provider := range cfg.Providers {
-		if err := checkChannel("Providers", channel); err != nil {
+		if err := action.CheckChannel("Providers", channel); err != nil {
 			return err
 		}
 
 		field := fmt.Sprintf("Providers[%s]", channel)
 		if provider.Name != "" {
-			return invalid(field+".Name", "must be set only for the providers of a Route")
+			return action.Invalid(field+".Name", "must be set only for the providers of a Route")
 		}
 
 		if err := cfg.validateProvider(field, provider); err != nil {
@@ -570,15 +571,15 @@ func (cfg *WorkerConfig) validateWithoutProviders() error {
 
 	switch {
 	case cfg.Publisher == nil && cfg.TenantWebhooks == nil:
-		return invalid("Providers", rule+", unless Publisher, TenantWebhooks or MaintenanceOnly is set")
+		return action.Invalid("Providers", rule+", unless Publisher, TenantWebhooks or MaintenanceOnly is set")
 	case cfg.hasPrepareHook() || cfg.hasResolveHook() || len(cfg.RateLimits) > 0:
-		return invalid("Providers", rule+" to use Prepare, Resolve or RateLimits")
+		return action.Invalid("Providers", rule+" to use Prepare, Resolve or RateLimits")
 	case cfg.TenantWebhooks != nil && cfg.RequestEvents: // it would finish other workers' requests, and might skip their outbox
-		return invalid("Providers", rule+" to use RequestEvents, unless MaintenanceOnly is set")
+		return action.Invalid("Providers", rule+" to use RequestEvents, unless MaintenanceOnly is set")
 	case cfg.TenantWebhooks != nil:
 		return nil
 	case cfg.Retention != 0 || cfg.AuditRetention != 0 || cfg.RequestEvents || len(cfg.Settings) > 0:
-		return invalid("Providers", rule+" to use Retention, AuditRetention, RequestEvents or Settings, unless MaintenanceOnly is set")
+		return action.Invalid("Providers", rule+" to use Retention, AuditRetention, RequestEvents or Settings, unless MaintenanceOnly is set")
 	}
 	return nil
 }
@@ -587,17 +588,17 @@ func (cfg *WorkerConfig) validateProvider(field string, provider ProviderConfig)
 	longest := max(maxTimeout, cfg.Lease-LeaseMargin)
 	switch {
 	case provider.Provider == nil && provider.Route == nil:
-		return invalid(field+".Provider", "must not be nil")
+		return action.Invalid(field+".Provider", "must not be nil")
 	case provider.Timeout < time.Millisecond || provider.Timeout > longest:
-		return invalid(field+".Timeout", fmt.Sprintf("must be between 1ms and %v", longest))
+		return action.Invalid(field+".Timeout", fmt.Sprintf("must be between 1ms and %v", longest))
 	case provider.Concurrency < 1 || provider.Concurrency > cfg.Concurrency:
-		return invalid(field+".Concurrency", fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
+		return action.Invalid(field+".Concurrency", fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
 	case provider.RateShared && provider.RatePerSecond == 0:
-		return invalid(field+".RateShared", "must not be set without a RatePerSecond")
-	case !isValidRate(provider.RatePerSecond):
-		return invalid(field+".RatePerSecond", "must be 0 or between 0.001 and 1,000,000")
+		return action.Invalid(field+".RateShared", "must not be set without a RatePerSecond")
+	case !action.IsValidRate(provider.RatePerSecond):
+		return action.Invalid(field+".RatePerSecond", "must be 0 or between 0.001 and 1,000,000")
 	case provider.Route != nil && (provider.Provider != nil || provider.Deduplicates):
-		return invalid(field+".Route", "must not be set together with Provider or Deduplicates")
+		return action.Invalid(field+".Route", "must not be set together with Provider or Deduplicates")
 	case provider.Route != nil:
 		return cfg.validateRoute(field+".Route", provider.Route)
 	}
@@ -740,26 +741,26 @@ func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {
 	all := slices.Concat(r.Failover, r.Accounts)
 	switch {
 	case len(r.Failover) == 0 && r.LookUp == nil:
-		return invalid(field+".Failover", "must not be empty")
+		return action.Invalid(field+".Failover", "must not be empty")
 	case r.LookUpConcurrency != 0 && r.LookUp == nil:
-		return invalid(field+".LookUpConcurrency", "must not be set without LookUp")
+		return action.Invalid(field+".LookUpConcurrency", "must not be set without LookUp")
 	case r.LookUpConcurrency < 0:
-		return invalid(field+".LookUpConcurrency", "must not be negative")
+		return action.Invalid(field+".LookUpConcurrency", "must not be negative")
 	case len(all) > maxRouteProviders:
-		return invalid(field, "must have at most 1,000 providers")
+		return action.Invalid(field, "must have at most 1,000 providers")
 	case len(r.Accounts) > 0 && r.ForTenant == nil:
-		return invalid(field+".Accounts", "must not be set without ForTenant")
+		return action.Invalid(field+".Accounts", "must not be set without ForTenant")
 	}
 
 	for i, provider := range all {
 		item := r.memberField(field, i)
 		switch {
 		case !providerName.MatchString(provider.Name):
-			return invalid(item+".Name", "must be 1 to 64 letters, digits, underscores, dots or hyphens, starting with a letter")
+			return action.Invalid(item+".Name", "must be 1 to 64 letters, digits, underscores, dots or hyphens, starting with a letter")
 		case slices.ContainsFunc(all[:i], func(o ProviderConfig) bool { return o.Name == provider.Name }):
-			return invalid(item+".Name", "must be unique within the route")
+			return action.Invalid(item+".Name", "must be unique within the route")
 		case provider.Route != nil:
-			return invalid(item+".Route", "must not be set inside a route")
+			return action.Invalid(item+".Route", "must not be set inside a route")
 		}
 
 		if err := cfg.validateProvider(item, provider); err != nil {
@@ -788,7 +789,7 @@ func (p ProviderConfig) checkTypedNil(field string) error {
 		if p.Route != nil {
 			field = p.Route.memberField(field+".Route", i)
 		}
-		return invalid(field+".Provider", "must not be nil")
+		return action.Invalid(field+".Provider", "must not be nil")
 	}
 	return nil
 }
