@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/channelcase"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -249,7 +250,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	base.JobWakers = base.NewWakers(store.KindJobs)
 	base.RelayWakers = base.NewWakers(store.KindEvents)
 	base.RedriveWakers = base.NewWakers(store.KindRedrives)
-	base.Reads = newReads(c)
+	base.Reads = jobs.NewReads(base)
 	base.Reports = newReportCommits(c)
 
 	base.Producer = producer.New(producer.Config{

@@ -28,6 +28,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -79,9 +80,9 @@ func TestListCursorFitsOnlyItsOwnFilters(t *testing.T) {
 	tenant, other := "acme", "other"
 	lists := []store.Filter{{}, {Tenant: &tenant}, {Tenant: &other}, {RecipientKey: &tenant}, {Channel: &tenant}, {Status: new(int16)}}
 	for i, from := range lists {
-		cursor := listCursor(new(ListParams), from).Encode(cursorID)
+		cursor := jobs.ListCursor(new(ListParams), from).Encode(cursorID)
 		for j, to := range lists {
-			_, err := listCursor(new(ListParams), to).Decode(cursor)
+			_, err := jobs.ListCursor(new(ListParams), to).Decode(cursor)
 			require.Equal(t, i == j, err == nil, "from list %d to list %d", i, j)
 		}
 	}
@@ -114,7 +115,7 @@ func released[K any](f action.CursorFormat[K], last K, text string) releasedCurs
 
 func releasedCursors() []releasedCursor {
 	return []releasedCursor{
-		released(listCursor(new(ListParams), store.Filter{Tenant: new("acme")}), cursorID, "AQGYxfIAAHAAgAAAAAAAAAErRC3UBaAZsA"),
+		released(jobs.ListCursor(new(ListParams), store.Filter{Tenant: new("acme")}), cursorID, "AQGYxfIAAHAAgAAAAAAAAAErRC3UBaAZsA"),
 		released(parkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
 		released(policyCursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),

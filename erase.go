@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -144,7 +145,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 
 	target := c.base().WarningTarget(p.Tenant, "")
 	if total == (Erased{}) {
-		target = c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0)
+		target = jobs.FilterTarget(c.base(), &ListParams{Tenant: p.Tenant, User: p.User}, 0)
 	}
 	c.base().Warn(ctx, "erase", target)
 
@@ -229,23 +230,23 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 }
 
 func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string, progress *erasureProgress) error {
-	found, err := c.findSpellings(ctx, c.base().Pool, tenant, p.Recipient, 0)
+	found, err := jobs.FindSpellings(ctx, c.base(), c.base().Pool, tenant, p.Recipient, 0)
 	if err != nil {
 		return err
 	}
-	if len(found.numbers) > 1 {
+	if len(found.Numbers) > 1 {
 		return action.Invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
 	}
 
-	if err := c.warnOfUsers(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
+	if err := c.warnOfUsers(ctx, append([]string{p.Recipient}, found.Numbers...), tenant); err != nil {
 		return err
 	}
 	if p.DryRun {
-		_, err := c.countErasable(ctx, found.filter(), progress)
+		_, err := c.countErasable(ctx, found.Filter(), progress)
 		return err
 	}
 
-	if err := c.eraseRequestedAddresses(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
+	if err := c.eraseRequestedAddresses(ctx, append([]string{p.Recipient}, found.Numbers...), tenant); err != nil {
 		return err
 	}
 	return c.eraseSpellings(ctx, p, tenant, found, progress)
@@ -492,11 +493,13 @@ func (c *Client) recordSharedErasure(ctx context.Context, q store.Querier, recip
 	return c.base().Store.RecordErasure(ctx, q, writtenForms(recipients), nil, c.erasureAction(op), 0)
 }
 
-func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings, progress *erasureProgress) error {
-	typed := append([]string{p.Recipient}, found.numbers...)
-	erasures := make([]store.Erasure, len(found.keys)+len(found.addresses))
-	for i, key := range slices.Concat(found.keys, found.addresses) {
-		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys), Before: c.base().Options.ReplayedAt}
+func (c *Client) eraseSpellings(
+	ctx context.Context, p *EraseParams, tenant *string, found *jobs.Spellings, progress *erasureProgress,
+) error {
+	typed := append([]string{p.Recipient}, found.Numbers...)
+	erasures := make([]store.Erasure, len(found.Keys)+len(found.Addresses))
+	for i, key := range slices.Concat(found.Keys, found.Addresses) {
+		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.Keys), Before: c.base().Options.ReplayedAt}
 	}
 
 	recipients := slices.Clone(typed)
@@ -525,7 +528,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 
 		// Vendors report a national number in international form, whose country no job shows.
 		suppressed := slices.Clone(recipients)
-		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
+		if total.Erased > 0 && len(found.Numbers) == 0 && address.IsNational(p.Recipient) {
 			numbers := address.Internationals(address.Number(p.Recipient))
 			if err := c.base().Store.EraseSuppressions(ctx, q, numbers, tenant, false); err != nil {
 				return err
@@ -538,7 +541,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		total.InFlight, err = c.base().Store.EraseEnd(ctx, q, erasures, eventAddresses(typed, found.addresses), tenant)
+		total.InFlight, err = c.base().Store.EraseEnd(ctx, q, erasures, eventAddresses(typed, found.Addresses), tenant)
 		if err != nil {
 			return err
 		}
@@ -552,7 +555,7 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			}
 		}
 
-		if err := c.writeErasureEvent(ctx, q, slices.Concat(found.numbers, recipients), tenant, len(shared) > 0); err != nil {
+		if err := c.writeErasureEvent(ctx, q, slices.Concat(found.Numbers, recipients), tenant, len(shared) > 0); err != nil {
 			return err
 		}
 
@@ -634,16 +637,16 @@ func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, p *ErasePa
 }
 
 // eventAddresses adds the usual spellings of the recipients to the stored addresses, because an event can outlive its job.
-func eventAddresses(recipients []string, stored recipientKeys) recipientKeys {
+func eventAddresses(recipients []string, stored jobs.RecipientKeys) jobs.RecipientKeys {
 	all := slices.Clone(stored)
 	typed, _ := address.Clean("", recipients[0])
-	all.add("", address.Bare(typed))
+	all.Add("", address.Bare(typed))
 
 	for _, text := range writtenForms(recipients) {
 		if address.Number(text) != "" {
-			all.add(phoneChannel(text), text)
+			all.Add(jobs.PhoneChannel(text), text)
 		} else {
-			all.add("", text)
+			all.Add("", text)
 		}
 	}
 	return all
@@ -906,21 +909,21 @@ type ArchivedJob struct {
 
 // archiveRows converts the rows and calls the archive function.
 func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archived) error {
-	jobs := make([]ArchivedJob, len(found))
+	archived := make([]ArchivedJob, len(found))
 	for i := range found {
-		jobs[i] = ArchivedJob{
-			Job:      jobFromRow(&found[i].Job),
+		archived[i] = ArchivedJob{
+			Job:      jobs.FromRow(&found[i].Job),
 			Payload:  found[i].Payload,
-			Attempts: attemptsFromRows(found[i].Attempts),
+			Attempts: jobs.AttemptsFromRows(found[i].Attempts),
 		}
 
-		j := &jobs[i].Job
+		j := &archived[i].Job
 		if len(found[i].Reports) > 0 {
-			jobs[i].Reports = reportsFromRows(j, found[i].Reports)
+			archived[i].Reports = reportsFromRows(j, found[i].Reports)
 		}
 
 		if j.Status == StatusSent && j.Reason != ReasonReported {
-			jobs[i].Attempts = append(jobs[i].Attempts, Attempt{
+			archived[i].Attempts = append(archived[i].Attempts, Attempt{
 				RedriveCount: j.RedriveCount,
 				Number:       j.AttemptCount,
 				EndedAt:      j.SentAt,
@@ -935,7 +938,7 @@ func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archi
 		Name:   "Archive",
 		Report: func(panicType, _ string) { crash = errors.New("archive function panicked: " + panicType) },
 	}
-	_, err := guard.Go(hook, func() (struct{}, error) { return struct{}{}, a(ctx, tx, jobs) }).Result()
+	_, err := guard.Go(hook, func() (struct{}, error) { return struct{}{}, a(ctx, tx, archived) }).Result()
 	return cmp.Or(crash, err)
 }
 

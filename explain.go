@@ -7,6 +7,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -69,7 +70,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 		}
 	}
 
-	return Explanation{Job: c.visibleJob(row), Causes: causes}, nil
+	return Explanation{Job: jobs.Visible(c.base(), row), Causes: causes}, nil
 }
 
 // Hold describes a set of a channel's jobs that workers are holding back or slowing down. See [notifyqtype.Hold].

@@ -4,18 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"maps"
 	"math"
 	"regexp"
-	"slices"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/base/mask"
-	"github.com/notifyq/notifyq/internal/intake/groupcommit"
-	"github.com/notifyq/notifyq/internal/postgres/replica"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -23,264 +18,32 @@ import (
 // Get returns the job with the given ID, or [ErrNotFound]. Concurrent calls are batched into one query, which always
 // starts after each call began.
 func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
-	if c.base().ScopeErr != nil {
-		return Job{}, c.base().ScopeErr
-	}
-
-	found, err := c.base().Reads.Do(ctx, id)
-	if err != nil {
-		return Job{}, action.DatabaseError("read", err)
-	}
-	if c.base().Tenant != nil && found.Job.Tenant != *c.base().Tenant {
-		return Job{}, ErrNotFound
-	}
-
-	action.RecordReadAge(ctx, found.Server)
-	return c.visibleJob(found.Job), nil
-}
-
-type readCall = groupcommit.Call[uuid.UUID, action.FoundJob]
-
-func newReads(c *Client) action.Reads {
-	return &groupcommit.Group[uuid.UUID, action.FoundJob]{Run: c.readBatch, Name: "Get", Logger: c.base().Log, Unshared: c.base().HasPoolHook}
-}
-
-// readBatch completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
-func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*readCall) {
-	found := make(map[uuid.UUID]action.FoundJob, len(calls))
-	missing := make(map[uuid.UUID]bool, len(calls))
-	for _, call := range calls {
-		missing[call.Request] = true
-	}
-
-	err := c.base().Servers.Do(ctx, action.ReadTimeout+c.base().Margins.Timeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		// Rows are valid even if their read-only transaction then fails to end.
-		ids := slices.Collect(maps.Keys(missing))
-		rows, err := c.base().Store.Jobs(ctx, from.Pool, nil, ids...)
-		c.base().Channels.AddWarnings(ctx, c.base().Store, from.Pool, rows)
-
-		for i := range rows {
-			found[rows[i].ID] = action.FoundJob{Job: &rows[i], Server: from}
-			delete(missing, rows[i].ID)
-		}
-
-		return len(missing) == 0, err
-	})
-
-	for _, call := range calls {
-		if result, ok := found[call.Request]; ok { // even if the primary then failed for other jobs
-			call.Result = result
-		} else {
-			call.Err = cmp.Or(err, ErrNotFound)
-		}
-	}
-
-	return nil
-}
-
-func (c *Client) getJob(ctx context.Context, q store.Querier, id uuid.UUID) (Job, error) {
-	return c.singleJob(c.base().Store.Jobs(ctx, q, c.base().Tenant, id))
+	return jobs.Get(ctx, c.base(), id)
 }
 
 // GetByKey returns the job with the given idempotency key in the client's tenant, or [ErrNotFound]. An unscoped client
 // searches only jobs without a tenant; use [Client.ListByKey] to search all tenants.
 func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
-	if err := action.CheckName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
-		return Job{}, err
-	}
-
-	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
-		return c.base().Store.JobByKey(ctx, pool, c.base().TenantName(), key)
-	})
-	return c.singleJob(rows, err)
+	return jobs.GetByKey(ctx, c.base(), key)
 }
 
 // ListByKey returns the jobs with the given idempotency key, newest first. A tenant-scoped client gets at most one job.
 // An unscoped client gets one per tenant, up to 1,000.
 func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
-	if err := action.CheckName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
-		return nil, err
-	}
-
-	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
-		return c.findByKey(ctx, pool, c.base().Tenant, key)
-	})
-	return c.visibleJobs(rows), action.DatabaseError("read", err)
+	return jobs.ListByKey(ctx, c.base(), key)
 }
 
 // ListByKeyPrefix returns up to 50 jobs whose idempotency keys start with prefix, ordered by key. Use it, for example,
 // to find all notifications for an order. A tenant-scoped client searches only the first 10,000 matches across all
 // tenants.
 func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, error) {
-	if err := action.CheckName("IdempotencyKey", prefix, MaxIdempotencyKeyBytes); err != nil {
-		return nil, err
-	}
-
-	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
-		return c.findByKeyPrefix(ctx, pool, c.base().Tenant, prefix)
-	})
-	return c.visibleJobs(rows), action.DatabaseError("read", err)
-}
-
-// readJobs runs find on the replica, and on the primary if the replica has no such job. Rows that were read before an error
-// are returned with it.
-func (c *Client) readJobs(ctx context.Context, find func(context.Context, *pgxpool.Pool) ([]store.Job, error)) ([]store.Job, error) {
-	var rows []store.Job
-	err := c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		rows, err = find(ctx, from.Pool)
-		c.base().Channels.AddWarnings(ctx, c.base().Store, from.Pool, rows)
-		return len(rows) > 0, err
-	})
-	return rows, err
-}
-
-func (c *Client) visibleJobs(rows []store.Job) []Job { return action.FromRows(rows, c.visibleJob) }
-
-// singleJob converts the result of a query for one job.
-func (c *Client) singleJob(rows []store.Job, err error) (Job, error) {
-	if err != nil {
-		return Job{}, action.DatabaseError("read", err)
-	}
-	if len(rows) == 0 {
-		return Job{}, ErrNotFound
-	}
-	return c.visibleJob(&rows[0]), nil
+	return jobs.ListByKeyPrefix(ctx, c.base(), prefix)
 }
 
 // Attempts returns a job's attempt history, oldest first, including attempts before a redrive. Refunded attempts are
 // omitted. StartedAt is not recorded for the successful attempt and is zero. Worker is empty for a tenant-scoped client.
 func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) {
-	var jobs []store.Job
-	var rows []store.Attempt
-	err := c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		jobs, err = c.base().Store.Jobs(ctx, from.Pool, c.base().Tenant, id)
-		if err != nil {
-			return false, err
-		}
-		if len(jobs) == 0 {
-			return false, nil
-		}
-
-		rows, err = c.base().Store.Attempts(ctx, from.Pool, id)
-		return true, err
-	})
-	if err != nil {
-		return nil, action.DatabaseError("read", err)
-	}
-	if len(jobs) == 0 {
-		return nil, ErrNotFound
-	}
-
-	return c.visibleAttempts(rows), nil
-}
-
-func attemptsFromRows(rows []store.Attempt) []Attempt {
-	attempts := make([]Attempt, len(rows))
-	for i, r := range rows {
-		attempts[i] = Attempt{
-			RedriveCount: int(r.RedriveCount),
-			Number:       int(r.Number),
-			StartedAt:    action.UTC(r.StartedAt),
-			EndedAt:      action.UTC(r.EndedAt),
-			Class:        r.Class,
-			Error:        r.Error,
-			ErrorCode:    r.ErrorCode,
-			Provider:     r.Provider,
-			Worker:       r.Worker,
-		}
-	}
-
-	return attempts
-}
-
-// jobFromRow converts a stored row to a Job.
-func jobFromRow(row *store.Job) Job {
-	job := Job{
-		ID:                    row.ID,
-		Status:                store.StatusOf(row.Status),
-		Tenant:                row.Tenant,
-		IdempotencyKey:        visibleKey(row),
-		Recipient:             row.Recipient,
-		Channel:               Channel(row.Channel),
-		Priority:              Priority(row.Priority),
-		ScheduledAt:           action.UTC(row.ScheduledAt),
-		NextAttemptAt:         action.UTC(row.NextAttemptAt),
-		ExpiresAt:             action.UTC(row.ExpiresAt),
-		AttemptCount:          int(row.AttemptCount),
-		MaxAttempts:           int(row.MaxAttempts),
-		LastError:             row.LastError,
-		Reason:                row.Reason,
-		ProviderID:            row.ProviderID,
-		LockedBy:              row.LockedBy,
-		LeasedUntil:           action.UTC(row.LeasedUntil),
-		ErrorCode:             row.ErrorCode,
-		Provider:              row.Provider,
-		Warning:               row.Warning,
-		Group:                 row.Group,
-		Category:              row.Category,
-		TimeZone:              row.TimeZone,
-		Sensitive:             row.Sensitive,
-		User:                  row.User,
-		FallbackID:            row.FallbackID,
-		FallbackFor:           row.FallbackFor,
-		FallbackStarted:       row.FallbackStarted,
-		Digest:                Digest{Key: row.DigestKey, Window: row.DigestWindow},
-		DigestID:              row.DigestID,
-		DigestSize:            row.DigestSize,
-		DeliveryState:         DeliveryState(row.DeliveryState),
-		DeliveryStateAt:       action.UTC(row.DeliveryStateAt),
-		ErasedAt:              action.UTC(row.ErasedAt),
-		RedriveCount:          int(row.RedriveCount),
-		LastRedrivenAt:        action.UTC(row.LastRedrivenAt),
-		ReconciliationGranted: row.Granted,
-		CreatedAt:             action.UTC(row.Created),
-		UpdatedAt:             action.UTC(row.Updated),
-	}
-
-	switch job.Status {
-	case StatusSent:
-		job.SentAt = action.UTC(row.FinishedAt)
-	case StatusFailed:
-		job.FailedAt = action.UTC(row.FinishedAt)
-	case StatusDeadLettered:
-		job.DeadLetteredAt = action.UTC(row.FinishedAt)
-	case StatusCancelled:
-		job.CancelledAt = action.UTC(row.FinishedAt)
-	case StatusPending, StatusProcessing:
-	}
-
-	return job
-}
-
-// visibleJob converts a row for this client. Tenants do not see worker names or operators' reasons.
-func (c *Client) visibleJob(row *store.Job) Job {
-	j := jobFromRow(row)
-	if c.base().Tenant != nil {
-		j.LockedBy = ""
-		if row.PrivateReason {
-			j.Reason = ""
-		}
-	}
-	return j
-}
-
-// visibleAttempts is like job, for a job's attempts.
-func (c *Client) visibleAttempts(rows []store.Attempt) []Attempt {
-	attempts := attemptsFromRows(rows)
-	if c.base().Tenant != nil {
-		for i := range attempts {
-			attempts[i].Worker = ""
-		}
-	}
-	return attempts
-}
-
-// visibleKey returns the idempotency key to show. Earlier releases stored no masked key when they erased a job.
-func visibleKey(row *store.Job) string {
-	if row.ErasedAt.IsZero() {
-		return row.Key
-	}
-	return mask.Key(row.Key, "")
+	return jobs.Attempts(ctx, c.base(), id)
 }
 
 // JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action. See

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/sender"
@@ -398,7 +399,7 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 
 	c := ps.client
 	filter := store.Filter{Tenant: ps.client.base().Tenant, Status: new(store.StatusPending), Category: name}
-	format := listCursor(new(ListParams), filter)
+	format := jobs.ListCursor(new(ListParams), filter)
 	page := store.Page{More: true}
 
 	page.Last, err = format.Decode(cursor)
@@ -417,7 +418,7 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 
 	began := time.Now()
 	for page.More && time.Since(began) < action.MaxScanTime {
-		page, err = c.base().Store.List(ctx, c.base().Pool, filter, page.Last, cancelBatch, action.ListScanTime)
+		page, err = c.base().Store.List(ctx, c.base().Pool, filter, page.Last, jobs.CancelBatch, action.ListScanTime)
 		if err != nil {
 			return 0, "", action.DatabaseError("count expired jobs", err)
 		}
@@ -442,7 +443,7 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	}
 
 	if p.ExpireAfter > 0 {
-		requests := c.waitingRequests(ctx, store.RequestFilter{
+		requests := jobs.WaitingRequests(ctx, c.base(), store.RequestFilter{
 			GroupKey:  store.GroupKey{Tenant: action.TenantOrAll(c.base().Tenant)},
 			Category:  name,
 			DueBefore: filter.ScheduledUntil.Add(-p.ExpireAfter),

@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -37,7 +38,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 
 			rows, err := c.base().Store.Jobs(ctx, q, c.base().Tenant, id)
-			job, err := c.singleJob(rows, err)
+			job, err := jobs.Single(c.base(), rows, err)
 			if err != nil {
 				return Job{}, err
 			}
@@ -46,8 +47,8 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 			return job, nil
 		},
-		OnCommit:  c.logJob("job.redriven", op),
-		OnRefusal: c.logRefusal("job.redriven_refused", op),
+		OnCommit:  jobs.LogJob(c.base(), "job.redriven", op),
+		OnRefusal: jobs.LogRefusal(c.base(), "job.redriven_refused", op),
 		Wakes:     c.base().JobWakers,
 	})
 }
@@ -212,7 +213,7 @@ func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk
 	}
 
 	if p.Recipient != "" {
-		bulk.RecipientKeys, err = c.recipientKeys(ctx, c.base().Pool, bulk.Tenant, "", p.Recipient, 0)
+		bulk.RecipientKeys, err = jobs.FindRecipientKeys(ctx, c.base(), c.base().Pool, bulk.Tenant, "", p.Recipient, 0)
 		if err != nil {
 			return bulk, action.DatabaseError("redrive", err)
 		}
@@ -353,12 +354,12 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.R
 		row.Before = asOf
 	}
 
-	row.Created, err = parsePeriod("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
+	row.Created, err = jobs.ParsePeriod("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
 	if err != nil {
 		return row, err
 	}
 
-	row.ErrorFilter, err = errorFilter(p.Error, p.ErrorContains)
+	row.ErrorFilter, err = jobs.ErrorFilter(p.Error, p.ErrorContains)
 	return row, err
 }
 

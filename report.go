@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -55,14 +56,14 @@ const ReasonReported = notifyqtype.ReasonReported
 // Reports returns up to 1,000 of a job's delivery reports, oldest first, including those about a cc or bcc. EventID is
 // not kept. It returns [ErrNotFound] for an unknown job.
 func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
-	var jobs []store.Job
+	var owners []store.Job
 	var rows []store.Report
 	err := c.base().Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		jobs, err = c.base().Store.Jobs(ctx, from.Pool, c.base().Tenant, id)
+		owners, err = c.base().Store.Jobs(ctx, from.Pool, c.base().Tenant, id)
 		if err != nil {
 			return false, err
 		}
-		if len(jobs) == 0 {
+		if len(owners) == 0 {
 			return false, nil
 		}
 
@@ -72,11 +73,11 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 	if err != nil {
 		return nil, action.DatabaseError("read", err)
 	}
-	if len(jobs) == 0 {
+	if len(owners) == 0 {
 		return nil, ErrNotFound
 	}
 
-	job := c.visibleJob(&jobs[0])
+	job := jobs.Visible(c.base(), &owners[0])
 	return reportsFromRows(&job, rows), nil
 }
 
@@ -422,7 +423,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 }
 
 func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, error) {
-	list, err := c.listFilter(&ListParams{
+	list, err := jobs.ListFilter(c.base(), &ListParams{
 		Tenant:   p.Tenant,
 		Group:    p.Group,
 		Category: p.Category,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
@@ -58,9 +59,9 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 			if err != nil {
 				return Revealed{}, err
 			}
-			return Revealed{Job: c.visibleJob(&row.Job), Payload: row.Payload}, nil
+			return Revealed{Job: jobs.Visible(c.base(), &row.Job), Payload: row.Payload}, nil
 		},
-		OnCommit: func(revealed Revealed) { c.logJob("job.revealed", op)(revealed.Job) },
+		OnCommit: func(revealed Revealed) { jobs.LogJob(c.base(), "job.revealed", op)(revealed.Job) },
 	})
 	if err != nil {
 		return Revealed{}, err

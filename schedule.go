@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/producer"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -339,7 +340,7 @@ func (c *Client) scheduledFromResult(r *producer.Result) Scheduled {
 	case r.New != nil:
 		s.Job = freshJob(r.New, r.Inserted)
 	case r.Existing != nil:
-		s.Job = c.visibleJob(r.Existing)
+		s.Job = jobs.Visible(c.base(), r.Existing)
 	}
 	return s
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
@@ -371,6 +372,6 @@ func (coreClient) With(c *Client, options core.Options) *Client { return c.with(
 
 func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
-func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobFromRow) }
+func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobs.FromRow) }
 
 func (coreClient) Rules(p *Policy) (category.Rules, error) { return rulesOf(p) }
