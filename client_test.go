@@ -28,6 +28,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
+	"github.com/notifyq/notifyq/internal/operate/groups"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
@@ -121,7 +122,7 @@ func releasedCursors() []releasedCursor {
 		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
 		released(usageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
 		released(action.TimeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
-		released(groupCursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
+		released(groups.Cursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
 		released(limitsCursor, "a b", "YSBi"),
 		released(auditCursor, int64(1), "AAAAAAAAAAE"),
 		released(endpointCursor, endpointKey{tenant: "a b", name: "crm"}, "Y3JtIGEgYg"),
