@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/operate/redrives"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -309,12 +310,12 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter
 		return filter, 0, action.Invalid("Reason", "must be exhausted, refused or disabled")
 	}
 
-	p.Limit = cmp.Or(p.Limit, defaultRedrive)
-	if p.Limit < 1 || p.Limit > maxRedrive {
+	p.Limit = cmp.Or(p.Limit, redrives.DefaultLimit)
+	if p.Limit < 1 || p.Limit > redrives.MaxLimit {
 		return filter, 0, action.Invalid("Limit", "must be between 1 and 1,000")
 	}
 
-	every, err = redriveInterval(p.PerSecond)
+	every, err = redrives.Interval(p.PerSecond)
 	if err != nil {
 		return filter, 0, err
 	}
@@ -357,7 +358,7 @@ func (c *Client) redriveTopic(ctx context.Context, p RedriveEventsParams) (Redri
 		return Redriven{}, err
 	}
 
-	every, err := redriveInterval(p.PerSecond)
+	every, err := redrives.Interval(p.PerSecond)
 	if err != nil {
 		return Redriven{}, err
 	}
@@ -607,7 +608,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 		return 0, err
 	}
 
-	every, err := redriveInterval(p.PerSecond)
+	every, err := redrives.Interval(p.PerSecond)
 	if err != nil {
 		return 0, err
 	}
@@ -664,7 +665,7 @@ func (c *Client) redriveMissed(
 ) (int, error) {
 	total := 0
 	for total < limit {
-		done, last, err := c.redriveEvents(ctx, filter, min(limit-total, maxRedrive), every, bulk)
+		done, last, err := c.redriveEvents(ctx, filter, min(limit-total, redrives.MaxLimit), every, bulk)
 		if err != nil {
 			return total, err
 		}
