@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/operate/groups"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/operate/reveal"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -564,7 +565,7 @@ func FuzzReplaceLink(f *testing.F) {
 	f.Add("aaaaa", "aa")
 	f.Fuzz(func(t *testing.T, payload, link string) {
 		if link != "" {
-			require.Equal(t, strings.ReplaceAll(payload, link, shownLink), string(replaceLink([]byte(payload), []byte(link))))
+			require.Equal(t, strings.ReplaceAll(payload, link, reveal.ShownLink), string(reveal.ReplaceLink([]byte(payload), []byte(link))))
 		}
 	})
 }

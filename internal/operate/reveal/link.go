@@ -1,0 +1,62 @@
+package reveal
+
+import (
+	"bytes"
+	"hash/crc32"
+	"html"
+	"net/url"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/policy/optout"
+)
+
+// ShownLink replaces the unsubscribe link. Its top-level domain is reserved, and never resolves.
+const ShownLink = "https://unsubscribe.invalid/link"
+
+func WithShownLink(payload []byte, link string) []byte {
+	if link == "" {
+		return payload
+	}
+
+	for _, spelling := range slices.Compact([]string{link, html.EscapeString(link), url.QueryEscape(link)}) {
+		payload = ReplaceLink(payload, []byte(spelling))
+	}
+
+	return optout.Fill(payload, ShownLink)
+}
+
+// ReplaceLink is bytes.ReplaceAll with ShownLink. This runs for every mail, and package bytes takes many times as long to find
+// a long string, or one that starts with a letter. So it searches for a short piece that starts at the scheme's colon.
+func ReplaceLink(payload, link []byte) []byte {
+	const pieceBytes = 24
+	skipped := max(bytes.IndexAny(link, ":%"), 0)
+	piece := link[skipped:min(skipped+pieceBytes, len(link))]
+
+	var out []byte
+	for at := 0; at+len(link) <= len(payload); {
+		i := bytes.Index(payload[at+skipped:], piece)
+		if i < 0 {
+			break
+		}
+
+		at += i
+		if !bytes.HasPrefix(payload[at:], link) {
+			at++
+			continue
+		}
+
+		out = slices.Grow(out, len(payload))
+		out = append(out, payload[:at]...)
+		out = append(out, ShownLink...)
+		payload = payload[at+len(link):]
+		at = 0
+	}
+
+	if out == nil {
+		return payload
+	}
+
+	return append(out, payload...)
+}
+
+func Checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)) }
