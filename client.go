@@ -345,11 +345,6 @@ func (c *Client) with(options core.Options) *Client {
 	return &clone
 }
 
-// checkOutboxAccess returns an error for a tenant-scoped client.
-func (c *Client) checkOutboxAccess() error {
-	return c.base().CheckUnscoped("the outbox is shared by all tenants")
-}
-
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
 // transaction of your own that made work due, for example with the SQL functions.
 //

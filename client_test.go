@@ -28,6 +28,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
+	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/operate/groups"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/reveal"
@@ -118,7 +119,7 @@ func released[K any](f action.CursorFormat[K], last K, text string) releasedCurs
 func releasedCursors() []releasedCursor {
 	return []releasedCursor{
 		released(jobs.ListCursor(new(ListParams), store.Filter{Tenant: new("acme")}), cursorID, "AQGYxfIAAHAAgAAAAAAAAAErRC3UBaAZsA"),
-		released(parkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
+		released(events.ParkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
 		released(policyCursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
 		released(usageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -175,42 +176,7 @@ type JobEvent = notifyqtype.JobEvent
 
 // JobEvents returns the retained events for a job's latest 100 outcomes, oldest first, or [ErrNotFound].
 func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
-	if c.base().ScopeErr != nil {
-		return nil, c.base().ScopeErr
-	}
-
-	rows, ok, err := c.base().Store.JobEvents(ctx, c.base().Pool, id, c.base().Tenant)
-	if err != nil {
-		return nil, action.DatabaseError("read", err)
-	}
-	if !ok {
-		return nil, ErrNotFound
-	}
-
-	events := make([]JobEvent, len(rows))
-	for i := range rows {
-		r := &rows[i]
-		events[i] = JobEvent{
-			ID:           r.ID,
-			Topic:        topicOf(r.Status),
-			RedriveCount: int(r.RedriveCount),
-			CreatedAt:    action.UTC(r.CreatedAt),
-			PublishedAt:  action.UTC(r.PublishedAt),
-			ParkedAt:     action.UTC(r.ParkedAt),
-			Reason:       ParkedReason(r.Reason),
-			Failures:     int(r.Failures),
-		}
-
-		if r.PublishedAt.IsZero() && r.ParkedAt.IsZero() {
-			events[i].NextAttemptAt = action.UTC(r.NextAttemptAt)
-		}
-		if c.base().Tenant == nil { // endpoints are shared by all tenants
-			events[i].Endpoint = r.Endpoint
-			events[i].LastError = r.LastError
-		}
-	}
-
-	return events, nil
+	return events.JobEvents(ctx, c.base(), id)
 }
 
 // DeliveryState is the result of a delivery to a job's recipient, according to its reports. See [notifyqtype.DeliveryState].

@@ -15,14 +15,15 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Size limits for application events.
+// Size limits for application events. See [notifyqtype.MaxTopicBytes].
 const (
-	MaxTopicBytes     = 255
-	MaxEventKeyBytes  = 255
-	MaxEventBodyBytes = 1 << 20
-	MaxEventBatch     = 1000 // events per PublishManyTx call
+	MaxTopicBytes     = notifyqtype.MaxTopicBytes
+	MaxEventKeyBytes  = notifyqtype.MaxEventKeyBytes
+	MaxEventBodyBytes = notifyqtype.MaxEventBodyBytes
+	MaxEventBatch     = notifyqtype.MaxEventBatch
 )
 
 // PublishTx writes an application event to the transactional outbox and returns its ID. The event is published at least

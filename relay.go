@@ -29,6 +29,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
+	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/relay"
@@ -522,8 +523,8 @@ func (r *Relay) engineEndpoint(ep Endpoint) relay.Endpoint {
 	}
 
 	err := errors.Join(
-		action.CheckName("Endpoint.Name", ep.Name, maxEndpointBytes),
-		action.CheckText("Endpoint.Target", ep.Target, maxEndpointBytes),
+		action.CheckName("Endpoint.Name", ep.Name, events.MaxEndpointBytes),
+		action.CheckText("Endpoint.Target", ep.Target, events.MaxEndpointBytes),
 	)
 	if err != nil {
 		r.log.Error("endpoint.invalid", "rule", err.Error())
@@ -562,22 +563,10 @@ func eventOf(e *relay.Event) Event {
 	}
 
 	if e.JobID != uuid.Nil {
-		out.Topic = topicOf(e.Status)
+		out.Topic = events.TopicOf(e.Status)
 		out.Key = e.JobID.String()
 	}
 	return out
-}
-
-// topicOf returns the event topic for a stored job status.
-func topicOf(status int16) string {
-	switch store.StatusOf(status) {
-	case StatusSent:
-		return TopicSent
-	case StatusFailed:
-		return TopicFailed
-	default:
-		return TopicDeadLettered
-	}
 }
 
 // publish makes one attempt and classifies the result.

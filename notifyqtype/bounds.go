@@ -25,3 +25,11 @@ const MaxReports = 10_000
 
 // MaxWebhookDataBytes limits [WebhookEvent.Data]. Each subscribed endpoint stores a copy.
 const MaxWebhookDataBytes = 256 << 10
+
+// Size limits for application events.
+const (
+	MaxTopicBytes     = 255
+	MaxEventKeyBytes  = 255
+	MaxEventBodyBytes = 1 << 20
+	MaxEventBatch     = 1000 // events per PublishManyTx call
+)
