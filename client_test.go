@@ -31,6 +31,7 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/operate/groups"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/operate/reveal"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
@@ -120,8 +121,8 @@ func releasedCursors() []releasedCursor {
 	return []releasedCursor{
 		released(jobs.ListCursor(new(ListParams), store.Filter{Tenant: new("acme")}), cursorID, "AQGYxfIAAHAAgAAAAAAAAAErRC3UBaAZsA"),
 		released(events.ParkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
-		released(policyCursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
-		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
+		released(policies.Cursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
+		released(policies.Cursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
 		released(usageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
 		released(action.TimeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
 		released(groups.Cursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),

@@ -29,6 +29,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
@@ -374,4 +375,4 @@ func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
 func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobs.FromRow) }
 
-func (coreClient) Rules(p *Policy) (category.Rules, error) { return rulesOf(p) }
+func (coreClient) Rules(p *Policy) (category.Rules, error) { return policies.RulesOf(p) }
