@@ -33,6 +33,7 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/operate/reveal"
+	"github.com/notifyq/notifyq/internal/operate/tenants"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -123,10 +124,10 @@ func releasedCursors() []releasedCursor {
 		released(events.ParkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
 		released(policies.Cursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policies.Cursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
-		released(usageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
+		released(tenants.UsageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
 		released(action.TimeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
 		released(groups.Cursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
-		released(limitsCursor, "a b", "YSBi"),
+		released(tenants.LimitsCursor, "a b", "YSBi"),
 		released(auditCursor, int64(1), "AAAAAAAAAAE"),
 		released(endpointCursor, endpointKey{tenant: "a b", name: "crm"}, "Y3JtIGEgYg"),
 	}

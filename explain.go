@@ -8,7 +8,6 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -136,18 +135,4 @@ func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 // [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
 	return c.base().WithWarnings(ctx)
-}
-
-func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.Target {
-	var target diagnose.Target
-	if tenant != store.DefaultLimits {
-		target = c.base().WarningTarget(tenant, "")
-	}
-
-	target.Stored = store.HasLimits
-	target.Covering = true
-	for channel := range quotas {
-		target.Channels = append(target.Channels, string(channel))
-	}
-	return target
 }

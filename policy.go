@@ -3,17 +3,15 @@ package notifyq
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/base/audittext"
-	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/policies"
+	"github.com/notifyq/notifyq/internal/operate/tenants"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/store"
@@ -170,105 +168,18 @@ func (c *Client) TenantSenders() TenantSenders { return TenantSenders{client: c}
 // Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,
 // or a domain without its subdomains. An empty or nil list is stored too. A warning names the removed entries.
 func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
-	c := ts.client
-	if err := c.base().CheckCanManage(tenant); err != nil {
-		return nil, err
-	}
-
-	list, field, rule := sender.Normalize(senders)
-	if rule != "" {
-		return nil, action.Invalid(field, rule)
-	}
-
-	var removed []string
-	return action.Perform(ctx, c.base(), action.OwnTx, action.Action[[]string]{
-		Name: "set senders",
-		Op:   op,
-		Run: func(q store.Querier) ([]string, error) {
-			if err := c.base().Store.CheckWritable(ctx, q, tenant); err != nil {
-				return nil, err
-			}
-
-			old, err := c.base().Store.SendersOfTenants(ctx, q, []string{tenant})
-			if err != nil {
-				return nil, err
-			}
-
-			before, existed := old[tenant]
-			removed = slices.DeleteFunc(slices.Clone(before), func(s string) bool { return slices.Contains(list, s) })
-			if err := c.base().Store.SetSenders(ctx, q, tenant, list); err != nil {
-				return nil, err
-			}
-			if existed && slices.Equal(before, list) {
-				return list, nil
-			}
-
-			added := len(list) - len(before) + len(removed)
-			return list, c.base().Store.Audit(ctx, q, store.AuditRecord{
-				What:     "set_senders",
-				By:       store.By(op),
-				Tenant:   &tenant,
-				Affected: len(list),
-				Details:  audittext.Details("").WithCount("added", added).WithCount("removed", len(removed)),
-			})
-		},
-		OnCommit: func([]string) {
-			c.sendersChanged(tenant, op)
-			c.base().Warn(ctx, "set senders", c.base().WarningTarget(tenant, ""))
-			if len(removed) > 0 && core.WarningsOf(ctx) == nil { // the log must have no address
-				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
-			}
-			core.Warn(ctx, c.base().Log, "set senders", settingdiff.Warning("the whole list of senders", removed))
-		},
-	})
+	return tenants.SetSenders(ctx, ts.client.base(), tenant, senders, op)
 }
 
 // Get returns a tenant's stored list, or [ErrNotFound] if it has none.
 func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error) {
-	c := ts.client
-	if err := c.base().CheckCanManage(tenant); err != nil {
-		return nil, err
-	}
-
-	lists, err := c.base().Store.SendersOfTenants(ctx, c.base().Pool, []string{tenant})
-	if err != nil {
-		return lists[tenant], action.DatabaseError("get senders", err)
-	}
-	if lists[tenant] == nil {
-		return nil, ErrNotFound
-	}
-
-	return lists[tenant], nil
+	return tenants.GetSenders(ctx, ts.client.base(), tenant)
 }
 
 // Delete deletes a tenant's stored list, or returns [ErrNotFound]. Unless the provider has a list for the tenant, its emails
 // then come from the configured sender, whatever they request.
 func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation) error {
-	c := ts.client
-	_, err := action.Perform(ctx, c.base(), action.OwnTx, action.Action[action.None]{
-		Name:          "delete senders",
-		Op:            op,
-		Owner:         tenant,
-		ValidationErr: c.base().CheckCanManage(tenant),
-		Run: func(q store.Querier) (action.None, error) {
-			found, err := c.base().Store.DeleteSenders(ctx, q, tenant, store.By(op))
-			if err != nil {
-				return action.None{}, err
-			}
-			if !found {
-				return action.None{}, ErrNotFound
-			}
-			return action.None{}, nil
-		},
-		OnCommit: func(action.None) { c.sendersChanged(tenant, op) },
-	})
-
-	return err
-}
-
-func (c *Client) sendersChanged(tenant string, op Operation) {
-	c.base().SenderCache.Clear()
-	c.base().Log.Info("tenant.senders_changed", "tenant", tenant, "actor", op.Actor)
+	return tenants.DeleteSenders(ctx, ts.client.base(), tenant, op)
 }
 
 // withSenders returns a client that has the stored lists which ValidateSender needs for ns.

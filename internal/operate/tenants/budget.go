@@ -1,0 +1,98 @@
+package tenants
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
+
+func CheckBudget(b notifyqtype.Budget) error {
+	if b.Daily < 1 || b.Daily > maxDailyBudget {
+		return action.Invalid("Daily", "must be between 1 and 1000000000")
+	}
+	if b.Reserve < 0 || b.Reserve >= b.Daily {
+		return action.Invalid("Reserve", "must be less than the daily budget, or 0 for no reserve")
+	}
+	return nil
+}
+
+// ChangeBudget sets a channel's budget, or deletes it if b is zero. check is the result of validating b.
+func ChangeBudget(
+	ctx context.Context, c *action.Client, channel notifyqtype.Channel, b notifyqtype.Budget, op notifyqtype.Operation, check error,
+) error {
+	name := string(channel)
+	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
+	var removed []string
+	_, err := action.Perform(ctx, c, action.OwnTx, action.Action[action.None]{
+		Name:          "change budget",
+		Op:            op,
+		Wakes:         c.JobWakers,
+		ValidationErr: cmp.Or(c.CheckUnscoped("a budget covers all tenants"), action.CheckChannel("Channel", channel), check),
+		Run: func(q store.Querier) (action.None, error) {
+			old, err := c.Store.LockTenantLimits(ctx, q, store.AllTenants)
+			if err != nil {
+				return action.None{}, err
+			}
+			if _, exists := old.Quotas[name]; !exists && b.Daily == 0 {
+				return action.None{}, notifyqtype.ErrNotFound
+			}
+
+			budgets := map[string]store.Quota{}
+			maps.Copy(budgets, old.Quotas)
+			delete(budgets, name)
+			if len(budgets) >= maxBudgetChannels {
+				return action.None{}, action.Invalid("Channel", "at most 100 channels can have a budget")
+			}
+
+			if b.Daily > 0 {
+				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
+				removed = settingdiff.Of(old.Quotas[name], budgets[name], settingdiff.Removed)
+			}
+
+			target.Budgets = slices.Collect(maps.Keys(budgets))
+			if err := c.Store.SetBudgets(ctx, q, budgets); err != nil {
+				return action.None{}, err
+			}
+			return action.None{}, auditBudget(ctx, c, q, name, old.Quotas[name], budgets[name], op)
+		},
+		OnCommit: func(action.None) {
+			c.Log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
+			if b.Daily > 0 {
+				c.Warn(ctx, "set budget", target)
+				core.Warn(ctx, c.Log, "set budget", settingdiff.Warning("the whole budget", removed))
+			}
+		},
+	})
+
+	return err
+}
+
+func auditBudget(
+	ctx context.Context, c *action.Client, q store.Querier, channel string, old, next store.Quota, op notifyqtype.Operation,
+) error {
+	if old == next {
+		return nil
+	}
+
+	what := "set_budget"
+	if next.Daily == 0 {
+		what = "delete_budget"
+	}
+
+	return c.Store.Audit(ctx, q, store.AuditRecord{
+		What:     what,
+		By:       store.By(op),
+		Channel:  channel,
+		Affected: int(next.Daily),
+		Details:  audittext.Details(settingdiff.Changes(old, next)),
+	})
+}
