@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -389,7 +390,7 @@ func Suppress(err error, reason SuppressionReason) error {
 // wrapper has made err retryable.
 func SuppressionOf(err error) SuppressionReason {
 	marked, ok := errors.AsType[*suppressError](err)
-	if !ok || !IsPermanent(err) || checkSuppressionReason(marked.reason) != nil {
+	if !ok || !IsPermanent(err) || suppressions.CheckReason(marked.reason) != nil {
 		return ""
 	}
 	return marked.reason

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -178,7 +179,7 @@ func checkReplayedEvent(event *journal.Event) error {
 	}
 
 	if isSuppression(event) {
-		return checkSuppressionReason(SuppressionReason(event.Reason))
+		return suppressions.CheckReason(SuppressionReason(event.Reason))
 	}
 	return nil
 }
@@ -303,7 +304,7 @@ type applyFunc func(ctx context.Context, c *Client, event *journal.Event) (chang
 
 // applyEach applies events, oldest first.
 func (r *replay) applyEach(ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply applyFunc) error {
-	hasOtherKey := func(hash string) bool { return hash != r.secret.Format(parseAddressHash(hash)) }
+	hasOtherKey := func(hash string) bool { return hash != r.secret.Format(suppressions.ParseAddressHash(hash)) }
 
 	for _, event := range events {
 		if slices.ContainsFunc(event.Hashes(), hasOtherKey) {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -168,7 +169,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 
 	switch {
 	case event.Type == journal.SuppressionChanged:
-		entry.Hash = parseAddressHash(event.AddressHashes[0])
+		entry.Hash = suppressions.ParseAddressHash(event.AddressHashes[0])
 	case event.Address == "":
 		return entry
 	default:

@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/policies"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
@@ -364,7 +365,7 @@ func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events
 }
 
 func (cc coreClient) Link(ctx context.Context, token string) (core.Link, error) {
-	return cc.client.Suppressions().link(ctx, token)
+	return suppressions.Link(ctx, cc.client.base(), token)
 }
 
 func (coreClient) DatabaseError(what string, err error) error { return action.DatabaseError(what, err) }

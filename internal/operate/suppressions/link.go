@@ -1,0 +1,247 @@
+package suppressions
+
+import (
+	"context"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
+
+// Subscription implements notifyq.Suppressions.Subscription.
+func Subscription(ctx context.Context, c *action.Client, token string) (notifyqtype.Subscription, error) {
+	entry, err := entryFromToken(ctx, c, token)
+	if err != nil {
+		return notifyqtype.Subscription{}, err
+	}
+	found, err := optOutsCovering(ctx, c, &entry)
+	return subscriptionOf(&entry, len(found) > 0), action.DatabaseError("read subscription", err)
+}
+
+// Link is like Subscription, but has everything that the link's page shows.
+func Link(ctx context.Context, c *action.Client, token string) (core.Link, error) {
+	entry, err := entryFromToken(ctx, c, token)
+	if err != nil {
+		return core.Link{}, err
+	}
+
+	declared, err := c.Store.ReadLinkCategory(ctx, c.Pool, entry.Category)
+	if err != nil {
+		return core.Link{}, action.DatabaseError("read subscription", err)
+	}
+
+	stored, err := c.Store.SuppressionsOfHash(ctx, c.Pool, entry.Hash)
+	if err != nil {
+		return core.Link{}, action.DatabaseError("read subscription", err)
+	}
+
+	var job store.Claimed
+	job.Tenant = entry.Tenant
+	job.Channel = entry.Channel
+	job.Category = entry.Category
+
+	link := core.Link{
+		Tenant:    entry.Tenant,
+		Channel:   entry.Channel,
+		Category:  entry.Category,
+		Title:     declared.Title,
+		Essential: declared.Essential,
+	}
+	for _, s := range stored {
+		if !suppression.Blocks(&s, &job, false) {
+			continue
+		}
+
+		ofCategory := s.Reason == store.SuppressUnsubscribe && !s.AllTenants && s.Category != ""
+		if ofCategory {
+			link.Unsubscribed = true
+		}
+		if !ofCategory || s.Channel != entry.Channel {
+			link.Blocked = s.Reason
+		}
+		if s.ChosenAt().After(link.OptedOutAt) {
+			link.OptedOutAt = s.ChosenAt()
+		}
+	}
+	return link, nil
+}
+
+// Unsubscribe implements notifyq.Suppressions.Unsubscribe.
+func Unsubscribe(ctx context.Context, c *action.Client, token string) (notifyqtype.Subscription, error) {
+	entry, err := entryFromToken(ctx, c, token)
+	if err != nil {
+		return notifyqtype.Subscription{}, err
+	}
+
+	return action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.Subscription]{
+		Name: "unsubscribe",
+		Run: func(q store.Querier) (notifyqtype.Subscription, error) {
+			recipient, err := c.Store.LockRecipient(ctx, q, entry.JobID)
+			if err != nil {
+				return notifyqtype.Subscription{}, err
+			}
+
+			entry.Address, err = linkAddress(ctx, c, q, &entry, recipient)
+			if err != nil {
+				return notifyqtype.Subscription{}, err
+			}
+
+			entry.Spelling = address.Bare(recipient)
+			entry.Event = c.ReportEvents
+			if _, err := c.Store.AddSuppressions(ctx, q, []store.Suppression{entry}); err != nil {
+				return notifyqtype.Subscription{}, err
+			}
+			return subscriptionOf(&entry, true), nil
+		},
+	})
+}
+
+// linkAddress returns the form of a job's recipient whose hash is in the link, or "". The worker may have converted a number.
+func linkAddress(ctx context.Context, c *action.Client, q store.Querier, entry *store.Suppression, recipient string) (string, error) {
+	canonical := address.Canonical(entry.Channel, recipient)
+	if address.Number(recipient) == "" {
+		return canonical, nil
+	}
+
+	secret, err := c.Store.ReadSecret(ctx, q)
+	if err != nil {
+		return "", err
+	}
+
+	international := c.InternationalNumber(entry.Channel, recipient)
+	switch entry.Hash {
+	case secret.Hash(canonical):
+		return canonical, nil
+	case secret.Hash(international):
+		return international, nil
+	}
+	return "", nil
+}
+
+// Resubscribe implements notifyq.Suppressions.Resubscribe.
+func Resubscribe(ctx context.Context, c *action.Client, token string) (notifyqtype.Subscription, error) {
+	entry, err := entryFromToken(ctx, c, token)
+	if err != nil {
+		return notifyqtype.Subscription{}, err
+	}
+
+	stored, err := optOutsCovering(ctx, c, &entry)
+	if err != nil {
+		return notifyqtype.Subscription{}, action.DatabaseError("resubscribe", err)
+	}
+
+	return action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.Subscription]{
+		Name: "resubscribe",
+		Run: func(q store.Querier) (notifyqtype.Subscription, error) {
+			kept, err := userOptedOut(ctx, c, q, &entry, stored)
+			if err != nil {
+				return notifyqtype.Subscription{}, err
+			}
+			kept = kept || slices.ContainsFunc(stored, func(s store.Suppression) bool { return s.Channel != entry.Channel })
+
+			removal := store.Removal{
+				SuppressionFilter: optOutsLike(&entry),
+				Seen:              c.Options.SeenOptOut,
+				Event:             c.ReportEvents,
+				Silent:            kept,
+			}
+			if _, err := c.Store.RemoveSuppressions(ctx, q, removal); err != nil {
+				return notifyqtype.Subscription{}, err
+			}
+			return subscriptionOf(&entry, kept), nil
+		},
+	})
+}
+
+// userOptedOut reports whether a user's preference stops a link's category. The link has only a hash, so the address comes from
+// its job or its stored entry.
+func userOptedOut(
+	ctx context.Context, c *action.Client, q store.Querier, entry *store.Suppression, stored []store.Suppression,
+) (bool, error) {
+	recipient, err := c.Store.LockRecipient(ctx, q, entry.JobID)
+	if err != nil {
+		return false, err
+	}
+
+	addresses := []string{address.Canonical(entry.Channel, recipient), c.InternationalNumber(entry.Channel, recipient)}
+	for _, s := range stored {
+		addresses = append(addresses, s.Address)
+	}
+
+	optOuts, err := c.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &entry.Tenant, Addresses: addresses})
+	if err != nil {
+		return false, err
+	}
+
+	var job store.Claimed
+	job.Tenant = entry.Tenant
+	job.Channel = entry.Channel
+	job.Category = entry.Category
+
+	blocksJob := func(o store.Suppression) bool {
+		return suppression.Blocks(&o, &job, false) && !o.OverriddenOn(job.Channel, optOuts)
+	}
+	return slices.ContainsFunc(optOuts, blocksJob), nil
+}
+
+// entryFromToken returns the entry that a token describes, without its address.
+func entryFromToken(ctx context.Context, c *action.Client, token string) (store.Suppression, error) {
+	if c.ScopeErr != nil {
+		return store.Suppression{}, c.ScopeErr
+	}
+
+	secret, err := c.Store.ReadSecret(ctx, c.Pool)
+	if err != nil {
+		return store.Suppression{}, action.DatabaseError("read subscription", err)
+	}
+
+	t, ok := optout.NewKey(secret).Open(token)
+	if !ok || secret == (store.Secret{}) {
+		return store.Suppression{}, notifyqtype.ErrNotFound
+	}
+	if c.Tenant != nil && *c.Tenant != t.Tenant {
+		return store.Suppression{}, notifyqtype.ErrNotFound
+	}
+
+	if err := c.Store.CheckNotMoved(ctx, c.Pool, t.Tenant); err != nil {
+		return store.Suppression{}, action.DatabaseError("read subscription", err)
+	}
+
+	return store.Suppression{
+		Hash:        t.AddressHash,
+		Tenant:      t.Tenant,
+		Channel:     t.Channel,
+		Category:    t.Category,
+		Reason:      store.SuppressUnsubscribe,
+		JobID:       t.JobID,
+		JobCategory: t.Category,
+		Automatic:   true,
+	}, nil
+}
+
+// optOutsCovering returns the stored opt-outs of a link's category, on its channel and on the parent channels.
+func optOutsCovering(ctx context.Context, c *action.Client, entry *store.Suppression) ([]store.Suppression, error) {
+	filter := optOutsLike(entry)
+	filter.Inherited = true
+	return c.Store.ListSuppressions(ctx, c.Pool, filter, store.Cursor{}, action.DefaultPageSize)
+}
+
+// optOutsLike selects entry, and the entries that differ from it only in the case of their category.
+func optOutsLike(entry *store.Suppression) store.SuppressionFilter {
+	return store.SuppressionFilter{
+		Hash:     &entry.Hash,
+		Tenant:   &entry.Tenant,
+		Channel:  entry.Channel,
+		Category: entry.Category,
+		Reason:   entry.Reason,
+	}
+}
+
+func subscriptionOf(entry *store.Suppression, unsubscribed bool) notifyqtype.Subscription {
+	return notifyqtype.Subscription{Tenant: entry.Tenant, Channel: notifyqtype.Channel(entry.Channel), Category: entry.Category, Unsubscribed: unsubscribed}
+}
