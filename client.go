@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/intake/channelcase"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/operate/reporting"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -251,7 +252,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	base.RelayWakers = base.NewWakers(store.KindEvents)
 	base.RedriveWakers = base.NewWakers(store.KindRedrives)
 	base.Reads = jobs.NewReads(base)
-	base.Reports = newReportCommits(c)
+	base.Reports = reporting.NewCommits(base)
 
 	base.Producer = producer.New(producer.Config{
 		Store:          base.Store,

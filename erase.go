@@ -25,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/operate/reporting"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -919,7 +920,7 @@ func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archi
 
 		j := &archived[i].Job
 		if len(found[i].Reports) > 0 {
-			archived[i].Reports = reportsFromRows(j, found[i].Reports)
+			archived[i].Reports = reporting.FromRows(j, found[i].Reports)
 		}
 
 		if j.Status == StatusSent && j.Reason != ReasonReported {

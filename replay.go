@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/reporting"
 	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -172,7 +173,7 @@ func checkReplayedEvent(event *journal.Event) error {
 		action.CheckText("Source", event.Source, action.MaxTextBytes),
 		action.CheckText("JobCategory", event.JobCategory, maxJobCategoryBytes),
 		action.CheckText("Provider", event.Provider, action.MaxCodeBytes),
-		action.CheckText("Address", event.Address, maxReportAddressBytes),
+		action.CheckText("Address", event.Address, reporting.MaxReportAddressBytes),
 	)
 	if err != nil {
 		return err
