@@ -34,6 +34,7 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/operate/reveal"
 	"github.com/notifyq/notifyq/internal/operate/tenants"
+	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -129,7 +130,7 @@ func releasedCursors() []releasedCursor {
 		released(groups.Cursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
 		released(tenants.LimitsCursor, "a b", "YSBi"),
 		released(auditCursor, int64(1), "AAAAAAAAAAE"),
-		released(endpointCursor, endpointKey{tenant: "a b", name: "crm"}, "Y3JtIGEgYg"),
+		released(webhooks.EndpointCursor, webhooks.EndpointKey{Tenant: "a b", Name: "crm"}, "Y3JtIGEgYg"),
 	}
 }
 
@@ -170,12 +171,12 @@ func FuzzWebhookDeliveryCursor(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, cursor string) {
-		parsed, err := parseDeliveryFilter(&WebhookDeliveryFilter{Cursor: cursor}, 1)
+		parsed, err := webhooks.ParseDeliveryFilter(&WebhookDeliveryFilter{Cursor: cursor}, 1)
 		if err != nil {
 			require.ErrorIs(t, err, ErrInvalid)
 			return
 		}
-		require.False(t, parsed.Before.At.Unix() < 0 || parsed.Before.At.After(endOfLog), "the database can store the time")
+		require.False(t, parsed.Before.At.Unix() < 0 || parsed.Before.At.After(webhooks.EndOfLog), "the database can store the time")
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
+	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -220,7 +221,7 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
-		all = append(all, c.WebhookEndpoints().topicsSetting())
+		all = append(all, webhooks.TopicsSetting(c.base()))
 	}
 
 	c.base().Registrations.Add(1)

@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/operate/events"
+	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/relay"
@@ -895,7 +896,7 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 
 	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
 	if err != nil {
-		return publishResult(NotSent(urlError(err)))
+		return publishResult(NotSent(webhooks.URLError(err)))
 	}
 
 	event := eventOf(e)

@@ -1,0 +1,168 @@
+package webhooks
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
+
+var webhookStates = []notifyqtype.WebhookState{
+	store.DeliveryPending:   notifyqtype.WebhookPending,
+	store.DeliveryPublished: notifyqtype.WebhookPublished,
+	store.DeliveryParked:    notifyqtype.WebhookParked,
+}
+
+// SendTest implements notifyq.WebhookEndpoints.SendTest.
+func SendTest(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (uuid.UUID, error) {
+	id := uuid.New()
+	_, err := changeEndpoint(ctx, c, "test_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
+		return c.Store.InsertTestDelivery(ctx, q, endpoint, id, notifyqtype.TopicWebhookTest)
+	})
+	if err != nil {
+		return uuid.Nil, err
+	}
+	return id, nil
+}
+
+// Deliveries implements notifyq.WebhookEndpoints.Deliveries.
+func Deliveries(
+	ctx context.Context, c *action.Client, name string, f notifyqtype.WebhookDeliveryFilter,
+) (page []notifyqtype.WebhookDelivery, next string, err error) {
+	filter, err := ParseDeliveryFilter(&f, action.DefaultPageSize)
+	if err != nil {
+		return nil, "", err
+	}
+
+	endpoint, err := findEndpoint(ctx, c, c.Pool, name, false)
+	if err != nil {
+		return nil, "", action.DatabaseError("list deliveries", err)
+	}
+
+	rows, next, err := logPage(ctx, c, c.Pool, endpoint, filter)
+	for _, r := range rows {
+		page = append(page, notifyqtype.WebhookDelivery{
+			ID:            r.ID,
+			EventID:       r.EventID,
+			JobID:         r.JobID.UUID,
+			Topic:         r.Topic,
+			State:         webhookStates[r.State],
+			ParkedReason:  notifyqtype.ParkedReason(r.ParkedReason),
+			Failures:      int(r.Failures),
+			LastError:     r.LastError,
+			CreatedAt:     action.UTC(r.CreatedAt),
+			NextAttemptAt: action.UTC(r.NextAttemptAt),
+			FinishedAt:    action.UTC(r.EndedAt),
+		})
+	}
+
+	return page, next, action.DatabaseError("list deliveries", err)
+}
+
+// Replay implements notifyq.WebhookEndpoints.Replay.
+func Replay(
+	ctx context.Context, c *action.Client, name string, f notifyqtype.WebhookDeliveryFilter, op notifyqtype.Operation,
+) (replayed int, next string, err error) {
+	filter, err := ParseDeliveryFilter(&f, action.MaxPageSize)
+	if err != nil {
+		return 0, "", err
+	}
+	if f.EventID == uuid.Nil && f.State == "" && f.Since.IsZero() {
+		return 0, "", action.Invalid("Since", "is required unless an event ID or a state is given")
+	}
+
+	_, err = changeEndpoint(ctx, c, "replay_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) (err error) {
+		replayed, next, err = replayPage(ctx, c, q, endpoint, filter)
+		entry.Affected = replayed
+		entry.BulkID = c.Options.AuditID
+		entry.Details = audittext.OfReplay(f.EventID, string(f.State)).WithTime("since", f.Since).WithTime("until", f.Until)
+		return err
+	})
+	if err != nil {
+		return 0, "", err
+	}
+	return replayed, next, nil
+}
+
+func replayPage(
+	ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, f store.DeliveryFilter,
+) (replayed int, next string, err error) {
+	rows, next, err := logPage(ctx, c, q, endpoint, f)
+	if err != nil {
+		return 0, "", err
+	}
+	if len(rows) == 0 && f.EventID != uuid.Nil {
+		return 0, "", notifyqtype.ErrNotFound
+	}
+
+	replayed, err = c.Store.ReplayDeliveries(ctx, q, rows)
+	return replayed, next, err
+}
+
+func logPage(
+	ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, f store.DeliveryFilter,
+) (rows []store.LoggedDelivery, next string, err error) {
+	limit := f.Limit
+	f.Endpoint = endpoint.ID
+	f.Limit = limit + 1
+	rows, err = c.Store.DeliveryLog(ctx, q, f)
+	rows, next = action.CutPage(rows, limit, action.TimeAndIDCursor, func(r *store.LoggedDelivery) store.Cursor {
+		return store.Cursor{At: r.CreatedAt, ID: r.EventID}
+	})
+
+	return rows, next, err
+}
+
+// EndOfLog is later than every delivery.
+var EndOfLog = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+
+func ParseDeliveryFilter(f *notifyqtype.WebhookDeliveryFilter, defaultLimit int) (store.DeliveryFilter, error) {
+	out := store.DeliveryFilter{
+		States:  []int32{store.DeliveryPending, store.DeliveryPublished, store.DeliveryParked},
+		Since:   f.Since,
+		Before:  store.Cursor{At: EndOfLog},
+		EventID: f.EventID,
+		Limit:   cmp.Or(f.Limit, defaultLimit),
+	}
+
+	if f.State == notifyqtype.WebhookUnpublished {
+		out.States = []int32{store.DeliveryPending, store.DeliveryParked}
+	} else if f.State != "" {
+		i := slices.Index(webhookStates, f.State)
+		if i < 0 {
+			return out, action.Invalid("State", "must be pending, published, parked or unpublished")
+		}
+		out.States = out.States[i : i+1]
+	}
+
+	if err := action.CheckPageSize(out.Limit); err != nil {
+		return out, err
+	}
+
+	if !f.Until.IsZero() {
+		if !f.Until.After(f.Since) {
+			return out, action.Invalid("Until", "must be after the start time")
+		}
+		out.Before.At = f.Until
+	}
+
+	if f.Cursor != "" {
+		last, err := action.TimeAndIDCursor.Decode(f.Cursor)
+		if err != nil {
+			return out, err
+		}
+		if last.At.Unix() < 0 || last.At.After(out.Before.At) {
+			return out, action.ErrBadCursor()
+		}
+		out.Before = last
+	}
+
+	return out, cmp.Or(action.CheckTime("Since", f.Since), action.CheckTime("Until", f.Until))
+}

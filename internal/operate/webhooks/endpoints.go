@@ -1,0 +1,459 @@
+// Package webhooks manages tenants' webhook endpoints, and sends and lists their deliveries.
+package webhooks
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
+	"github.com/notifyq/notifyq/internal/operate/events"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
+
+const (
+	maxTenantEndpoints  = 50
+	maxEndpointTopics   = 50
+	maxEndpointURLBytes = 2048
+	maxReplayedOnEnable = 10_000
+	maxSecretOverlap    = 7 * 24 * time.Hour
+	webhookPage         = 100
+	disabledManually    = "manual"
+)
+
+// Create implements notifyq.WebhookEndpoints.Create.
+func Create(
+	ctx context.Context, c *action.Client, name string, s notifyqtype.WebhookSettings, op notifyqtype.Operation,
+) (_ notifyqtype.WebhookEndpoint, secret string, err error) {
+	const what = "create_webhook"
+	secret = newWebhookSecret()
+	created, err := action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.WebhookEndpoint]{
+		Name:          "create webhook endpoint",
+		Op:            op,
+		ValidationErr: cmp.Or(checkConfigured(c), checkEndpointName(name), checkURL(c, s.URL), checkFilter(c, s.Events, nil)),
+		Run: func(q store.Querier) (notifyqtype.WebhookEndpoint, error) {
+			endpoint := &store.TenantEndpoint{
+				ID:     uuid.NewString(),
+				Tenant: c.TenantName(),
+				Name:   name,
+				URL:    s.URL,
+				Target: uuid.NewString(),
+				Topics: s.Events,
+			}
+
+			endpoint.Secret = endpointsecret.Seal(c.WebhookKeys, endpoint, secret)
+			if err := insertEndpoint(ctx, c, q, endpoint); err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+			if err := c.Store.Audit(ctx, q, endpointEntry(what, endpoint, op)); err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+
+			// This starts the workers' relays, even if this process exits now.
+			if err := c.Store.NotifyTx(ctx, q); err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+			return webhookEndpointFromRow(endpoint), nil
+		},
+		OnCommit: logChange(c, what, op),
+		Wakes:    c.RelayWakers,
+	})
+	if err != nil {
+		return notifyqtype.WebhookEndpoint{}, "", err
+	}
+
+	target := c.WarningTarget("", "")
+	target.Stored = store.HasEndpoints
+	if c.Tenant == nil {
+		target.NoTenant = "No tenant was given, so the endpoint receives only the events of jobs without a tenant."
+	}
+	if len(c.WebhookTopics.Application()) > 0 {
+		target.Tenants = nil // a customer may never have a job
+	}
+
+	c.Warn(ctx, "create webhook endpoint", target)
+	warnOfFilter(ctx, c, "create webhook endpoint", s.Events)
+	return created, secret, nil
+}
+
+func insertEndpoint(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) error {
+	if err := c.Store.LockEndpointCreation(ctx, q, endpoint.Tenant); err != nil {
+		return err
+	}
+
+	if err := prepareEndpoint(ctx, c, q, endpoint); err != nil {
+		return err
+	}
+
+	others, err := c.Store.EndpointsOfTenant(ctx, q, endpoint.Tenant)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(others, func(other store.TenantEndpoint) bool { return other.Name == endpoint.Name }) {
+		return notifyqtype.ErrEndpointExists
+	}
+	if len(others) >= maxTenantEndpoints {
+		return action.Invalid("Tenant", fmt.Sprintf("must not have more than %d webhook endpoints", maxTenantEndpoints))
+	}
+
+	return c.Store.WithinCap(ctx, q, store.CapWebhookEndpoints, []string{endpoint.Tenant}, func() error {
+		return c.Store.InsertTenantEndpoint(ctx, q, endpoint)
+	})
+}
+
+// Get implements notifyq.WebhookEndpoints.Get.
+func Get(ctx context.Context, c *action.Client, name string) (notifyqtype.WebhookEndpoint, error) {
+	endpoint, err := findEndpoint(ctx, c, c.Pool, name, false)
+	if err != nil {
+		return notifyqtype.WebhookEndpoint{}, action.DatabaseError("get webhook endpoint", err)
+	}
+	return webhookEndpointFromRow(endpoint), nil
+}
+
+// List implements notifyq.WebhookEndpoints.List.
+func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqtype.WebhookEndpoint, next string, err error) {
+	if c.ScopeErr != nil {
+		return nil, "", c.ScopeErr
+	}
+
+	after, err := EndpointCursor.Decode(cursor)
+	if err != nil {
+		return nil, "", err
+	}
+	if c.Tenant != nil && cursor != "" { // a tenant's endpoints fit on one page
+		return nil, "", action.ErrBadCursor()
+	}
+
+	var rows []store.TenantEndpoint
+	if c.Tenant == nil {
+		rows, err = c.Store.AllTenantEndpoints(ctx, c.Pool, after.Tenant, after.Name, webhookPage+1)
+	} else {
+		rows, err = c.Store.EndpointsOfTenant(ctx, c.Pool, *c.Tenant)
+	}
+
+	rows, next = action.CutPage(rows, webhookPage, EndpointCursor, func(endpoint *store.TenantEndpoint) EndpointKey {
+		return EndpointKey{Tenant: endpoint.Tenant, Name: endpoint.Name}
+	})
+
+	for i := range rows {
+		page = append(page, webhookEndpointFromRow(&rows[i]))
+	}
+
+	return page, next, action.DatabaseError("list webhook endpoints", err)
+}
+
+type EndpointKey struct{ Tenant, Name string }
+
+var EndpointCursor = action.CursorFormat[EndpointKey]{
+	Marshal: func(k EndpointKey) []byte { return []byte(k.Name + " " + k.Tenant) },
+	Unmarshal: func(b []byte) (k EndpointKey, ok bool) {
+		k.Name, k.Tenant, _ = strings.Cut(string(b), " ")
+		return k, cmp.Or(checkEndpointName(k.Name), action.CheckText("", k.Tenant, notifyqtype.MaxTenantBytes)) == nil
+	},
+}
+
+// Update implements notifyq.WebhookEndpoints.Update.
+func Update(
+	ctx context.Context, c *action.Client, name string, s notifyqtype.WebhookSettings, op notifyqtype.Operation,
+) (notifyqtype.WebhookEndpoint, error) {
+	if s.URL != "" {
+		if err := checkURL(c, s.URL); err != nil {
+			return notifyqtype.WebhookEndpoint{}, err
+		}
+	}
+
+	updated, err := changeEndpoint(ctx, c, "update_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
+		if s.URL != "" && s.URL != endpoint.URL {
+			entry.Details = entry.Details.WithHidden("url", true) // it can contain a secret
+			endpoint.URL = s.URL
+			endpoint.Target = uuid.NewString()
+			endpoint.Failures = 0
+			endpoint.FailingSince = time.Time{}
+		}
+
+		if s.Events != nil {
+			if err := checkFilter(c, s.Events, endpoint.Topics); err != nil {
+				return err
+			}
+			if !slices.Equal(endpoint.Topics, s.Events) {
+				entry.Details = entry.Details.With("events", fmt.Sprint(endpoint.Topics, " to ", s.Events))
+			}
+			endpoint.Topics = s.Events
+		}
+
+		if entry.Details == "" {
+			entry.Affected = 0
+		}
+
+		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
+	})
+	if err != nil {
+		return notifyqtype.WebhookEndpoint{}, err
+	}
+
+	if s.Events != nil {
+		warnOfFilter(ctx, c, "update webhook endpoint", s.Events)
+	}
+	return updated, nil
+}
+
+// Disable implements notifyq.WebhookEndpoints.Disable.
+func Disable(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (notifyqtype.WebhookEndpoint, error) {
+	return changeEndpoint(ctx, c, "disable_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
+		if !endpoint.DisabledAt.IsZero() {
+			entry.Affected = 0
+		}
+		return disableEndpoint(ctx, c, q, endpoint)
+	})
+}
+
+func disableEndpoint(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) error {
+	if endpoint.DisabledAt.IsZero() {
+		endpoint.DisabledAt = endpoint.ReadAt
+		endpoint.Reason = disabledManually
+	}
+	return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
+}
+
+// Enable implements notifyq.WebhookEndpoints.Enable.
+func Enable(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (replayed int, more bool, err error) {
+	parked := store.DeliveryFilter{
+		States: []int32{store.DeliveryParked},
+		Before: store.Cursor{At: EndOfLog},
+		Limit:  maxReplayedOnEnable,
+	}
+
+	var next string
+	_, err = changeEndpoint(ctx, c, "enable_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) (err error) {
+		wasHealthy := endpoint.DisabledAt.IsZero() && endpoint.Failures == 0
+		endpoint.EnabledAt = endpoint.ReadAt
+		endpoint.DisabledAt = time.Time{}
+		endpoint.Reason = ""
+		endpoint.Failures = 0
+		endpoint.FailingSince = time.Time{}
+
+		replayed, next, err = replayPage(ctx, c, q, endpoint, parked)
+		if err != nil {
+			return err
+		}
+
+		entry.Details = entry.Details.WithCount("resent", replayed)
+		if wasHealthy && replayed == 0 {
+			entry.Affected = 0
+		}
+
+		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
+	})
+	if err != nil {
+		return 0, false, err
+	}
+
+	return replayed, next != "", nil
+}
+
+// Delete implements notifyq.WebhookEndpoints.Delete.
+func Delete(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) error {
+	var deleted bool
+	first, err := changeEndpoint(ctx, c, "delete_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) (err error) {
+		if err := disableEndpoint(ctx, c, q, endpoint); err != nil {
+			return err
+		}
+
+		deleted, err = c.Store.DeleteTenantEndpoint(ctx, q, endpoint.ID)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	for !deleted {
+		err := c.InTx(ctx, func(q store.Querier) (err error) {
+			if _, err := c.Store.TenantEndpoint(ctx, q, first.Tenant, first.ID, true); err != nil { // for its lock
+				return err
+			}
+
+			deleted, err = c.Store.DeleteTenantEndpoint(ctx, q, first.ID)
+			return err
+		})
+		if err != nil {
+			return action.DatabaseError("delete webhook endpoint", err)
+		}
+	}
+	return nil
+}
+
+// changeEndpoint locks an endpoint, calls do and writes the audit entry, in one transaction. do can add details to the entry,
+// and sets its Affected to 0 if nothing has changed.
+func changeEndpoint(
+	ctx context.Context, c *action.Client, what, name string, op notifyqtype.Operation,
+	do func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error,
+) (notifyqtype.WebhookEndpoint, error) {
+	return action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.WebhookEndpoint]{
+		Name:  "change webhook endpoint",
+		Op:    op,
+		Owner: c.TenantName(),
+		Run: func(q store.Querier) (notifyqtype.WebhookEndpoint, error) {
+			endpoint, err := findEndpoint(ctx, c, q, name, true)
+			if err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+
+			if err := prepareEndpoint(ctx, c, q, endpoint); err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+
+			entry := endpointEntry(what, endpoint, op)
+			if err := do(q, endpoint, &entry); err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+			if entry.Affected == 0 {
+				return webhookEndpointFromRow(endpoint), nil
+			}
+
+			if err := c.Store.Audit(ctx, q, entry); err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
+			}
+			return webhookEndpointFromRow(endpoint), nil
+		},
+		OnCommit: logChange(c, what, op),
+		Wakes:    c.RelayWakers,
+	})
+}
+
+func prepareEndpoint(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) error {
+	if prepare := c.Options.PrepareEndpoint; prepare != nil {
+		return prepare(ctx, q, endpoint)
+	}
+	return nil
+}
+
+func endpointEntry(what string, endpoint *store.TenantEndpoint, op notifyqtype.Operation) store.AuditRecord {
+	return store.AuditRecord{What: what, By: store.By(op), Tenant: &endpoint.Tenant, Endpoint: endpoint.Name, Affected: 1}
+}
+
+func logChange(c *action.Client, what string, op notifyqtype.Operation) func(notifyqtype.WebhookEndpoint) {
+	return func(e notifyqtype.WebhookEndpoint) {
+		c.Log.Info("webhook.endpoint_changed", "endpoint", e.ID, "operation", what, "actor", op.Actor)
+	}
+}
+
+func findEndpoint(ctx context.Context, c *action.Client, q store.Querier, name string, lock bool) (*store.TenantEndpoint, error) {
+	if err := cmp.Or(c.ScopeErr, action.CheckName("Name", name, events.MaxEndpointBytes)); err != nil {
+		return nil, err
+	}
+
+	endpoint, err := c.Store.TenantEndpoint(ctx, q, c.TenantName(), name, lock)
+	if err != nil {
+		return nil, err
+	}
+	if endpoint == nil {
+		return nil, notifyqtype.ErrNotFound
+	}
+	return endpoint, nil
+}
+
+func checkConfigured(c *action.Client) error {
+	if c.WebhookKeys == nil {
+		return notifyqtype.ErrWebhooksNotConfigured
+	}
+	return nil
+}
+
+func webhookEndpointFromRow(endpoint *store.TenantEndpoint) notifyqtype.WebhookEndpoint {
+	return notifyqtype.WebhookEndpoint{
+		EndpointStatus: notifyqtype.EndpointStatus{
+			Name:         endpoint.Name,
+			Failures:     endpoint.Failures,
+			FailingSince: action.UTC(endpoint.FailingSince),
+			DisabledAt:   action.UTC(endpoint.DisabledAt),
+			Reason:       endpoint.Reason,
+		},
+		WebhookSettings: notifyqtype.WebhookSettings{URL: endpoint.URL, Events: endpoint.Topics},
+		ID:              endpoint.ID,
+		Tenant:          endpoint.Tenant,
+		CreatedAt:       action.UTC(endpoint.CreatedAt),
+	}
+}
+
+// RotateSecret implements notifyq.WebhookEndpoints.RotateSecret.
+func RotateSecret(
+	ctx context.Context, c *action.Client, name string, overlap time.Duration, op notifyqtype.Operation,
+) (secret string, err error) {
+	if err := cmp.Or(c.ScopeErr, checkConfigured(c), action.CheckDuration("Overlap", overlap, 0, maxSecretOverlap)); err != nil {
+		return "", err
+	}
+
+	secret = newWebhookSecret()
+	_, err = changeEndpoint(ctx, c, "rotate_webhook_secret", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
+		endpoint.PreviousSecret = nil
+		endpoint.PreviousUntil = time.Time{}
+		if overlap > 0 {
+			endpoint.PreviousSecret = endpoint.Secret
+			endpoint.PreviousUntil = endpoint.ReadAt.Add(overlap)
+		}
+
+		endpoint.Secret = endpointsecret.Seal(c.WebhookKeys, endpoint, secret)
+		if err := c.Store.RetryUnreadable(ctx, q, endpoint.ID); err != nil {
+			return err
+		}
+
+		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
+	})
+	if err != nil {
+		return "", err
+	}
+
+	return secret, nil
+}
+
+func newWebhookSecret() string {
+	var raw [32]byte
+	_, _ = rand.Read(raw[:]) // never fails
+	return signature.SecretPrefix + base64.StdEncoding.EncodeToString(raw[:])
+}
+
+func checkEndpointName(name string) error {
+	if uuid.Validate(name) == nil {
+		return action.Invalid("Name", "must not be a UUID")
+	}
+	return action.CheckChannel("Name", notifyqtype.Channel(name))
+}
+
+func checkURL(c *action.Client, url string) error {
+	if err := checkConfigured(c); err != nil {
+		return err
+	}
+	if err := action.CheckName("URL", url, maxEndpointURLBytes); err != nil {
+		return err
+	}
+	if strings.ContainsFunc(url, unicode.IsSpace) {
+		return action.Invalid("URL", "must not contain spaces")
+	}
+
+	return URLError(c.CheckWebhookURL(url, newWebhookSecret()))
+}
+
+// URLError rewords a sender's validation error for a tenant, who cannot see the sender's configuration.
+func URLError(err error) error {
+	e, ok := errors.AsType[*notifyqtype.InvalidError](err)
+	switch {
+	case !ok:
+		return err
+	case e.Rule == httpclient.RuleNotPublic:
+		return action.Invalid("URL", "must point to the public internet, or to a range that the operator allows for tenants")
+	}
+	return action.Invalid("URL", e.Rule)
+}

@@ -1,0 +1,109 @@
+package webhooks
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
+
+func Send(ctx context.Context, c *action.Client, tx action.Tx, e *notifyqtype.WebhookEvent) (uuid.UUID, int, error) {
+	sent, err := action.Perform(ctx, c, tx, action.Action[store.SentWebhook]{
+		Name:          "send webhook",
+		ValidationErr: checkEvent(c, e),
+		Run: func(q store.Querier) (store.SentWebhook, error) {
+			return c.Producer.SendWebhook(ctx, q, store.NewWebhook{
+				ID:     e.ID,
+				Tenant: c.TenantName(),
+				Topic:  e.Topic,
+				Data:   string(e.Data),
+			})
+		},
+	})
+	if err != nil {
+		return uuid.Nil, 0, err
+	}
+
+	// Only the server knows how deeply its parser can nest.
+	if sent.Refusal != "" {
+		return uuid.Nil, 0, action.Invalid("Data", strings.TrimPrefix(sent.Refusal, "data: "))
+	}
+	return sent.ID, sent.Deliveries, nil
+}
+
+func checkEvent(c *action.Client, e *notifyqtype.WebhookEvent) error {
+	if err := checkConfigured(c); err != nil {
+		return err
+	}
+
+	switch {
+	case e.Topic == topics.Own || !slices.Contains(c.WebhookTopics, e.Topic):
+		return action.Invalid("Topic", "must be one of the application's topics in TenantWebhooks.Topics")
+	case len(e.Data) > notifyqtype.MaxWebhookDataBytes:
+		return action.Invalid("Data", "must be at most 256 KiB")
+	case !utf8.Valid(e.Data):
+		return action.Invalid("Data", "must be valid UTF-8")
+	case !isJSONObject(e.Data):
+		return action.Invalid("Data", "must be a JSON object")
+	case e.ID.Version() == 8:
+		return action.Invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
+	}
+	return nil
+}
+
+func isJSONObject(data []byte) bool {
+	return json.Valid(data) && bytes.TrimSpace(data)[0] == '{'
+}
+
+// TopicsSetting must match among the processes that check endpoints' filters.
+func TopicsSetting(c *action.Client) registration.Setting {
+	key := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
+	return registration.Unordered(key, c.WebhookTopics...)
+}
+
+// checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An
+// endpoint may keep the patterns of its current filter, which is nil for a new endpoint.
+func checkFilter(c *action.Client, filter, current []string) error {
+	offer := c.WebhookTopics
+	if len(filter) > maxEndpointTopics {
+		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
+	}
+
+	wasEmpty := current != nil && len(current) == 0
+	if len(filter) == 0 && !wasEmpty && !offer.HasOwn() {
+		return action.Invalid("Events", "must list at least one topic, such as "+offer[0])
+	}
+
+	for i, pattern := range filter {
+		if slices.Contains(current, pattern) {
+			continue
+		}
+		if err := offer.CheckPattern(pattern); err != nil {
+			return action.Invalid(fmt.Sprintf("Events[%d]", i), err.Error())
+		}
+	}
+	return nil
+}
+
+// warnOfFilter warns of a filter such as *, which seems to select the application's events.
+func warnOfFilter(ctx context.Context, c *action.Client, action string, filter []string) {
+	missed := c.WebhookTopics.Missed(filter)
+	if len(missed) == 0 {
+		return
+	}
+
+	const format = "The endpoint will not receive topics such as %s. Add their names, or a pattern with a longer prefix."
+	core.Warn(ctx, c.Log, action, fmt.Sprintf(format, missed[0]))
+}
