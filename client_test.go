@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/operate/groups"
+	"github.com/notifyq/notifyq/internal/operate/inspect"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/operate/reveal"
@@ -129,7 +130,7 @@ func releasedCursors() []releasedCursor {
 		released(action.TimeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
 		released(groups.Cursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
 		released(tenants.LimitsCursor, "a b", "YSBi"),
-		released(auditCursor, int64(1), "AAAAAAAAAAE"),
+		released(inspect.AuditCursor, int64(1), "AAAAAAAAAAE"),
 		released(webhooks.EndpointCursor, webhooks.EndpointKey{Tenant: "a b", Name: "crm"}, "Y3JtIGEgYg"),
 	}
 }

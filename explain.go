@@ -5,9 +5,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/operate/inspect"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -42,34 +40,7 @@ const (
 //
 // [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
-	if c.base().ScopeErr != nil {
-		return Explanation{}, c.base().ScopeErr
-	}
-
-	row, found, err := c.base().DiagnosticReader().Explain(ctx, id)
-	if err != nil {
-		return Explanation{}, action.DatabaseError("explain", err)
-	}
-	if row == nil {
-		return Explanation{}, ErrNotFound
-	}
-
-	causes := make([]Cause, len(found))
-	for i, f := range found {
-		causes[i] = Cause{
-			Code:    CauseCode(f.Code),
-			Text:    f.Text,
-			Do:      f.Do,
-			Command: f.Command,
-			Until:   action.UTC(f.Until),
-			By:      f.By,
-			Reason:  f.Reason,
-			JobID:   f.JobID,
-			EventID: f.EventID,
-		}
-	}
-
-	return Explanation{Job: jobs.Visible(c.base(), row), Causes: causes}, nil
+	return inspect.Explain(ctx, c.base(), id)
 }
 
 // Hold describes a set of a channel's jobs that workers are holding back or slowing down. See [notifyqtype.Hold].
@@ -80,35 +51,7 @@ type Hold = notifyqtype.Hold
 //
 // A tenant-scoped client gets [ErrInvalid], and can use [Client.Explain] instead.
 func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
-	if err := c.base().CheckUnscoped("holds can span tenants"); err != nil {
-		return nil, err
-	}
-
-	rows, err := c.base().Store.Holds(ctx, c.base().Pool)
-	if err != nil {
-		return nil, action.DatabaseError("holds", err)
-	}
-
-	holds := make([]Hold, len(rows))
-	for i := range rows {
-		h := diagnose.HoldFromRow(&rows[i])
-		holds[i] = Hold{
-			Channel:     Channel(h.Channel),
-			Scope:       Scope(h.Scope),
-			AllTenants:  h.AllTenants,
-			Tenant:      h.Tenant,
-			Destination: h.Destination,
-			CircuitOpen: h.CircuitOpen,
-			Cause:       h.Cause,
-			JobID:       h.JobID,
-			Since:       action.UTC(h.Since),
-			ProbeAt:     action.UTC(h.ProbeAt),
-			Provider:    h.Provider,
-			FailedOver:  h.FailedOver,
-		}
-	}
-
-	return holds, nil
+	return inspect.Holds(ctx, c.base())
 }
 
 // WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
+	"github.com/notifyq/notifyq/internal/operate/inspect"
 	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -45,13 +44,6 @@ type ProblemCode = notifyqtype.ProblemCode
 // may read them. See [notifyqtype.ProblemRequestsMisrouted].
 const ProblemRequestsMisrouted = notifyqtype.ProblemRequestsMisrouted
 
-// Defaults of HealthParams.
-const (
-	defaultLagWarning    = time.Minute
-	defaultLagCritical   = 10 * time.Minute
-	defaultHealthTimeout = 3 * time.Second
-)
-
 // Health checks the queue and reports its problems. See [docs/reference/alerts.md].
 //
 // It uses two connections, and caches nothing. If no check completes, it returns a report with the level
@@ -72,72 +64,7 @@ const (
 //
 // [docs/reference/alerts.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
-	if err := cmp.Or(c.base().ScopeErr, checkHealthParams(p)); err != nil {
-		return Health{Level: HealthUnknown}, err
-	}
-
-	p.LagCritical = cmp.Or(p.LagCritical, defaultLagCritical)
-	p.LagWarning = min(cmp.Or(p.LagWarning, defaultLagWarning), p.LagCritical)
-
-	params := diagnose.HealthParams{
-		LagWarning:   p.LagWarning,
-		LagCritical:  p.LagCritical,
-		MissingFiles: c.base().Users.Get().MissingFiles,
-	}
-	if c.base().WebhookKeys != nil && c.base().Registrations.Load() == 0 {
-		params.Own = []registration.Setting{c.base().WebhookKeys.Setting()}
-	}
-
-	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, defaultHealthTimeout+c.base().Margins.Timeout))
-	defer cancel()
-
-	// The report is valid even with an error: it names the checks that did not complete.
-	report, err := c.base().DiagnosticReader().Health(ctx, params)
-
-	health := Health{Level: HealthLevel(report.Level), CheckedAt: action.UTC(report.CheckedAt), Unchecked: report.Unchecked}
-	if report.Channels != nil {
-		health.Channels = channelStates(report.Channels)
-	}
-
-	for _, r := range report.Reminders {
-		health.Reminders = append(health.Reminders, Reminder(r))
-	}
-
-	for _, p := range report.Problems {
-		health.Problems = append(health.Problems, Problem{
-			Code:     ProblemCode(p.Code),
-			Level:    HealthLevel(p.Level),
-			Text:     p.Text,
-			Do:       p.Do,
-			Command:  p.Command,
-			Since:    action.UTC(p.Since),
-			Count:    p.Count,
-			Channel:  Channel(p.Channel),
-			Tenant:   p.Tenant,
-			Endpoint: p.Endpoint,
-			Status:   Status(p.Status),
-			Error:    p.Error,
-			JobID:    p.JobID,
-			Group:    p.Group,
-			Category: p.Category,
-			Topic:    p.Topic,
-		})
-	}
-
-	return health, action.DatabaseError("health", err)
-}
-
-func checkHealthParams(p HealthParams) error {
-	switch {
-	case p.LagWarning < 0:
-		return action.Invalid("LagWarning", "must not be negative")
-	case p.LagCritical < 0:
-		return action.Invalid("LagCritical", "must not be negative")
-	case p.Timeout < 0:
-		return action.Invalid("Timeout", "must not be negative")
-	}
-	return nil
+	return inspect.Health(ctx, c.base(), p)
 }
 
 // Setting is part of a process's configuration that notifyq cannot see, such as a provider's sender address. [Client.Health]
@@ -255,36 +182,7 @@ type LeftAlone = notifyqtype.LeftAlone
 
 // Workers returns up to 1,000 registered workers, with offline workers last. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
-	if err := c.base().CheckUnscoped("workers serve all tenants"); err != nil {
-		return nil, err
-	}
-
-	rows, err := c.base().Store.Workers(ctx, c.base().Pool)
-	return action.FromRows(rows, workerFromRow), action.DatabaseError("workers", err)
-}
-
-func workerFromRow(r *store.KnownWorker) KnownWorker {
-	w := KnownWorker{
-		Name:         r.Name,
-		Version:      r.Version,
-		StartedAt:    action.UTC(r.StartedAt),
-		Alive:        r.Alive,
-		Draining:     r.Draining,
-		SeenAt:       action.UTC(r.SeenAt),
-		GoneAt:       action.UTC(r.OfflineSince()),
-		Unresponsive: r.Connected && !r.Alive,
-		Channels:     make([]Channel, len(r.Channels)),
-		LeftAlone:    make([]LeftAlone, len(r.OpenCircuits)),
-	}
-
-	for i, name := range r.Channels {
-		w.Channels[i] = Channel(name)
-	}
-
-	for i, l := range r.OpenCircuits {
-		w.LeftAlone[i] = LeftAlone{Channel: Channel(l.Channel), Until: action.UTC(l.Until), JobID: l.Job}
-	}
-	return w
+	return inspect.Workers(ctx, c.base())
 }
 
 // ChannelState describes a channel's current state and backlog. See [notifyqtype.ChannelState].
@@ -297,43 +195,5 @@ type ReportRates = notifyqtype.ReportRates
 // ChannelStates returns every channel that is paused, or has a worker, a budget, pending jobs or recent reports. A
 // tenant-scoped client gets [ErrInvalid].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
-	if err := c.base().CheckUnscoped("channels are shared by all tenants"); err != nil {
-		return nil, err
-	}
-
-	channels, err := c.base().DiagnosticReader().Channels(ctx)
-	if err != nil {
-		return nil, action.DatabaseError("channels", err)
-	}
-
-	return channelStates(channels), nil
-}
-
-func channelStates(channels []diagnose.Channel) []ChannelState {
-	states := make([]ChannelState, len(channels))
-	for i := range channels {
-		c := &channels[i]
-		states[i] = ChannelState{
-			Channel:    Channel(c.Name),
-			PausedAt:   action.UTC(c.PausedAt),
-			PausedBy:   c.PausedBy.Actor,
-			PausedFor:  c.PausedBy.Reason,
-			DoubtedAt:  action.UTC(c.CircuitOpenedAt),
-			ProbeAt:    action.UTC(c.ProbeAt),
-			Workers:    c.Workers,
-			Due:        c.Due,
-			Lag:        c.Lag,
-			ReadyLag:   c.ReadyLag,
-			Limited:    c.Limited,
-			Reports:    ReportRates(c.Reports),
-			PausedWith: Channel(c.PausedWith),
-			Budget:     Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve},
-			BudgetUsed: c.BudgetUsed,
-
-			AccountReports: ReportRates(c.AccountReports),
-			AccountsDown:   c.AccountOutage.Accounts,
-		}
-	}
-
-	return states
+	return inspect.ChannelStates(ctx, c.base())
 }

@@ -1,18 +1,13 @@
 package notifyq
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
-	"math"
-	"regexp"
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/operate/events"
+	"github.com/notifyq/notifyq/internal/operate/inspect"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -54,26 +49,7 @@ type JobOperation = notifyqtype.JobOperation
 // Operations returns a job's latest 100 audit log entries, oldest first, or [ErrNotFound]. Only the most recent bulk
 // redrive is included; Job.RedriveCount counts every redrive.
 func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, error) {
-	if c.base().ScopeErr != nil {
-		return nil, c.base().ScopeErr
-	}
-
-	rows, ok, err := c.base().Store.Operations(ctx, c.base().Pool, id, c.base().Tenant)
-	if err != nil {
-		return nil, action.DatabaseError("read", err)
-	}
-	if !ok {
-		return nil, ErrNotFound
-	}
-
-	operations := make([]JobOperation, len(rows))
-	for i, r := range rows {
-		operations[i] = JobOperation{At: action.UTC(r.At), What: r.What}
-		if c.base().Tenant == nil { // the actor may not belong to the job's tenant
-			operations[i].Operation = Operation{Actor: r.By.Actor, Reason: r.By.Reason}
-		}
-	}
-	return operations, nil
+	return inspect.Operations(ctx, c.base(), id)
 }
 
 // AuditEntry is an entry of the audit log. See [notifyqtype.AuditEntry].
@@ -82,93 +58,10 @@ type AuditEntry = notifyqtype.AuditEntry
 // AuditParams holds the filters and pagination options for [Client.AuditLog]. See [notifyqtype.AuditParams].
 type AuditParams = notifyqtype.AuditParams
 
-var auditAction = regexp.MustCompile(`^[a-z_]{0,40}$`)
-
-var auditCursor = action.CursorFormat[int64]{
-	First:   math.MaxInt64,
-	Marshal: func(id int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) },
-	Unmarshal: func(b []byte) (int64, bool) {
-		if len(b) != 8 {
-			return 0, false
-		}
-		return int64(binary.BigEndian.Uint64(b)), true
-	},
-}
-
 // AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 rows, and a large
 // action has many. A page can therefore be short or empty even though more results follow.
 func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
-	if c.base().ScopeErr != nil {
-		return nil, "", c.base().ScopeErr
-	}
-
-	p.Limit = cmp.Or(p.Limit, action.DefaultPageSize)
-	if err := action.CheckPageSize(p.Limit); err != nil {
-		return nil, "", err
-	}
-	if !auditAction.MatchString(p.Action) {
-		return nil, "", action.Invalid("Action", "must be at most 40 lowercase letters and underscores, such as set_limits")
-	}
-	if p.Actor != "" && c.base().Tenant != nil { // the results would confirm a guessed name
-		return nil, "", action.Invalid("Actor", "can be used only with access to all tenants")
-	}
-
-	tenant, err := c.base().TenantFilter(p.Tenant)
-	if err != nil {
-		return nil, "", err
-	}
-
-	before, err := auditCursor.Decode(p.Cursor)
-	if err != nil {
-		return nil, "", err
-	}
-
-	if err := action.CheckText("Actor", p.Actor, action.MaxTextBytes); err != nil {
-		return nil, "", err
-	}
-
-	filter := store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}
-	rows, last, err := c.base().Store.AuditLog(ctx, c.base().Pool, filter, before, p.Limit)
-	if err != nil {
-		return nil, "", action.DatabaseError("read the audit log", err)
-	}
-
-	for i := range rows {
-		page = append(page, c.auditEntry(&rows[i]))
-	}
-
-	if last != nil {
-		next = auditCursor.Encode(*last)
-	}
-	return page, next, nil
-}
-
-func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
-	e := AuditEntry{
-		At:         action.UTC(row.At),
-		Action:     row.What,
-		AllTenants: row.Tenant == nil,
-		Affected:   row.Affected,
-		Details:    string(row.Details.WithFollowing(row.What, row.Others)),
-		JobID:      row.JobID,
-		EventID:    row.EventID,
-		RedriveID:  row.Redrive,
-		Channel:    Channel(row.Channel),
-		Group:      row.Group,
-		Category:   row.Category,
-		Endpoint:   row.Endpoint,
-		Topic:      row.Topic,
-		KeyName:    row.KeyName,
-		User:       row.User,
-	}
-
-	if row.Tenant != nil {
-		e.Tenant = *row.Tenant
-	}
-	if c.base().Tenant == nil { // the actor may not belong to the entry's tenant
-		e.Operation = Operation(row.By)
-	}
-	return e
+	return inspect.AuditLog(ctx, c.base(), p)
 }
 
 // JobEvent is an outbox event that reports a job's outcome. See [notifyqtype.JobEvent].

@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/operate/events"
+	"github.com/notifyq/notifyq/internal/operate/inspect"
 	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -482,7 +483,7 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		CancelCause:     ErrLeaseLost,
 		Clean:           action.CleanError,
 		Random:          rand.Float64,
-		Thresholds:      failureThresholds(),
+		Thresholds:      inspect.FailureThresholds(),
 		Clock:           r.cfg.clock,
 	}
 
@@ -662,9 +663,6 @@ func resultOf(err error) relay.Class {
 	}
 }
 
-// failureThresholds returns the keys of OutboxStats.Failing.
-func failureThresholds() []int32 { return []int32{1, 3, 10} }
-
 // OutboxStats is a snapshot of the outbox. See [notifyqtype.OutboxStats].
 type OutboxStats = notifyqtype.OutboxStats
 
@@ -714,27 +712,8 @@ func (r *Relay) Stats() RelayStats {
 		stats.Listening = l.Listening()
 	}
 	if sample := e.Sample(); sample != nil {
-		stats.Outbox = outboxStats(sample.Outbox)
+		stats.Outbox = inspect.OutboxStats(sample.Outbox)
 		stats.SampledAt = sample.At
-	}
-	return stats
-}
-
-func outboxStats(o store.Outbox) OutboxStats {
-	stats := OutboxStats{
-		Pending:           o.Pending,
-		Parked:            o.Parked,
-		Held:              o.Disabled,
-		Published:         o.Published,
-		Estimated:         o.Capped || o.Estimated,
-		OldestPending:     o.OldestPending,
-		OldestDue:         max(o.OldestDue, o.DeliveryLag),
-		Failing:           make(map[int]int64, len(o.Failing)),
-		DisabledEndpoints: o.DisabledEndpoints,
-	}
-
-	for i, least := range failureThresholds() {
-		stats.Failing[int(least)] = o.Failing[i]
 	}
 	return stats
 }
