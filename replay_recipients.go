@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -49,7 +50,7 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		return names, nil
 	}
 
-	return names, r.client.eachCopy(ctx, add)
+	return names, erase.EachCopy(ctx, r.client.base(), add)
 }
 
 // userID returns the ID of the stored user with a hash, or "".

@@ -28,6 +28,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/operate/suppressions"
@@ -357,7 +358,7 @@ func (cc coreClient) KnownChannels(ctx context.Context) ([]string, error) {
 }
 
 func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
-	return cc.client.warnOfCopies(ctx, tenant, user, recipients)
+	return erase.WarnOfCopies(ctx, cc.client.base(), tenant, user, recipients)
 }
 
 func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {

@@ -1,6 +1,4 @@
-package notifyq
-
-// This file removes an erased address from the cc and bcc of other people's mail. internal/policy/erasure has the design.
+package erase
 
 import (
 	"bytes"
@@ -15,14 +13,16 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/erasure"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // eraseCopies removes those of the recipients that are email addresses.
-func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *string) error {
+func eraseCopies(ctx context.Context, c *action.Client, recipients []string, tenant *string) error {
 	var mailboxes []string
 	for _, recipient := range recipients {
 		if mailbox := address.Mailbox(recipient); mailbox != "" {
@@ -33,25 +33,25 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 		return nil
 	}
 
-	keys := action.FromRows(mailboxes, func(mailbox *string) string { return c.mailboxKey(*mailbox) })
+	keys := action.FromRows(mailboxes, func(mailbox *string) string { return mailboxKey(c, *mailbox) })
 	erased := erasure.Matcher(func(text string) bool {
-		return address.Mailbox(text) != "" && slices.Contains(keys, c.mailboxKey(text))
+		return address.Mailbox(text) != "" && slices.Contains(keys, mailboxKey(c, text))
 	})
-	search := store.MailSearch{Tenant: tenant, Before: c.base().Options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
+	search := store.MailSearch{Tenant: tenant, Before: c.Options.ReplayedAt, Pattern: erasure.Pattern(mailboxes)}
 
 	// Requests come first, because a worker could turn them into jobs meanwhile.
-	err := c.eachRequest(ctx, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {
+	err := eachRequest(ctx, c, search, func(q store.Querier, id uuid.UUID, request store.UnsentMail) error {
 		marked := erased.Mark(request.Payload)
 		if bytes.Equal(marked, request.Payload) {
 			return nil
 		}
-		return c.base().Store.SetRequestOption(ctx, q, id, erasure.Member, strictjson.Member(marked, erasure.Member))
+		return c.Store.SetRequestOption(ctx, q, id, erasure.Member, strictjson.Member(marked, erasure.Member))
 	})
 	if err != nil {
 		return err
 	}
 
-	changed, err := c.rewriteMail(ctx, search, erased)
+	changed, err := rewriteMail(ctx, c, search, erased)
 	if err != nil {
 		return err
 	}
@@ -60,29 +60,29 @@ func (c *Client) eraseCopies(ctx context.Context, recipients []string, tenant *s
 	}
 
 	// A worker may have copied an item into a digest just before the item was changed.
-	_, err = c.rewriteMail(ctx, search, erased)
+	_, err = rewriteMail(ctx, c, search, erased)
 	return err
 }
 
 // copiesInFlight counts the mail that a worker may still send to an erased copy. It includes the mail of other erasures, because a
 // changed job no longer shows whose address it had.
-func (c *Client) copiesInFlight(ctx context.Context, tenant *string) (int, error) {
-	if c.base().IsReplay() { // no worker holds a restored claim
+func copiesInFlight(ctx context.Context, c *action.Client, tenant *string) (int, error) {
+	if c.IsReplay() { // no worker holds a restored claim
 		return 0, nil
 	}
-	return c.base().Store.OutdatedClaims(ctx, c.base().Pool, tenant)
+	return c.Store.OutdatedClaims(ctx, c.Pool, tenant)
 }
 
 // mailboxKey is the same for all spellings and aliases of an email address.
-func (c *Client) mailboxKey(text string) string {
-	return c.base().RecipientKey(ChannelEmail, address.Canonical(string(ChannelEmail), text))
+func mailboxKey(c *action.Client, text string) string {
+	return c.RecipientKey(notifyqtype.ChannelEmail, address.Canonical(string(notifyqtype.ChannelEmail), text))
 }
 
-func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erased erasure.Matcher) (total int, err error) {
-	err = c.base().Store.EachUnsentMail(ctx, c.base().Pool, search, func(jobs []uuid.UUID) error {
+func rewriteMail(ctx context.Context, c *action.Client, search store.MailSearch, erased erasure.Matcher) (total int, err error) {
+	err = c.Store.EachUnsentMail(ctx, c.Pool, search, func(jobs []uuid.UUID) error {
 		var changed []uuid.UUID
-		err := c.base().InTx(ctx, func(q store.Querier) (err error) {
-			changed, err = c.base().Store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
+		err := c.InTx(ctx, func(q store.Querier) (err error) {
+			changed, err = c.Store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
 			return err
 		})
 		if err != nil {
@@ -94,18 +94,18 @@ func (c *Client) rewriteMail(ctx context.Context, search store.MailSearch, erase
 		total += len(changed)
 
 		// A claim that began before the commit has read the old payload, but can lock the job only now.
-		return c.base().InTx(ctx, func(q store.Querier) error { return c.base().Store.OutdateClaims(ctx, q, changed) })
+		return c.InTx(ctx, func(q store.Querier) error { return c.Store.OutdateClaims(ctx, q, changed) })
 	})
 	return total, err
 }
 
 // eachRequest visits the notices from SQL that may match the search. Each is locked in a transaction of its own.
-func (c *Client) eachRequest(
-	ctx context.Context, search store.MailSearch, visit func(q store.Querier, id uuid.UUID, request store.UnsentMail) error,
+func eachRequest(
+	ctx context.Context, c *action.Client, search store.MailSearch, visit func(q store.Querier, id uuid.UUID, request store.UnsentMail) error,
 ) error {
 	var ids []uuid.UUID
-	err := c.base().InTx(ctx, func(q store.Querier) (err error) {
-		ids, err = c.base().Store.FindRequests(ctx, q, search)
+	err := c.InTx(ctx, func(q store.Querier) (err error) {
+		ids, err = c.Store.FindRequests(ctx, q, search)
 		return err
 	})
 	if err != nil {
@@ -113,8 +113,8 @@ func (c *Client) eachRequest(
 	}
 
 	for _, id := range ids {
-		err := c.base().InTx(ctx, func(q store.Querier) error {
-			request, err := c.base().Store.LockRequestOptions(ctx, q, id)
+		err := c.InTx(ctx, func(q store.Querier) error {
+			request, err := c.Store.LockRequestOptions(ctx, q, id)
 			if err != nil {
 				return err
 			}
@@ -132,8 +132,8 @@ func (c *Client) eachRequest(
 
 // eraseCopiesOfUser is eraseCopies for the addresses of a user's jobs that belong to no other user. It must precede the erasure of
 // those jobs, so that a repeat after an error still finds the addresses.
-func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *string) error {
-	recipients, err := c.countErasable(ctx, store.Filter{Tenant: tenant, User: user}, new(erasureProgress))
+func eraseCopiesOfUser(ctx context.Context, c *action.Client, user string, tenant *string) error {
+	recipients, err := countErasable(ctx, c, store.Filter{Tenant: tenant, User: user}, new(erasureProgress))
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *str
 			continue
 		}
 
-		shared, err := c.hasOtherUser(ctx, recipient, user, tenant)
+		shared, err := hasOtherUser(ctx, c, recipient, user, tenant)
 		if err != nil {
 			return err
 		}
@@ -152,12 +152,12 @@ func (c *Client) eraseCopiesOfUser(ctx context.Context, user string, tenant *str
 			own = append(own, recipient)
 		}
 	}
-	return c.eraseCopies(ctx, own, tenant)
+	return eraseCopies(ctx, c, own, tenant)
 }
 
 // hasOtherUser reports whether another user has the address, or a job to it.
-func (c *Client) hasOtherUser(ctx context.Context, recipient, user string, tenant *string) (bool, error) {
-	owners, err := c.base().Store.UsersOfAddresses(ctx, c.base().Pool, c.base().SuppressionAddresses(recipient), tenant, 2)
+func hasOtherUser(ctx context.Context, c *action.Client, recipient, user string, tenant *string) (bool, error) {
+	owners, err := c.Store.UsersOfAddresses(ctx, c.Pool, c.SuppressionAddresses(recipient), tenant, 2)
 	if err != nil {
 		return false, err
 	}
@@ -165,14 +165,14 @@ func (c *Client) hasOtherUser(ctx context.Context, recipient, user string, tenan
 		return true, nil
 	}
 
-	queue := c.ForTenant(*tenant).with(core.Options{OnPrimary: true, SkipProviderIDs: true})
-	p := ListParams{Search: recipient, Limit: eraseBatch}
+	queue := c.ForTenant(*tenant).With(core.Options{OnPrimary: true, SkipProviderIDs: true})
+	p := notifyqtype.ListParams{Search: recipient, Limit: eraseBatch}
 	for {
-		page, err := queue.List(ctx, p)
+		page, err := jobs.List(ctx, queue, p)
 		if err != nil {
 			return false, err
 		}
-		if slices.ContainsFunc(page.Jobs, func(job Job) bool { return job.User != "" && job.User != user }) {
+		if slices.ContainsFunc(page.Jobs, func(job notifyqtype.Job) bool { return job.User != "" && job.User != user }) {
 			return true, nil
 		}
 
@@ -183,8 +183,8 @@ func (c *Client) hasOtherUser(ctx context.Context, recipient, user string, tenan
 	}
 }
 
-// eachCopy visits the addresses that eraseCopies could remove. A replay needs them, because its events have only hashes.
-func (c *Client) eachCopy(ctx context.Context, visit func(store.Name)) error {
+// EachCopy visits the addresses that eraseCopies could remove. A replay needs them, because its events have only hashes.
+func EachCopy(ctx context.Context, c *action.Client, visit func(store.Name)) error {
 	visitor := func(mail store.UnsentMail) erasure.Matcher {
 		return func(text string) bool {
 			visit(store.Name{Kind: store.NameAddress, Text: text, Tenant: mail.Tenant, Since: mail.CreatedAt})
@@ -193,10 +193,10 @@ func (c *Client) eachCopy(ctx context.Context, visit func(store.Name)) error {
 	}
 
 	search := store.MailSearch{Pattern: erasure.AnyCopy}
-	err := c.base().Store.EachUnsentMail(ctx, c.base().Pool, search, func(jobs []uuid.UUID) error {
-		return c.base().InTx(ctx, func(q store.Querier) error {
+	err := c.Store.EachUnsentMail(ctx, c.Pool, search, func(jobs []uuid.UUID) error {
+		return c.InTx(ctx, func(q store.Querier) error {
 			for _, id := range jobs {
-				mail, err := c.base().Store.UnsentMail(ctx, q, id)
+				mail, err := c.Store.UnsentMail(ctx, q, id)
 				if err != nil {
 					return err
 				}
@@ -212,7 +212,7 @@ func (c *Client) eachCopy(ctx context.Context, visit func(store.Name)) error {
 	}
 
 	search.Pattern = "@"
-	return c.eachRequest(ctx, search, func(_ store.Querier, _ uuid.UUID, request store.UnsentMail) error {
+	return eachRequest(ctx, c, search, func(_ store.Querier, _ uuid.UUID, request store.UnsentMail) error {
 		visitor(request).Mark(request.Payload)
 		return nil
 	})
@@ -225,8 +225,8 @@ const (
 	maxNamedCopies = 10
 )
 
-// warnOfCopies reports and returns its part of Erased.Warning. It ignores the jobs of user, which may be empty.
-func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
+// WarnOfCopies reports and returns its part of Erased.Warning. It ignores the jobs of user, which may be empty.
+func WarnOfCopies(ctx context.Context, c *action.Client, tenant *string, user string, recipients []string) string {
 	// Search only for email addresses and international numbers. Any other recipient could be an ordinary word, or a guess
 	// at a payload's secret.
 	addresses := slices.DeleteFunc(writtenForms(recipients), func(text string) bool {
@@ -237,22 +237,22 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		return ""
 	}
 
-	jobs, complete, err := c.base().Store.FindCopies(ctx, c.base().Pool, store.CopySearch{
+	jobs, complete, err := c.Store.FindCopies(ctx, c.Pool, store.CopySearch{
 		Addresses: addresses,
 		Tenant:    tenant,
 		User:      user,
 		MaxJobs:   maxCopySearch,
-		Within:    copySearchTime + c.base().Margins.Timeout,
+		Within:    copySearchTime + c.Margins.Timeout,
 	})
 	if err != nil { // the erasure itself has succeeded
-		c.base().Log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
+		c.Log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
 	}
 
 	text := copiesWarning(jobs, complete)
 	if len(jobs) > 0 {
-		core.Warn(ctx, c.base().Log, "erase", text)
+		core.Warn(ctx, c.Log, "erase", text)
 	} else if !complete { // as with every erasure in a large queue
-		c.base().WarnSparingly(ctx, "erase", &c.base().LastLogged.Unsearched, text)
+		c.WarnSparingly(ctx, "erase", &c.LastLogged.Unsearched, text)
 	}
 	return text
 }
