@@ -31,6 +31,7 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/policies"
+	"github.com/notifyq/notifyq/internal/operate/restore"
 	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
@@ -362,7 +363,7 @@ func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user stri
 }
 
 func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
-	return cc.client.replayRequest(ctx, tx, events, jobs)
+	return restore.ReplayRequest(ctx, cc.client.base(), tx, events, jobs)
 }
 
 func (cc coreClient) Link(ctx context.Context, token string) (core.Link, error) {

@@ -1,4 +1,4 @@
-package notifyq
+package restore
 
 import (
 	"cmp"
@@ -8,11 +8,13 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // hashedNames has the names behind the hashes in events.
@@ -42,7 +44,7 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		}
 	}
 
-	err := r.client.base().InTx(ctx, func(q store.Querier) error { return r.client.base().Store.EachName(ctx, q, all, add) })
+	err := r.client.InTx(ctx, func(q store.Querier) error { return r.client.Store.EachName(ctx, q, all, add) })
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +52,7 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		return names, nil
 	}
 
-	return names, erase.EachCopy(ctx, r.client.base(), add)
+	return names, erase.EachCopy(ctx, r.client, add)
 }
 
 // userID returns the ID of the stored user with a hash, or "".
@@ -76,7 +78,7 @@ func (names hashedNames) userOf(event *journal.Event, erasedProfiles map[string]
 	if id := names.userID(event.Tenant, event.UserHash); id != "" {
 		return id, nil
 	}
-	return "", ErrNotFound
+	return "", notifyqtype.ErrNotFound
 }
 
 // erasedProfiles returns the hashes of the stored users whom the events erase.
@@ -130,7 +132,7 @@ func (r *replay) applyPreferences(ctx context.Context) error {
 	}
 
 	erased := r.erasedProfiles()
-	return r.applyEach(ctx, &r.Preferences, events, func(ctx context.Context, _ *Client, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Preferences, events, func(ctx context.Context, _ *action.Client, event *journal.Event) (bool, error) {
 		// Only the last event of each setting is applied.
 		if latest[preferenceKeyOf(event)] != event {
 			return false, nil
@@ -174,7 +176,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 	case event.Address == "":
 		return entry
 	default:
-		entry.Address = r.client.base().SuppressionAddress(Channel(event.Channel), event.Address)
+		entry.Address = r.client.SuppressionAddress(notifyqtype.Channel(event.Channel), event.Address)
 		entry.Hash = r.secret.Hash(entry.Address)
 
 		// Only the ID tells all tenants from the default tenant. An entry with a job has that job's tenant.
@@ -208,7 +210,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		}
 	}
 
-	return r.applyEach(ctx, &r.Suppressions, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Suppressions, events, func(ctx context.Context, c *action.Client, event *journal.Event) (bool, error) {
 		entry := r.entryOf(event)
 
 		// This event has the address. The other details are in the entry's SuppressionChanged event.
@@ -228,7 +230,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		}
 
 		var count int
-		err := c.base().InTx(ctx, func(q store.Querier) (err error) {
+		err := c.InTx(ctx, func(q store.Querier) (err error) {
 			count, err = apply(ctx, c, q, entry)
 			return err
 		})
@@ -236,8 +238,8 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 	})
 }
 
-func (r *replay) suppress(ctx context.Context, c *Client, q store.Querier, entry store.Suppression) (int, error) {
-	stored, err := c.base().Store.Suppression(ctx, q, entry.ID)
+func (r *replay) suppress(ctx context.Context, c *action.Client, q store.Querier, entry store.Suppression) (int, error) {
+	stored, err := c.Store.Suppression(ctx, q, entry.ID)
 	isNew := errors.Is(err, pgx.ErrNoRows)
 	if err != nil && !isNew {
 		return 0, err
@@ -255,17 +257,17 @@ func (r *replay) suppress(ctx context.Context, c *Client, q store.Querier, entry
 		entry.Refused = stored.Refused
 	}
 
-	fresh, err := c.base().Store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
+	fresh, err := c.Store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
 	if err != nil {
 		return 0, err
 	}
 
-	return c.base().Store.AddSuppressions(ctx, q, fresh)
+	return c.Store.AddSuppressions(ctx, q, fresh)
 }
 
-func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, entry store.Suppression) (int, error) {
+func (r *replay) unsuppress(ctx context.Context, c *action.Client, q store.Querier, entry store.Suppression) (int, error) {
 	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: entry.ID}, At: entry.CreatedAt, Silent: true}
-	removed, err := c.base().Store.RemoveSuppressions(ctx, q, removal)
+	removed, err := c.Store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
 		return removed, err
 	}
@@ -275,7 +277,7 @@ func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, ent
 		return removed, nil
 	}
 
-	chosen, err := c.base().Store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
+	chosen, err := c.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
 	if err != nil {
 		return removed, err
 	}
@@ -286,7 +288,7 @@ func (r *replay) unsuppress(ctx context.Context, c *Client, q store.Querier, ent
 		}
 
 		removal.ID = optOut.ID
-		if _, err := c.base().Store.RemoveUserOptOuts(ctx, q, removal); err != nil {
+		if _, err := c.Store.RemoveUserOptOuts(ctx, q, removal); err != nil {
 			return removed, err
 		}
 		removed++
@@ -308,8 +310,8 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 		}
 	}
 
-	err := r.client.base().InTx(ctx, func(q store.Querier) error {
-		return r.client.base().Store.EachNoticeKey(ctx, q, func(key string) {
+	err := r.client.InTx(ctx, func(q store.Querier) error {
+		return r.client.Store.EachNoticeKey(ctx, q, func(key string) {
 			ref := store.TombstoneRef(key)
 			if _, wanted := keys[ref]; wanted {
 				keys[ref] = key
@@ -326,13 +328,13 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 	}
 
 	erased := r.erasedProfiles()
-	return r.applyEach(ctx, &r.Withdrawals, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Withdrawals, events, func(ctx context.Context, c *action.Client, event *journal.Event) (bool, error) {
 		w, ok := r.secret.ReadWithdrawal(event)
 		if !ok {
 			return false, errOtherKey
 		}
 
-		purge, err := c.base().Store.Purge(ctx, c.base().Pool, event.Tenant)
+		purge, err := c.Store.Purge(ctx, c.Pool, event.Tenant)
 		if err != nil {
 			return false, err
 		}
@@ -370,8 +372,8 @@ func (r *replay) applyContacts(ctx context.Context) error {
 		found[event.AddressHashes[0]] = nil
 	}
 
-	err := r.client.base().InTx(ctx, func(q store.Querier) error {
-		return r.client.base().Store.EachContact(ctx, q, func(contact store.Contact) {
+	err := r.client.InTx(ctx, func(q store.Querier) error {
+		return r.client.Store.EachContact(ctx, q, func(contact store.Contact) {
 			hash := r.secret.Pseudonym(store.NameContact, contact.Canonical)
 			if others, wanted := found[hash]; wanted {
 				found[hash] = append(others, contact)
@@ -382,7 +384,7 @@ func (r *replay) applyContacts(ctx context.Context) error {
 		return err
 	}
 
-	return r.applyEach(ctx, &r.Contacts, events, func(ctx context.Context, _ *Client, event *journal.Event) (changed bool, err error) {
+	return r.applyEach(ctx, &r.Contacts, events, func(ctx context.Context, _ *action.Client, event *journal.Event) (changed bool, err error) {
 		for _, contact := range found[event.AddressHashes[0]] {
 			if !r.removesContact(event, contact) {
 				continue
@@ -422,7 +424,7 @@ func (r *replay) applyErasures(ctx context.Context) error {
 		return err
 	}
 
-	return r.applyEach(ctx, &r.Erasures, events, func(ctx context.Context, c *Client, event *journal.Event) (bool, error) {
+	return r.applyEach(ctx, &r.Erasures, events, func(ctx context.Context, c *action.Client, event *journal.Event) (bool, error) {
 		if id := names.userID(event.Tenant, event.ProfileHash); id != "" {
 			if r.users == nil {
 				return false, errNoUsers
@@ -430,7 +432,7 @@ func (r *replay) applyErasures(ctx context.Context) error {
 			return true, r.users.ReplayErasure(ctx, id, event, store.By(r.op))
 		}
 
-		p := EraseParams{
+		p := notifyqtype.EraseParams{
 			Recipient: names.erasedName(event, event.AddressHashes...),
 			User:      names.erasedName(event, event.UserHash),
 			Operation: r.op,
@@ -441,10 +443,10 @@ func (r *replay) applyErasures(ctx context.Context) error {
 
 		if !event.AllTenants {
 			c = c.ForTenant(event.Tenant)
-			c.base().Options.AllTenants = event.SharedSuppressions
+			c.Options.AllTenants = event.SharedSuppressions
 		}
 
-		_, err := c.Erase(ctx, p)
+		_, err := erase.Person(ctx, c, p)
 		return true, err
 	})
 }

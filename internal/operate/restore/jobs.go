@@ -1,4 +1,4 @@
-package notifyq
+package restore
 
 import (
 	"bytes"
@@ -10,9 +10,11 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // replayedCalls has the jobs that have reached a provider, or may have.
@@ -74,7 +76,7 @@ func (r *replay) applyJobOutcomes(ctx context.Context) error {
 
 	var waiting []store.WaitingItem
 	err = r.inTx(ctx, func(q store.Querier) (err error) {
-		waiting, err = r.client.base().Store.WaitingItems(ctx, q)
+		waiting, err = r.client.Store.WaitingItems(ctx, q)
 		return err
 	})
 	if err != nil {
@@ -97,7 +99,7 @@ func (r *replay) applyCancellations(ctx context.Context) (replayedCalls, error) 
 
 		switch {
 		case isCancellation(event) && (!called || unknown):
-			reason := cmp.Or(event.Reason, ReasonCancelRequested)
+			reason := cmp.Or(event.Reason, notifyqtype.ReasonCancelRequested)
 			reasons[event.JobID] = reason
 			reasons[event.DecidedBy] = reason
 		case called:
@@ -146,7 +148,7 @@ func (r *replay) findCalls() replayedCalls {
 	// A failure matters only if its message may have been sent, and no other event says that it was.
 	for id, event := range failures {
 		_, sent := calls.at[id]
-		mayBeSent := event.Reason == ReasonAmbiguous || (event.Reason == "" && event.Outcome != store.RequestFailed)
+		mayBeSent := event.Reason == notifyqtype.ReasonAmbiguous || (event.Reason == "" && event.Outcome != store.RequestFailed)
 		if sent || !mayBeSent {
 			r.Ignored++
 			continue
@@ -161,13 +163,13 @@ func (r *replay) findCalls() replayedCalls {
 
 // isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
 func isCancellation(event *journal.Event) bool {
-	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonStateLost, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
+	failures := []string{notifyqtype.ReasonExpired, notifyqtype.ReasonRefused, notifyqtype.ReasonNotAllowed, notifyqtype.ReasonStateLost, notifyqtype.ReasonExhausted, notifyqtype.ReasonLeaseExpired, notifyqtype.ReasonAmbiguous}
 	return event.Outcome == store.RequestCancelled || (event.Outcome == store.RequestUnknown && !slices.Contains(failures, event.Reason))
 }
 
 // isAutomatic reports whether a worker has cancelled a job with this reason, because of its recipient or its fallback.
 func isAutomatic(reason string) bool {
-	return reason == ReasonSuppressed || reason == store.ReasonUnreachable || reason == ReasonFallbackStarted
+	return reason == notifyqtype.ReasonSuppressed || reason == store.ReasonUnreachable || reason == notifyqtype.ReasonFallbackStarted
 }
 
 func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
@@ -177,7 +179,7 @@ func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
 
 // changeJobs runs change in a transaction, and counts its results. change sets an entry for each job that exists.
 func (r *replay) changeJobs(
-	ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error,
+	ctx context.Context, counts *notifyqtype.ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error,
 ) error {
 	changed := map[uuid.UUID]bool{}
 	err := r.inTx(ctx, func(q store.Querier) error {
@@ -196,7 +198,7 @@ func (r *replay) changeJobs(
 
 		var missing error
 		if !found {
-			missing = ErrNotFound
+			missing = notifyqtype.ErrNotFound
 		}
 		_ = r.countResult(counts, id, applied, missing) // neither stops the replay
 	}
@@ -206,7 +208,7 @@ func (r *replay) changeJobs(
 func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) error {
 	for _, ids := range replayBatches(reasons) {
 		err := r.changeJobs(ctx, &r.Cancelled, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-			jobs, err := r.client.base().Store.LockReplayedJobs(ctx, q, ids)
+			jobs, err := r.client.Store.LockReplayedJobs(ctx, q, ids)
 			if err != nil {
 				return err
 			}
@@ -225,12 +227,12 @@ func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) e
 			}
 
 			for reason, ids := range byReason {
-				if _, err := r.client.base().Store.Withdraw(ctx, q, ids, reason); err != nil {
+				if _, err := r.client.Store.Withdraw(ctx, q, ids, reason); err != nil {
 					return err
 				}
 			}
 
-			return r.client.base().Store.EndLostClaims(ctx, q, ids)
+			return r.client.Store.EndLostClaims(ctx, q, ids)
 		})
 		if err != nil {
 			return err
@@ -286,11 +288,11 @@ func (r *replay) lockJobs(ctx context.Context, q store.Querier, ids []uuid.UUID,
 		}
 	}
 
-	if err := digest.Restore(ctx, r.client.base().Store, q, lost); err != nil {
+	if err := digest.Restore(ctx, r.client.Store, q, lost); err != nil {
 		return nil, err
 	}
 
-	jobs, err := r.client.base().Store.LockReplayedJobs(ctx, q, ids)
+	jobs, err := r.client.Store.LockReplayedJobs(ctx, q, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -315,7 +317,7 @@ func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.U
 			}
 		}
 
-		return r.client.base().Store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
+		return r.client.Store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
 	})
 }
 
@@ -334,7 +336,7 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 			}
 		}
 
-		dead, err = r.client.base().Store.ReplayUnknown(ctx, q, dead, calls.at)
+		dead, err = r.client.Store.ReplayUnknown(ctx, q, dead, calls.at)
 		if err != nil {
 			return err
 		}
@@ -364,7 +366,7 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 
 		var stored bool
 		err := r.inTx(ctx, func(q store.Querier) (err error) {
-			stored, err = r.client.base().Store.AddReplayedEvents(ctx, q, request, texts)
+			stored, err = r.client.Store.AddReplayedEvents(ctx, q, request, texts)
 			return err
 		})
 		if err != nil {
@@ -379,7 +381,7 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 		}
 	}
 
-	return r.inTx(ctx, func(q store.Querier) error { return r.client.base().Store.MarkRestoredRequests(ctx, q) })
+	return r.inTx(ctx, func(q store.Querier) error { return r.client.Store.MarkRestoredRequests(ctx, q) })
 }
 
 // findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.
@@ -405,14 +407,14 @@ func (r *replay) findEventsOfRequests(ctx context.Context) (missing map[uuid.UUI
 
 	err = r.inTx(ctx, func(q store.Querier) error {
 		missing = map[uuid.UUID][]journal.RequestEvent{} // the transaction may be retried
-		return r.client.base().Store.EachRequest(ctx, q, visit)
+		return r.client.Store.EachRequest(ctx, q, visit)
 	})
 	return missing, hasRequests, err
 }
 
 // withoutOperatorsReason removes text that may name a person, because no erasure would find it in a request.
 func withoutOperatorsReason(event *journal.Event) *journal.Event {
-	known := []string{store.OmittedRead, ReasonRetracted, ReasonReplaced, ReasonGroupCancelled, ReasonFallbackUnused, ReasonCategoryLimit}
+	known := []string{store.OmittedRead, notifyqtype.ReasonRetracted, notifyqtype.ReasonReplaced, notifyqtype.ReasonGroupCancelled, notifyqtype.ReasonFallbackUnused, notifyqtype.ReasonCategoryLimit}
 	if !isCancellation(event) || isAutomatic(event.Reason) || slices.Contains(known, event.Reason) {
 		return event
 	}
@@ -428,8 +430,8 @@ func (r *replay) noteKept(event *journal.Event, added bool) {
 	}
 }
 
-// replayRequest implements core.Client.ReplayRequest.
-func (c *Client) replayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
+// ReplayRequest implements core.Client.ReplayRequest.
+func ReplayRequest(ctx context.Context, c *action.Client, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
 	r := &replay{
 		client:    c,
 		events:    events.For(jobs),
@@ -442,7 +444,7 @@ func (c *Client) replayRequest(ctx context.Context, tx store.Querier, events jou
 		return err
 	}
 
-	waiting, err := c.base().Store.WaitingItemsAmong(ctx, tx, jobs)
+	waiting, err := c.Store.WaitingItemsAmong(ctx, tx, jobs)
 	if err != nil {
 		return err
 	}
@@ -504,5 +506,5 @@ func (r *replay) inTx(ctx context.Context, do func(q store.Querier) error) error
 	if r.requestTx != nil {
 		return do(r.requestTx)
 	}
-	return r.client.base().InTx(ctx, do)
+	return r.client.InTx(ctx, do)
 }
