@@ -3,6 +3,7 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -409,3 +410,43 @@ func (a *ReadAge) FromReplica() bool { return a.age.FromReplica() }
 // With synchronous_commit = off, commits up to 0.6 s older may be missing. Until the replica has caught up once, the
 // age is estimated from the servers' clocks.
 func (a *ReadAge) Max() (age time.Duration, known bool) { return a.age.Max() }
+
+// SQLTx is a database/sql transaction that uses the pgx or lib/pq driver. It can be a *sql.Tx, a *sql.Conn after BEGIN,
+// or an ORM's transaction; see [docs/guides/schedule.md].
+//
+// A value without an open transaction, such as a *sql.DB, is rejected with [ErrInvalid]. A transaction of ent's driver
+// needs the type assertion tx.(notifyq.SQLTx).
+//
+// The SQLTx methods take one more round trip than the Tx methods, to check session settings. They take more with bun
+// and sqlx, which prepare each statement.
+//
+// [docs/guides/schedule.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/schedule.md
+type SQLTx interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+// WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as
+// one text, or "". A warning means that an action probably missed its target.
+//
+// Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even
+// those of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
+//
+// These actions get a warning, in addition to those in [docs/reference/jobs.md] and [docs/guides/investigate.md]:
+//
+//   - A cancellation by filter or a background redrive that leaves similar jobs on a subchannel.
+//   - A cancellation whose group, user or category matches nothing, but exists in another tenant or case. Job lists get
+//     the warning about groups and users too, but it is never logged.
+//   - A cancellation whose Until is over 15 minutes ago and matches jobs that are scheduled for the future, unless it
+//     has Since, ScheduledUntil or a group.
+//   - An erasure that leaves stored users. The warning names up to 20 whom the caller may list, and the log names none.
+//   - Setting default limits while one of the newest 1,000 jobs has no tenant, so that only a budget can limit it.
+//   - Scheduling a batch of which some items were refused. This is logged at most once a minute.
+//
+// Dry runs of redrives, erasures and imports get these warnings too. An import is checked for its first 100 tenants and
+// channels.
+//
+// [docs/reference/jobs.md]: https://github.com/notifyq/notifyq/blob/main/docs/reference/jobs.md
+// [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
+func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
+	return c.base().WithWarnings(ctx)
+}

@@ -26,6 +26,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
+	"github.com/notifyq/notifyq/internal/operate/reveal"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
@@ -856,4 +857,53 @@ func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string
 	}
 
 	result.Suppressions = append(result.Suppressions, entry)
+}
+
+// renderingOf returns the record of a delivery that has passed the Prepare hook, or "" if it needs none. items are those that
+// the hook was given.
+func renderingOf(job *store.Claimed, delivery *Delivery, items []DigestItem, notes *content.Warnings) string {
+	version := notes.Version()
+	isPlain := !job.Templated && job.DigestSize == 0 && version == ""
+	if job.Sensitive || isPlain {
+		return ""
+	}
+
+	message := reveal.WithShownLink(delivery.Payload, delivery.UnsubscribeURL)
+	record := store.Rendering{
+		Version:    version,
+		Locale:     notes.Locale(),
+		TimeZone:   delivery.TimeZone,
+		PolicyZone: notes.UsedPolicyZone(),
+		LinkBytes:  len(delivery.UnsubscribeURL),
+		Essential:  delivery.Essential,
+		HasCC:      core.Of(delivery).HasCC,
+		Checksum:   new(reveal.Checksum(message)),
+	}
+
+	if choice := notes.Choice(); choice != nil {
+		record.ChosenTitle = &choice.Title
+	}
+
+	if len(delivery.Items) == len(items) {
+		return record.Encode()
+	}
+
+	// A hook that clears Items, or leaves the stored summary as it is, has omitted nothing from the message.
+	byHook := len(delivery.Items) > 0 && !bytes.Equal(delivery.Payload, job.Payload)
+	record.Omissions = map[uuid.UUID]store.Omission{}
+	for _, item := range items {
+		if why, ok := notes.Omitted(item.ID); ok {
+			inEveryAttempt := job.RedriveCount == 0 && why.Since.Before(job.FirstAttemptAt)
+			record.Omissions[item.ID] = store.Omission{Reason: why.Reason, Always: inEveryAttempt}
+			record.Omitted = append(record.Omitted, item.ID)
+			continue
+		}
+
+		if byHook && !slices.ContainsFunc(delivery.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
+			record.Omissions[item.ID] = store.Omission{Reason: store.OmittedByHook}
+			record.Omitted = append(record.Omitted, item.ID)
+		}
+	}
+
+	return record.Encode()
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
@@ -196,4 +198,103 @@ type ReportRates = notifyqtype.ReportRates
 // tenant-scoped client gets [ErrInvalid].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 	return inspect.ChannelStates(ctx, c.base())
+}
+
+// Explanation describes why a job is in its current state. See [notifyqtype.Explanation].
+type Explanation = notifyqtype.Explanation
+
+// Cause is one reason for a job's current state. See [notifyqtype.Cause].
+type Cause = notifyqtype.Cause
+
+// CauseCode identifies the kind of a [Cause]. See [notifyqtype.CauseCode].
+type CauseCode = notifyqtype.CauseCode
+
+// Common causes. [notifyqtype.CauseCode] has all of them.
+const (
+	CauseChannelPaused     = notifyqtype.CauseChannelPaused
+	CauseNoWorker          = notifyqtype.CauseNoWorker
+	CauseProviderLeftAlone = notifyqtype.CauseProviderLeftAlone
+	CauseSent              = notifyqtype.CauseSent
+)
+
+// Explain reports why a job is pending, which worker is processing it, or how it finished. It returns [ErrNotFound] for
+// an unknown job. See [docs/guides/investigate.md].
+//
+// A job under a [Hold] has [CauseProviderLeftAlone] if the circuit covers the provider, or if nothing else on the
+// channel succeeds. The holds of providers that the tenant's latest jobs did not use are omitted.
+//
+// For a tenant-scoped client, the result omits details of other tenants, operators and workers.
+//
+// [docs/guides/investigate.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md
+func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
+	return inspect.Explain(ctx, c.base(), id)
+}
+
+// Hold describes a set of a channel's jobs that workers are holding back or slowing down. See [notifyqtype.Hold].
+type Hold = notifyqtype.Hold
+
+// Holds returns up to 1,000 current holds, widest scope first. Those of providers from Route.LookUp come last. A lowered rate
+// is listed until about 20 seconds after the last throttled call. Scopes that are only slow are not listed.
+//
+// A tenant-scoped client gets [ErrInvalid], and can use [Client.Explain] instead.
+func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
+	return inspect.Holds(ctx, c.base())
+}
+
+// Stats is a snapshot of the queue. See [notifyqtype.Stats].
+type Stats = notifyqtype.Stats
+
+// Stats returns job and event counts and the queue lag. Its cost is bounded however many jobs have finished; see
+// Stats.Estimated.
+func (c *Client) Stats(ctx context.Context) (Stats, error) {
+	return inspect.Stats(ctx, c.base())
+}
+
+// OutcomesParams selects the time series returned by [Client.Outcomes]. See [notifyqtype.OutcomesParams].
+type OutcomesParams = notifyqtype.OutcomesParams
+
+// Outcomes counts a channel's delivery results in one time step. See [notifyqtype.Outcomes].
+type Outcomes = notifyqtype.Outcomes
+
+// Outcomes returns a time series of delivery results and latency, ordered by time and channel. Data is kept for eight
+// days. Steps are aligned to 2000-01-01 UTC, and empty steps are omitted. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, error) {
+	return inspect.Outcomes(ctx, c.base(), p)
+}
+
+// FailuresParams filters [Client.Failures]. See [notifyqtype.FailuresParams].
+type FailuresParams = notifyqtype.FailuresParams
+
+// Failures summarizes recent failures, grouped by error. See [notifyqtype.Failures].
+type Failures = notifyqtype.Failures
+
+// FailureKind is a group of failures with the same status and channel whose errors differ only in numbers, IDs and addresses. See
+// [notifyqtype.FailureKind].
+type FailureKind = notifyqtype.FailureKind
+
+// Failures groups recently failed and dead-lettered jobs by error.
+func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, error) {
+	return inspect.Failures(ctx, c.base(), p)
+}
+
+// JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action. See
+// [notifyqtype.JobOperation].
+type JobOperation = notifyqtype.JobOperation
+
+// Operations returns a job's latest 100 audit log entries, oldest first, or [ErrNotFound]. Only the most recent bulk
+// redrive is included; Job.RedriveCount counts every redrive.
+func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, error) {
+	return inspect.Operations(ctx, c.base(), id)
+}
+
+// AuditEntry is an entry of the audit log. See [notifyqtype.AuditEntry].
+type AuditEntry = notifyqtype.AuditEntry
+
+// AuditParams holds the filters and pagination options for [Client.AuditLog]. See [notifyqtype.AuditParams].
+type AuditParams = notifyqtype.AuditParams
+
+// AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 rows, and a large
+// action has many. A page can therefore be short or empty even though more results follow.
+func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
+	return inspect.AuditLog(ctx, c.base(), p)
 }

@@ -1,13 +1,23 @@
 package notifyq
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/events"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -249,4 +259,304 @@ func publishClassOf(err error) publishClass {
 		return marked.class
 	}
 	return 0
+}
+
+// Size limits for application events. See [notifyqtype.MaxTopicBytes].
+const (
+	MaxTopicBytes     = notifyqtype.MaxTopicBytes
+	MaxEventKeyBytes  = notifyqtype.MaxEventKeyBytes
+	MaxEventBodyBytes = notifyqtype.MaxEventBodyBytes
+	MaxEventBatch     = notifyqtype.MaxEventBatch
+)
+
+// PublishTx writes an application event to the transactional outbox and returns its ID. The event is published at least
+// once if tx commits, and never if tx rolls back. The commit wakes the relays, as it wakes workers after
+// [Client.ScheduleTx]. An [*InvalidError] leaves tx usable.
+//
+// Topic must be 1 to 255 bytes and Key at most 255 bytes, both without control characters. An Ordered event needs a Key.
+// Body must be 1 byte to 1 MiB and is sent unchanged. If ID is uuid.Nil, one is generated. A duplicate ID causes a
+// database error.
+//
+// Headers can have 32 entries and 8 KiB, not counting a valid traceparent. A name has 1 to 128 letters, digits, '_', '.'
+// and '-', and must be unique regardless of case. A value is printable ASCII without surrounding spaces, and a
+// Content-Type has 1 to 255 bytes. Names that control a transport or that a publisher sets are refused, such as
+// Authorization, BCC, Nats-* and Notifyq-*.
+//
+// Tenant is passed to the [Publisher] for routing, and defaults to the tenant of a tenant-scoped client. The other
+// fields are ignored, except in the result of forward.Event.
+//
+// Ordered events are numbered by the database's clock. If that clock steps back, an event still follows those that tx
+// can see, unless tx is SERIALIZABLE.
+func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
+	return c.publishOne(ctx, action.PgxTx(tx), &e)
+}
+
+// PublishSQLTx is like [Client.PublishTx] but takes a database/sql transaction.
+func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.UUID, err error) {
+	return c.publishOne(ctx, action.SQLTx(tx), &e)
+}
+
+// PublishManyTx is like [Client.PublishTx] but writes up to 1,000 events with one statement, and returns their IDs in the
+// same order. The bodies can total [MaxBatchPayloadBytes].
+//
+// If an event is invalid, none is written. The [*InvalidError] then has a field such as "Events[3].Topic".
+func (c *Client) PublishManyTx(ctx context.Context, tx pgx.Tx, events []Event) ([]uuid.UUID, error) {
+	return c.publishMany(ctx, action.PgxTx(tx), events)
+}
+
+// PublishManySQLTx is like [Client.PublishManyTx] but takes a database/sql transaction.
+func (c *Client) PublishManySQLTx(ctx context.Context, tx SQLTx, events []Event) ([]uuid.UUID, error) {
+	return c.publishMany(ctx, action.SQLTx(tx), events)
+}
+
+func (c *Client) publishOne(ctx context.Context, tx action.Tx, e *Event) (uuid.UUID, error) {
+	event, err := c.newEvent(e, c.traceContext(ctx))
+	if err != nil {
+		return uuid.Nil, cmp.Or(c.base().ScopeErr, err)
+	}
+
+	ids, err := c.publish(ctx, tx, []store.NewEvent{event})
+	if err != nil {
+		return uuid.Nil, err
+	}
+	return ids[0], nil
+}
+
+func (c *Client) publishMany(ctx context.Context, tx action.Tx, events []Event) ([]uuid.UUID, error) {
+	if err := cmp.Or(c.base().ScopeErr, checkEventBatch(events)); err != nil {
+		return nil, err
+	}
+
+	trace := c.traceContext(ctx)
+	batch := make([]store.NewEvent, len(events))
+	for i := range events {
+		event, err := c.newEvent(&events[i], trace)
+		if err != nil {
+			return nil, withEventIndex(i, err)
+		}
+		batch[i] = event
+	}
+
+	return c.publish(ctx, tx, batch)
+}
+
+func (c *Client) publish(ctx context.Context, tx action.Tx, events []store.NewEvent) ([]uuid.UUID, error) {
+	return action.Perform(ctx, c.base(), tx, action.Action[[]uuid.UUID]{
+		Name: "publish",
+		Run: func(q store.Querier) ([]uuid.UUID, error) {
+			if len(events) == 0 {
+				return nil, nil
+			}
+			return c.base().Producer.Publish(ctx, q, events)
+		},
+	})
+}
+
+func (c *Client) newEvent(e *Event, trace string) (store.NewEvent, error) {
+	if err := e.check(); err != nil {
+		return store.NewEvent{}, err
+	}
+	if _, err := c.base().TenantFilter(e.Tenant); err != nil {
+		return store.NewEvent{}, err
+	}
+
+	tenant := cmp.Or(e.Tenant, c.base().TenantName())
+	channel, err := e.requestChannel(tenant)
+	if err != nil {
+		return store.NewEvent{}, err
+	}
+
+	return store.NewEvent{
+		ID:      e.ID,
+		Tenant:  tenant,
+		Channel: string(channel),
+		Topic:   e.Topic,
+		Key:     e.Key,
+		Body:    e.Body,
+		Headers: eventheader.WithTrace(e.Headers, trace),
+		Ordered: e.Ordered,
+	}, nil
+}
+
+func (e *Event) check() error {
+	if e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered {
+		return action.Invalid("Topic", "must not be a topic reserved by notifyq")
+	}
+	if err := action.CheckName("Topic", e.Topic, MaxTopicBytes); err != nil {
+		return err
+	}
+	if err := action.CheckText("Key", e.Key, MaxEventKeyBytes); err != nil {
+		return err
+	}
+	if e.Ordered && e.Key == "" {
+		return action.Invalid("Key", "must not be empty for an ordered event")
+	}
+	if len(e.Body) == 0 || len(e.Body) > MaxEventBodyBytes {
+		return action.Invalid("Body", "must be 1 byte to 1 MiB")
+	}
+	if e.ID != uuid.Nil && e.ID.Version() == 8 {
+		return action.Invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
+	}
+
+	return action.InvalidIf("Headers", eventheader.Check(e.Headers))
+}
+
+// checkEventBatch applies the rules that involve several events.
+func checkEventBatch(events []Event) error {
+	if len(events) > MaxEventBatch {
+		return action.Invalid("Events", fmt.Sprintf("must be at most %d", MaxEventBatch))
+	}
+
+	size := 0
+	seen := map[uuid.UUID]bool{}
+	for i := range events {
+		id := events[i].ID
+		if id != uuid.Nil && seen[id] {
+			return withEventIndex(i, action.Invalid("ID", "must differ from the IDs of the other events"))
+		}
+		seen[id] = true
+		size += len(events[i].Body)
+	}
+
+	if size > MaxBatchPayloadBytes {
+		return action.Invalid("Events", fmt.Sprintf("must have at most %d bytes of bodies in total", MaxBatchPayloadBytes))
+	}
+	return nil
+}
+
+func withEventIndex(index int, err error) error {
+	var refusal *InvalidError
+	if !errors.As(err, &refusal) {
+		return err
+	}
+	return action.Invalid(fmt.Sprintf("Events[%d].%s", index, refusal.Field), refusal.Rule)
+}
+
+// requestChannel returns the channel of a request of package forward, or "" for any other event. It refuses the changes that would
+// send a request to the wrong place, or keep it from its tenant's purge.
+func (e *Event) requestChannel(tenant string) (Channel, error) {
+	owner, isRequest := strings.CutPrefix(e.Reason, core.RequestMark)
+	switch {
+	case !isRequest:
+		return "", nil
+	case !strings.HasPrefix(e.Topic, topics.ForwardPrefix):
+		return "", action.Invalid("Topic", "must stay as forward.Event has set it; rename the topic in the broker's URL instead")
+	case tenant != owner:
+		return "", action.Invalid("Tenant", "must match the forwarded notification's; set Notification.Tenant, even with a tenant's client")
+	case e.Ordered:
+		return "", action.Invalid("Ordered", "must be false for a forwarded notification, because jobs have no order")
+	}
+	return e.Channel, action.CheckChannel("Channel", e.Channel)
+}
+
+// JobEvent is an outbox event that reports a job's outcome. See [notifyqtype.JobEvent].
+type JobEvent = notifyqtype.JobEvent
+
+// JobEvents returns the retained events for a job's latest 100 outcomes, oldest first, or [ErrNotFound].
+func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
+	return events.JobEvents(ctx, c.base(), id)
+}
+
+// ParkedReason explains why an event is parked. See [notifyqtype.ParkedReason].
+type ParkedReason = notifyqtype.ParkedReason
+
+// Reasons for parking an event. See [notifyqtype.ParkedReason].
+const (
+	ParkedExhausted = notifyqtype.ParkedExhausted
+	ParkedRefused   = notifyqtype.ParkedRefused
+	ParkedDisabled  = notifyqtype.ParkedDisabled
+)
+
+// ParkedNoRelay is the reason of an ordered event or a forwarded request that has been due for 30 s, in which relays ran and none
+// took its topic. See [notifyqtype.ParkedNoRelay].
+const ParkedNoRelay = notifyqtype.ParkedNoRelay
+
+// ParkedEvent is an event that is no longer retried. See [notifyqtype.ParkedEvent].
+type ParkedEvent = notifyqtype.ParkedEvent
+
+// ParkedParams holds the filter and pagination options for [Client.ListParked]. See [notifyqtype.ParkedParams].
+type ParkedParams = notifyqtype.ParkedParams
+
+// ParkedPage is one page of parked events, ordered by ID. See [notifyqtype.ParkedPage].
+type ParkedPage = notifyqtype.ParkedPage
+
+// ListParked returns one page of parked events. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, error) {
+	return events.ListParked(ctx, c.base(), p)
+}
+
+// BlockedKey is a key whose first ordered event has failed, is parked or has [ParkedNoRelay]. See [notifyqtype.BlockedKey].
+type BlockedKey = notifyqtype.BlockedKey
+
+// BlockedParams holds the pagination options for [Client.ListBlocked]. See [notifyqtype.BlockedParams].
+type BlockedParams = notifyqtype.BlockedParams
+
+// BlockedPage is one page of blocked keys, ordered by EventID. See [notifyqtype.BlockedPage].
+type BlockedPage = notifyqtype.BlockedPage
+
+// ListBlocked returns one page of blocked keys. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) ListBlocked(ctx context.Context, p BlockedParams) (BlockedPage, error) {
+	return events.ListBlocked(ctx, c.base(), p)
+}
+
+// RedriveEvent makes an event due immediately, with the same ID and a reset attempt count. The event must be parked, or be
+// ordered and have failed. Otherwise it returns [ErrNotParked]. It can also return [ErrNotFound] or [ErrEventInFlight].
+func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
+	return events.RedriveEvent(ctx, c.base(), id, op)
+}
+
+// DiscardEvent deletes an event that has failed, is parked or has [ParkedNoRelay]. If the event is ordered, the next one of its
+// key is published. An earlier attempt with an unknown outcome may still have reached the broker.
+//
+// It returns [ErrNotFound], [ErrNotDiscardable] or [ErrEventInFlight] if it changed nothing.
+func (c *Client) DiscardEvent(ctx context.Context, id uuid.UUID, op Operation) error {
+	return events.DiscardEvent(ctx, c.base(), id, op)
+}
+
+// RedriveEventsParams selects events for [Client.RedriveEvents]. See [notifyqtype.RedriveEventsParams].
+type RedriveEventsParams = notifyqtype.RedriveEventsParams
+
+// RedriveEvents redrives parked events in ID order. Concurrent calls redrive different events.
+func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redriven, error) {
+	return events.RedriveEvents(ctx, c.base(), p)
+}
+
+// DiscardEventsParams holds the arguments of [Client.DiscardEvents]. See [notifyqtype.DiscardEventsParams].
+type DiscardEventsParams = notifyqtype.DiscardEventsParams
+
+// DiscardedEvents is the result of [Client.DiscardEvents]. See [notifyqtype.DiscardedEvents].
+type DiscardedEvents = notifyqtype.DiscardedEvents
+
+// DiscardEvents deletes a topic's failing events, which ParkedParams.Topic lists. It takes two calls: a dry run counts the events,
+// and a call with its Confirmation deletes those of them that are still failing. No other event is deleted, even if it waited
+// behind a counted one and now fails too.
+//
+// A valid request of package forward also fails while it waits, for example for a full backlog. If a topic has parked requests at
+// either call, the discard therefore takes only those. A new count then includes the rest.
+//
+// Each batch of up to 1,000 events has its own transaction. The result is valid even with an error, and the call
+// is safe to repeat. If a confirmation deletes nothing, it returns [ErrNotDiscardable] or [ErrEventInFlight].
+func (c *Client) DiscardEvents(ctx context.Context, p DiscardEventsParams) (DiscardedEvents, error) {
+	return events.DiscardEvents(ctx, c.base(), p)
+}
+
+// EndpointStatus describes the health of an event endpoint. See [notifyqtype.EndpointStatus].
+type EndpointStatus = notifyqtype.EndpointStatus
+
+// Endpoints returns up to 1,000 endpoints that relays have used, ordered by name.
+func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
+	return events.Endpoints(ctx, c.base())
+}
+
+// EnableParams holds the arguments of [Client.EnableEndpoint]. See [notifyqtype.EnableParams].
+type EnableParams = notifyqtype.EnableParams
+
+// EnableEndpoint enables an endpoint, redrives the events it missed and returns their number.
+//
+// The missed events are those held while it was disabled and those parked since it started failing. For events from an
+// earlier outage, use [Client.RedriveEvents]. Relays pick up the change within seconds.
+//
+// After an error, call it again to continue. It returns [ErrNotFound] if no relay has used an endpoint with that name.
+func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error) {
+	return events.EnableEndpoint(ctx, c.base(), p)
 }

@@ -1,20 +1,14 @@
 package notifyq
 
 import (
-	"cmp"
 	"context"
-	"slices"
-	"time"
+	"iter"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/policies"
-	"github.com/notifyq/notifyq/internal/operate/tenants"
-	"github.com/notifyq/notifyq/internal/policy/category"
-	"github.com/notifyq/notifyq/internal/policy/sender"
-	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -32,11 +26,11 @@ const ReasonCategoryLimit = notifyqtype.ReasonCategoryLimit
 type QuietHours = notifyqtype.QuietHours
 
 // Policies manages the stored policies of categories.
-type Policies struct{ client *Client }
+type Policies struct{ client *action.Client }
 
 // Policies returns a handle that changes the default policies of all tenants. On a tenant-scoped client, it changes
 // that tenant's overrides instead. An override replaces the whole default, unless the default is essential.
-func (c *Client) Policies() Policies { return Policies{client: c} }
+func (c *Client) Policies() Policies { return Policies{client: c.base()} }
 
 // StoredPolicy is a category's default policy or, if Override is true, the override of Tenant. See [notifyqtype.StoredPolicy].
 type StoredPolicy = notifyqtype.StoredPolicy
@@ -47,17 +41,17 @@ type StoredPolicy = notifyqtype.StoredPolicy
 // The check of a waiting job can take a minute if the worker that deferred it has just stopped. Storing an identical
 // policy does not affect waiting jobs.
 func (ps Policies) Set(ctx context.Context, category string, p Policy, op Operation) error {
-	return policies.Set(ctx, ps.client.base(), action.OwnTx, category, &p, op)
+	return policies.Set(ctx, ps.client, action.OwnTx, category, &p, op)
 }
 
 // SetTx is like [Policies.Set] but runs in tx.
 func (ps Policies) SetTx(ctx context.Context, tx pgx.Tx, category string, p Policy, op Operation) error {
-	return policies.Set(ctx, ps.client.base(), action.PgxTx(tx), category, &p, op)
+	return policies.Set(ctx, ps.client, action.PgxTx(tx), category, &p, op)
 }
 
 // SetSQLTx is like [Policies.SetTx] but takes a database/sql transaction.
 func (ps Policies) SetSQLTx(ctx context.Context, tx SQLTx, category string, p Policy, op Operation) error {
-	return policies.Set(ctx, ps.client.base(), action.SQLTx(tx), category, &p, op)
+	return policies.Set(ctx, ps.client, action.SQLTx(tx), category, &p, op)
 }
 
 // Update atomically changes some fields of a category's policy, which it creates if necessary.
@@ -68,151 +62,150 @@ func (ps Policies) SetSQLTx(ctx context.Context, tx SQLTx, category string, p Po
 // A tenant's first override starts as a copy of the default policy. Essential is not copied, and ExpireAfter stays
 // zero, which follows the default's.
 func (ps Policies) Update(ctx context.Context, name string, change func(*Policy), op Operation) error {
-	return policies.Update(ctx, ps.client.base(), name, change, op)
+	return policies.Update(ctx, ps.client, name, change, op)
 }
 
 // CountExpired is a dry run of [Policies.Set]. It validates p, and counts the pending jobs, including fallbacks, that
 // would be past their ExpireAfter. A call stops after about two seconds. Add up the counts of all pages.
 func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, cursor string) (count int, next string, err error) {
-	return policies.CountExpired(ctx, ps.client.base(), name, p, cursor)
-}
-
-const itemCheckInterval = 10 * time.Second
-
-// warnOfExpiringItems sets the Warning of new digest items that expire within their windows.
-func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) error {
-	const text = "The item expires before its digest window ends, so it is sent only if another item ends the window earlier. " +
-		"Shorten the window, or extend the expiry of the notification or its category."
-	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < itemCheckInterval }
-
-	var items []int
-	var keys []store.PolicyKey
-	for i := range results {
-		job := &results[i].Job
-		isNewItem := job.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
-		checkedByNotify := job.Digest.Key == store.ChosenDigestKey && c.base().Options.Notice != nil
-		if !isNewItem || checkedByNotify {
-			continue
-		}
-
-		items = append(items, i)
-		if job.Category != "" && job.ExpiresAt.IsZero() {
-			keys = append(keys, category.Key(job.Tenant, job.Category))
-		}
-	}
-
-	// If the query fails, items with their own ExpiresAt are still checked.
-	var err error
-	var after map[store.PolicyKey]time.Duration
-	if keys != nil && !recent(c.base().ItemChecks.UnusedAt.Load()) {
-		after, err = c.base().Store.ExpireAfters(ctx, q, slices.Compact(keys))
-		if len(after) == 0 {
-			c.base().ItemChecks.UnusedAt.Store(new(time.Now()))
-		}
-	}
-
-	for _, i := range items {
-		job := &results[i].Job
-		expireAfter := after[category.Key(job.Tenant, job.Category)]
-		policyAllowsWindow := expireAfter == 0 || expireAfter > job.Digest.Window
-		outlastsWindow := job.ExpiresAt.After(job.NextAttemptAt) || (job.ExpiresAt.IsZero() && policyAllowsWindow)
-		if outlastsWindow {
-			continue
-		}
-
-		job.Warning = text
-		if core.WarningsOf(ctx) != nil || !recent(c.base().ItemChecks.LoggedAt.Load()) {
-			c.base().ItemChecks.LoggedAt.Store(new(time.Now()))
-			core.Warn(ctx, c.base().Log, "schedule", text)
-		}
-	}
-
-	return err
+	return policies.CountExpired(ctx, ps.client, name, p, cursor)
 }
 
 // Delete removes the policy that [Policies.Set] stored, or returns [ErrNotFound]. Deleting an override restores the
 // default. Deleting a default keeps its overrides. Jobs that are waiting for the policy are checked again.
 func (ps Policies) Delete(ctx context.Context, category string, op Operation) error {
-	return policies.Delete(ctx, ps.client.base(), category, op)
+	return policies.Delete(ctx, ps.client, category, op)
 }
 
 // DeleteTx is like [Policies.Delete] but runs in tx.
 func (ps Policies) DeleteTx(ctx context.Context, tx pgx.Tx, category string, op Operation) error {
-	return policies.DeleteInTx(ctx, ps.client.base(), action.PgxTx(tx), category, op)
+	return policies.DeleteInTx(ctx, ps.client, action.PgxTx(tx), category, op)
 }
 
 // DeleteSQLTx is like [Policies.DeleteTx] but takes a database/sql transaction.
 func (ps Policies) DeleteSQLTx(ctx context.Context, tx SQLTx, category string, op Operation) error {
-	return policies.DeleteInTx(ctx, ps.client.base(), action.SQLTx(tx), category, op)
+	return policies.DeleteInTx(ctx, ps.client, action.SQLTx(tx), category, op)
 }
 
 // Get returns the named category's default policy or, for a tenant-scoped client, the policy in effect for that tenant. It
 // returns [ErrNotFound] if there is none.
 func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
-	return policies.Get(ctx, ps.client.base(), name)
+	return policies.Get(ctx, ps.client, name)
 }
 
 // List returns up to 100 policies: the defaults, then the overrides that the client can see.
 func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy, next string, err error) {
-	return policies.List(ctx, ps.client.base(), cursor)
+	return policies.List(ctx, ps.client, cursor)
 }
 
-// TenantSenders manages the stored lists of addresses and domains that tenants' emails may use as their from. A stored list
-// extends the tenant's list in the provider's message.Senders. A tenant that has either list, even an empty one, is refused
-// every other sender. A change applies to scheduling within a second, and to deliveries within two.
-type TenantSenders struct{ client *Client }
+// Suppression stops notifications to one address on one channel. See [notifyqtype.Suppression].
+type Suppression = notifyqtype.Suppression
 
-// TenantSenders returns a handle for tenants' allowed senders. It requires an unscoped client.
-func (c *Client) TenantSenders() TenantSenders { return TenantSenders{client: c} }
+// SuppressionReason is why an address is suppressed. See [notifyqtype.SuppressionReason].
+type SuppressionReason = notifyqtype.SuppressionReason
 
-// Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,
-// or a domain without its subdomains. An empty or nil list is stored too. A warning names the removed entries.
-func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
-	return tenants.SetSenders(ctx, ts.client.base(), tenant, senders, op)
+// Reasons for a suppression. See [notifyqtype.SuppressionReason].
+const (
+	SuppressionBounce      = notifyqtype.SuppressionBounce
+	SuppressionInvalid     = notifyqtype.SuppressionInvalid
+	SuppressionComplaint   = notifyqtype.SuppressionComplaint
+	SuppressionUnsubscribe = notifyqtype.SuppressionUnsubscribe
+	SuppressionStop        = notifyqtype.SuppressionStop
+	SuppressionManual      = notifyqtype.SuppressionManual
+)
+
+// ReasonSuppressed is the Reason of a job that a [Suppression] stopped. See [notifyqtype.ReasonSuppressed].
+const ReasonSuppressed = notifyqtype.ReasonSuppressed
+
+// TopicSuppressionAdded is the topic of the event for a suppression that a refusal or a delivery report caused. See
+// [notifyqtype.TopicSuppressionAdded].
+const TopicSuppressionAdded = notifyqtype.TopicSuppressionAdded
+
+// TopicSuppressionRemoved is the topic of the event for a removed complaint, unsubscribe or stop. See
+// [notifyqtype.TopicSuppressionRemoved].
+const TopicSuppressionRemoved = notifyqtype.TopicSuppressionRemoved
+
+// Suppressions manages the suppression list.
+type Suppressions struct{ client *action.Client }
+
+// Suppressions returns a handle for the suppression list. On a tenant-scoped client, it sees and changes only that
+// tenant's entries.
+func (c *Client) Suppressions() Suppressions { return Suppressions{client: c.base()} }
+
+// Add suppresses an address and returns the stored entry. If the entry exists, the one that expires later is kept. It
+// applies to every job claimed after the commit, and within two seconds to jobs that are already claimed.
+func (ss Suppressions) Add(ctx context.Context, s Suppression, op Operation) (stored Suppression, err error) {
+	return suppressions.Add(ctx, ss.client, action.OwnTx, s, op)
 }
 
-// Get returns a tenant's stored list, or [ErrNotFound] if it has none.
-func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error) {
-	return tenants.GetSenders(ctx, ts.client.base(), tenant)
+// AddTx is like [Suppressions.Add] but runs in tx.
+func (ss Suppressions) AddTx(ctx context.Context, tx pgx.Tx, s Suppression, op Operation) (Suppression, error) {
+	return suppressions.Add(ctx, ss.client, action.PgxTx(tx), s, op)
 }
 
-// Delete deletes a tenant's stored list, or returns [ErrNotFound]. Unless the provider has a list for the tenant, its emails
-// then come from the configured sender, whatever they request.
-func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation) error {
-	return tenants.DeleteSenders(ctx, ts.client.base(), tenant, op)
+// AddSQLTx is like [Suppressions.AddTx] but takes a database/sql transaction.
+func (ss Suppressions) AddSQLTx(ctx context.Context, tx SQLTx, s Suppression, op Operation) (stored Suppression, err error) {
+	return suppressions.Add(ctx, ss.client, action.SQLTx(tx), s, op)
 }
 
-// withSenders returns a client that has the stored lists which ValidateSender needs for ns.
-func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notification) (*Client, error) {
-	if c.cfg.ValidateSender == nil {
-		return c, nil
-	}
+// AddMany adds any number of entries in one transaction, and returns how many were new or extended. It stores nothing if
+// entries yields an error or an invalid entry. An [InvalidError] refers to the entry that was yielded last.
+//
+// If some manual entries do not fit into [Caps.Suppressions], it stores all the other entries and returns [ErrCapReached].
+func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppression, error], op Operation) (added int, err error) {
+	return suppressions.AddMany(ctx, ss.client, entries, op)
+}
 
-	var tenants []string
-	for i := range ns {
-		n := &ns[i]
-		tenant := cmp.Or(c.base().TenantName(), n.Tenant)
-		if tenant == "" {
-			continue
-		}
+// SuppressionFilter selects the unexpired entries that match every field that is set. See [notifyqtype.SuppressionFilter].
+type SuppressionFilter = notifyqtype.SuppressionFilter
 
-		mayNameSender := sender.MayName(n.Payload) || (n.Fallback != nil && sender.MayName(n.Fallback.Payload))
-		if mayNameSender && action.CheckText("Tenant", tenant, MaxTenantBytes) == nil {
-			tenants = append(tenants, tenant)
-		}
-	}
+// List returns a page of entries, newest first. limit is at most 1,000, and 0 means 50.
+func (ss Suppressions) List(
+	ctx context.Context, f SuppressionFilter, limit int, cursor string,
+) (page []Suppression, next string, err error) {
+	return suppressions.List(ctx, ss.client, f, limit, cursor)
+}
 
-	if tenants == nil {
-		return c, nil
-	}
+// Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
+//
+// Without an ID or a Reason, it removes only [SuppressionBounce] and [SuppressionInvalid] entries. If only other entries
+// match, it returns an [InvalidError] that names their reasons. It also returns one if only the entries of a parent channel match.
+//
+// Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved] event, and resets a stored user's preference.
+func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
+	return suppressions.Remove(ctx, ss.client, action.OwnTx, &f, op)
+}
 
-	slices.Sort(tenants)
-	lists, err := c.base().SenderCache.Lists(ctx, q, slices.Compact(tenants))
-	if err != nil {
-		return nil, action.DatabaseError("schedule", err)
-	}
+// RemoveTx is like [Suppressions.Remove] but runs in tx.
+func (ss Suppressions) RemoveTx(ctx context.Context, tx pgx.Tx, f SuppressionFilter, op Operation) (int, error) {
+	return suppressions.Remove(ctx, ss.client, action.PgxTx(tx), &f, op)
+}
 
-	clone := *c
-	clone.senders = lists
-	return &clone, nil
+// RemoveSQLTx is like [Suppressions.RemoveTx] but takes a database/sql transaction.
+func (ss Suppressions) RemoveSQLTx(ctx context.Context, tx SQLTx, f SuppressionFilter, op Operation) (removed int, err error) {
+	return suppressions.Remove(ctx, ss.client, action.SQLTx(tx), &f, op)
+}
+
+// Subscription is the subject of an unsubscribe link: one recipient's notifications of a category. See [notifyqtype.Subscription].
+type Subscription = notifyqtype.Subscription
+
+// Subscription looks up a token, which is the last path segment of Delivery.UnsubscribeURL. It changes nothing, and returns
+// [ErrNotFound] if the token is invalid. Package unsubscribe provides an HTTP handler that calls it.
+func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscription, error) {
+	return suppressions.Subscription(ctx, ss.client, token)
+}
+
+// Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. See [docs/guides/preferences.md].
+// It returns [ErrNotFound] if the token is invalid, and [ErrTenantMoved] if another database must handle it.
+//
+// [docs/guides/preferences.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/preferences.md
+func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscription, error) {
+	return suppressions.Unsubscribe(ctx, ss.client, token)
+}
+
+// Resubscribe reverses [Suppressions.Unsubscribe], and is safe to repeat. It keeps the recipient's other suppressions, such
+// as a complaint. It also keeps an opt-out on a parent channel, and the preferences of users with that address. The result is then
+// still Unsubscribed.
+func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscription, error) {
+	return suppressions.Resubscribe(ctx, ss.client, token)
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/producer"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -493,4 +495,57 @@ func DecodeItems[T any](items []DigestItem) ([]T, error) {
 		}
 	}
 	return values, nil
+}
+
+const itemCheckInterval = 10 * time.Second
+
+// warnOfExpiringItems sets the Warning of new digest items that expire within their windows.
+func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) error {
+	const text = "The item expires before its digest window ends, so it is sent only if another item ends the window earlier. " +
+		"Shorten the window, or extend the expiry of the notification or its category."
+	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < itemCheckInterval }
+
+	var items []int
+	var keys []store.PolicyKey
+	for i := range results {
+		job := &results[i].Job
+		isNewItem := job.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
+		checkedByNotify := job.Digest.Key == store.ChosenDigestKey && c.base().Options.Notice != nil
+		if !isNewItem || checkedByNotify {
+			continue
+		}
+
+		items = append(items, i)
+		if job.Category != "" && job.ExpiresAt.IsZero() {
+			keys = append(keys, category.Key(job.Tenant, job.Category))
+		}
+	}
+
+	// If the query fails, items with their own ExpiresAt are still checked.
+	var err error
+	var after map[store.PolicyKey]time.Duration
+	if keys != nil && !recent(c.base().ItemChecks.UnusedAt.Load()) {
+		after, err = c.base().Store.ExpireAfters(ctx, q, slices.Compact(keys))
+		if len(after) == 0 {
+			c.base().ItemChecks.UnusedAt.Store(new(time.Now()))
+		}
+	}
+
+	for _, i := range items {
+		job := &results[i].Job
+		expireAfter := after[category.Key(job.Tenant, job.Category)]
+		policyAllowsWindow := expireAfter == 0 || expireAfter > job.Digest.Window
+		outlastsWindow := job.ExpiresAt.After(job.NextAttemptAt) || (job.ExpiresAt.IsZero() && policyAllowsWindow)
+		if outlastsWindow {
+			continue
+		}
+
+		job.Warning = text
+		if core.WarningsOf(ctx) != nil || !recent(c.base().ItemChecks.LoggedAt.Load()) {
+			c.base().ItemChecks.LoggedAt.Store(new(time.Now()))
+			core.Warn(ctx, c.base().Log, "schedule", text)
+		}
+	}
+
+	return err
 }

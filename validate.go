@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -563,4 +564,39 @@ func checkPayload(payload []byte, maxBytes int) error {
 		return action.Invalid("Payload", cause.Rule)
 	}
 	return err
+}
+
+// withSenders returns a client that has the stored lists which ValidateSender needs for ns.
+func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notification) (*Client, error) {
+	if c.cfg.ValidateSender == nil {
+		return c, nil
+	}
+
+	var tenants []string
+	for i := range ns {
+		n := &ns[i]
+		tenant := cmp.Or(c.base().TenantName(), n.Tenant)
+		if tenant == "" {
+			continue
+		}
+
+		mayNameSender := sender.MayName(n.Payload) || (n.Fallback != nil && sender.MayName(n.Fallback.Payload))
+		if mayNameSender && action.CheckText("Tenant", tenant, MaxTenantBytes) == nil {
+			tenants = append(tenants, tenant)
+		}
+	}
+
+	if tenants == nil {
+		return c, nil
+	}
+
+	slices.Sort(tenants)
+	lists, err := c.base().SenderCache.Lists(ctx, q, slices.Compact(tenants))
+	if err != nil {
+		return nil, action.DatabaseError("schedule", err)
+	}
+
+	clone := *c
+	clone.senders = lists
+	return &clone, nil
 }

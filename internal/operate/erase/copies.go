@@ -1,5 +1,7 @@
 package erase
 
+// This file removes an erased address from the cc and bcc of other people's mail. internal/policy/erasure has the design.
+
 import (
 	"bytes"
 	"context"

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/notifyq/notifyq/internal/operate/restore"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -77,4 +78,25 @@ type Replayed = notifyqtype.Replayed
 // [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	return restore.Replay(ctx, c.base(), p)
+}
+
+// ReleaseCopy lets a copy of a database send what it has brought along. Call it after a restore or a move, once no worker
+// runs on the old database. It also works before any worker has run on the copy.
+//
+// Workers recognize a dump, a logical replica or a database that was created from a template. Its older jobs, notices from SQL and
+// deliveries to tenants' endpoints wait until ReleaseCopy or [Client.CancelCopy] is called, and can expire meanwhile. Newer ones
+// are sent, and so are outbox events. Workers with WorkerConfig.AllowedRecipients do not look for a copy, and hold nothing back.
+//
+// The call releases the first 1,000 jobs, and workers release the rest. It returns [ErrNotCopy] if the database is no copy, or
+// was already released. A tenant-scoped client gets [ErrInvalid].
+func (c *Client) ReleaseCopy(ctx context.Context, op Operation) error {
+	return restore.DecideCopy(ctx, c.base(), store.ReleaseCopy, "copy.released", op)
+}
+
+// CancelCopy is like [Client.ReleaseCopy], but cancels that work. Call it in staging.
+//
+// The jobs end with [ReasonCopied], the deliveries are parked, and a notice from SQL stores only its new users. A redrive or a
+// resend of older work ends the same way, until ReleaseCopy is called.
+func (c *Client) CancelCopy(ctx context.Context, op Operation) error {
+	return restore.DecideCopy(ctx, c.base(), store.CancelCopy, "copy.cancelled", op)
 }
