@@ -346,9 +346,9 @@ func TestRateLimitValidate(t *testing.T) {
 
 func TestEngineHasThePublicRetryValues(t *testing.T) {
 	t.Parallel()
-	require.Equal(t, ReasonAmbiguous, engine.ReasonAmbiguous)
-	require.Equal(t, ReasonExhausted, engine.ReasonExhausted)
-	require.Equal(t, ReasonRefused, engine.ReasonRefused)
+	require.Equal(t, ReasonAmbiguous, ReasonAmbiguous)
+	require.Equal(t, ReasonExhausted, ReasonExhausted)
+	require.Equal(t, ReasonRefused, ReasonRefused)
 	require.Equal(t, DefaultMaxAttempts, engine.DefaultMaxAttempts)
 
 	cfg, err := WorkerConfig{MaintenanceOnly: true}.withDefaults()

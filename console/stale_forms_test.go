@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // actionOf returns the URL of the page's form that contains part, relative to the console's root.
@@ -270,8 +271,8 @@ func TestResumeKeepsAPauseThatIsMadeWhileItWaits(t *testing.T) {
 	s := store.New(b.db.Schema, store.Guards{})
 	resumeAndPause := map[string]func(tx pgx.Tx){
 		"channels": func(tx pgx.Tx) {
-			require.NoError(t, s.SetPaused(ctx, tx, "EMAIL", false, store.By{}))
-			require.NoError(t, s.SetPaused(ctx, tx, "EMAIL", true, store.By{}))
+			require.NoError(t, s.SetPaused(ctx, tx, "EMAIL", false, notifyqtype.Operation{}))
+			require.NoError(t, s.SetPaused(ctx, tx, "EMAIL", true, notifyqtype.Operation{}))
 		},
 		acmePage: func(tx pgx.Tx) {
 			limits, err := s.LockTenantLimits(ctx, tx, "acme")

@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
@@ -145,7 +146,7 @@ func TestOptOutIsPublishedOnceAndSurvivesErasure(t *testing.T) {
 	s.request("POST", link, oneClick, 200)
 	s.request("POST", link, oneClick, 200)
 	s.send()
-	require.Len(t, events.Of(store.TopicSuppressionAdded), 1)
+	require.Len(t, events.Of(notifyqtype.TopicSuppressionAdded), 1)
 
 	_, err := s.client.EraseRecipient(t.Context(), "ann@example.com")
 	require.NoError(t, err)

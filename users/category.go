@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/diagnose"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Inbox is the channel of a user's inbox. It creates an item instead of a job.
@@ -274,7 +275,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 			return nil
 		}
 
-		return c.storeCategory(ctx, q, all, name, cat, store.By{Actor: core.ActorOf(ctx)})
+		return c.storeCategory(ctx, q, all, name, cat, notifyqtype.Operation{Actor: core.ActorOf(ctx)})
 	})
 	if err != nil {
 		return err
@@ -308,7 +309,7 @@ func (c *Client) storeCategory(
 	all map[string]Category,
 	name string,
 	cat Category,
-	by store.By,
+	by notifyqtype.Operation,
 ) error {
 	for other := range all {
 		// Unsubscribes ignore the case, so they could not tell such categories apart.
@@ -372,7 +373,7 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 			}
 		}
 
-		by := store.By{Actor: core.ActorOf(ctx)}
+		by := notifyqtype.Operation{Actor: core.ActorOf(ctx)}
 		return c.store.Audit(ctx, q, store.AuditRecord{What: "delete_category", By: by, Category: name, Affected: 1})
 	})
 	if err != nil {

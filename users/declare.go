@@ -14,6 +14,7 @@ import (
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // The audit log is the history of declarations, because it outlives a category or policy that an operator deletes. The index
@@ -200,8 +201,8 @@ type declarationChange[T Category | policy.Rules] struct {
 	history []string // the declarations that were stored, oldest first
 }
 
-func (d *declarationChange[T]) by() store.By {
-	return store.By{Actor: openActor, Reason: declarationOf(d.next)}
+func (d *declarationChange[T]) by() notifyqtype.Operation {
+	return notifyqtype.Operation{Actor: openActor, Reason: declarationOf(d.next)}
 }
 
 func (d *declarationChange[T]) isStored(declaration string) bool {

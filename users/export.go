@@ -75,7 +75,7 @@ func (c *Client) auditAndReadUser(ctx context.Context, action, id string, op not
 		if err != nil {
 			return err
 		}
-		return c.store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&user), store.By(op))
+		return c.store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&user), op)
 	})
 	return user, err
 }

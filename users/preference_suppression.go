@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // contactSuppressions has the suppressions of an address or device that concern a user.
@@ -221,10 +222,10 @@ func (c *Client) updateSuppressions(
 		}
 	}
 
-	if err := c.store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, added); err != nil {
+	if err := c.store.AnnounceOptOuts(ctx, q, notifyqtype.TopicSuppressionAdded, added); err != nil {
 		return err
 	}
-	return c.store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, removed)
+	return c.store.AnnounceOptOuts(ctx, q, notifyqtype.TopicSuppressionRemoved, removed)
 }
 
 // updateContactSuppressions removes the entries of contact that pref lifts. It reports whether the caller must write an event

@@ -10,11 +10,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var _ core.Restorer = directory{}
@@ -130,8 +130,8 @@ func (d directory) ReplayPreference(ctx context.Context, id string, event *journ
 }
 
 // ReplayErasure implements core.Restorer.
-func (d directory) ReplayErasure(ctx context.Context, id string, event *journal.Event, by store.By) error {
-	_, err := d.forReplay(event.Tenant, event.At).Erase(ctx, id, notifyq.Operation(by))
+func (d directory) ReplayErasure(ctx context.Context, id string, event *journal.Event, by notifyqtype.Operation) error {
+	_, err := d.forReplay(event.Tenant, event.At).Erase(ctx, id, by)
 	return err
 }
 

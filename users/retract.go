@@ -451,7 +451,7 @@ func (c *Client) retractForUser(
 
 	if changed > 0 {
 		group := store.GroupKey{Tenant: c.tenant, Name: retraction.Group}
-		if err := c.store.AuditUserRetraction(ctx, q, group, ref, changed, store.By(op)); err != nil {
+		if err := c.store.AuditUserRetraction(ctx, q, group, ref, changed, op); err != nil {
 			return Retracted{}, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // ErrUnknownUser selects the text of an HTTP response. Go callers get a bare notifyq.ErrNotFound, which they may compare with ==.
@@ -66,7 +67,7 @@ func (s *SharedUsers) Set(u Users) {
 type Restorer interface {
 	// ReplayPreference also replays a change of timing. It reports whether the event was newer than the user's stored choice.
 	ReplayPreference(ctx context.Context, id string, e *journal.Event) (bool, error)
-	ReplayErasure(ctx context.Context, id string, e *journal.Event, by store.By) error
+	ReplayErasure(ctx context.Context, id string, e *journal.Event, by notifyqtype.Operation) error
 	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.TombstoneRef.
 	ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
 	// ReplayUserWithdrawal is like ReplayWithdrawal, and changes only the notices of the user with the ID.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Cause is one reason for a job's state. The fields are documented on notifyq.Cause.
@@ -552,7 +553,7 @@ const Unconfirmed = "This does not confirm that it reached the recipient."
 func describeSent(state *jobState) Cause {
 	at := formatTime(state.Job.FinishedAt)
 	cause := Cause{Text: "The provider accepted the notification at " + at}
-	if state.Job.Reason == reasonReported {
+	if state.Job.Reason == notifyqtype.ReasonReported {
 		cause.Text = "A delivery report, or a replay after a restore, confirmed that the notification was sent by " + at
 	}
 
@@ -567,13 +568,13 @@ func describeSent(state *jobState) Cause {
 }
 
 func describeFailed(state *jobState) Cause {
-	if state.Job.Reason == store.ReasonNotAllowed {
+	if state.Job.Reason == notifyqtype.ReasonNotAllowed {
 		return describeNotAllowed(state)
 	}
-	if state.Job.Reason == reasonExpired {
+	if state.Job.Reason == notifyqtype.ReasonExpired {
 		return Cause{Text: state.expiredText(), Advice: state.sendAgainAdvice()}
 	}
-	if state.Job.Reason == store.ReasonStateLost {
+	if state.Job.Reason == notifyqtype.ReasonStateLost {
 		return Cause{
 			Text:   "The fallback failed, because a row of its primary was deleted outside notifyq.",
 			Advice: describeStateLost(state).Advice,
@@ -616,7 +617,7 @@ func describeDeadLettered(state *jobState) Cause {
 		} else {
 			text += " to avoid a duplicate, because the provider may already have accepted it."
 		}
-	case job.Reason == reasonLeaseExpired:
+	case job.Reason == notifyqtype.ReasonLeaseExpired:
 		text = state.redrivePrefix() + text + " because its lease expired before a worker recorded a result."
 	default:
 		text = state.redrivePrefix() + text + " after " + countNoun(int(job.AttemptCount), "attempt") + "."
@@ -645,10 +646,10 @@ func (s *jobState) redriveAdvice(do string) Advice {
 }
 
 var cancelledBecause = map[string]string{
-	reasonRetracted:      "its notice was retracted",
-	reasonReplaced:       "a newer notification replaced it",
-	reasonGroupCancelled: "its group was cancelled",
-	store.ReasonCopied:   "it came with a copy of the database",
+	notifyqtype.ReasonRetracted:      "its notice was retracted",
+	notifyqtype.ReasonReplaced:       "a newer notification replaced it",
+	notifyqtype.ReasonGroupCancelled: "its group was cancelled",
+	notifyqtype.ReasonCopied:         "it came with a copy of the database",
 }
 
 func describeCancelled(state *jobState) Cause {
@@ -657,7 +658,7 @@ func describeCancelled(state *jobState) Cause {
 
 	cause := Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
 	switch {
-	case job.Reason == reasonErased:
+	case job.Reason == notifyqtype.ReasonErased:
 		cause.Text = "The job was cancelled at " + at + " because its recipient's data was erased."
 	case state.cancelledAsUnreachable():
 		cause.Text = "The job was cancelled at " + at + " because " + whyUnreachable(job.ErrorCode) + " (" + job.ErrorCode + ")."
@@ -665,7 +666,7 @@ func describeCancelled(state *jobState) Cause {
 		cause.Text = "The job was cancelled at " + at + " because the user had already read the notice in their inbox."
 	case cancelledBecause[job.Reason] != "" && state.What != "cancel":
 		cause.Text = "The job was cancelled at " + at + " because " + cancelledBecause[job.Reason] + "."
-	case job.Reason == reasonCategoryLimit && job.Category != "":
+	case job.Reason == notifyqtype.ReasonCategoryLimit && job.Category != "":
 		cause.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
 	}
 

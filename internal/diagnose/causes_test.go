@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var (
@@ -31,7 +32,7 @@ func runningWorker() store.KnownWorker {
 
 // dueJob returns a job that nothing delays. Every value that a tenant must not see contains "secret".
 func dueJob() *jobState {
-	by := store.By{Actor: "secret-operator", Reason: "secret reason"}
+	by := notifyqtype.Operation{Actor: "secret-operator", Reason: "secret reason"}
 	return &jobState{Situation: store.Situation{
 		Now: now, LockedAt: now, PausedBy: by, LastActionBy: by, Workers: []store.KnownWorker{runningWorker()},
 		Job: store.Job{
@@ -146,7 +147,7 @@ var ownCauses = map[CauseCode]causeCase{
 		"The job was cancelled at {now}.", "", "",
 	},
 	CauseSuppressed: {
-		endedAs(store.StatusCancelled, store.ReasonSuppressed), "The job was cancelled at {now} because its recipient was on the suppression list (stop).",
+		endedAs(store.StatusCancelled, notifyqtype.ReasonSuppressed), "The job was cancelled at {now} because its recipient was on the suppression list (stop).",
 		"Remove the suppression only if the recipient asks for these notifications again.", "",
 	},
 	CauseDigested: {

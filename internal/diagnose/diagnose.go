@@ -39,17 +39,7 @@ type Reader struct {
 
 // Stored values that the rules read. The root package has their public constants.
 const (
-	reasonAmbiguous      = "ambiguous"
-	reasonCategoryLimit  = "category_limit"
-	reasonErased         = "erased"
-	reasonRead           = "read" // given by package users
-	reasonExpired        = "expired"
-	reasonFallbackUnused = "fallback_unused"
-	reasonGroupCancelled = "group_cancelled"
-	reasonLeaseExpired   = "lease_expired"
-	reasonReplaced       = "replaced"
-	reasonRetracted      = "retracted"
-	reasonReported       = "reported"
+	reasonRead = "read" // given by package users
 
 	parkedDisabled   = "disabled"
 	parkedRefused    = "refused"

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // jobState is the input to the rules of Explain. The rules do no I/O.
@@ -24,7 +25,7 @@ type jobState struct {
 	related *store.Job
 	request store.Request
 
-	groupCancelledBy *store.By // set only if that cancellation ended or withdrew the job, and is known
+	groupCancelledBy *notifyqtype.Operation // set only if that cancellation ended or withdrew the job, and is known
 
 	// Set only for an unfinished job.
 	cancelRequested  bool
@@ -79,7 +80,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 
 func (r Reader) loadGroupCanceller(ctx context.Context, state *jobState) error {
 	job := &state.Job
-	byGroup := job.Withdrawn == reasonGroupCancelled || (job.Reason == reasonGroupCancelled && state.What != "cancel")
+	byGroup := job.Withdrawn == notifyqtype.ReasonGroupCancelled || (job.Reason == notifyqtype.ReasonGroupCancelled && state.What != "cancel")
 	if !r.WithGroupCanceller || !byGroup || job.FinishedAt.IsZero() || state.ForTenant {
 		return nil
 	}
@@ -542,7 +543,7 @@ func (s *jobState) outcomeCode() CauseCode {
 	switch {
 	case job.Status == store.StatusSent:
 		return CauseSent
-	case job.Status == store.StatusFailed && job.Reason == store.ReasonSuppressed:
+	case job.Status == store.StatusFailed && job.Reason == notifyqtype.ReasonSuppressed:
 		return CauseSuppressed
 	case job.Status == store.StatusFailed:
 		return CauseFailed
@@ -550,7 +551,7 @@ func (s *jobState) outcomeCode() CauseCode {
 		return CauseDeadLettered
 	case job.DigestID != uuid.Nil:
 		return CauseDigested
-	case job.Reason == store.ReasonSuppressed && job.ErrorCode != "" && s.What != "cancel":
+	case job.Reason == notifyqtype.ReasonSuppressed && job.ErrorCode != "" && s.What != "cancel":
 		return CauseSuppressed
 	}
 

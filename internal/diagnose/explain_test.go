@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var now = time.Date(2026, 12, 20, 3, 14, 0, 0, time.UTC)
@@ -38,7 +39,7 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 			LastError: []string{"", "503"}[random.IntN(2)],
 		}
 		at := store.Situation{
-			Now: now, LockedAt: now, PausedAt: maybe(now), PausedBy: store.By{Actor: "ann"},
+			Now: now, LockedAt: now, PausedAt: maybe(now), PausedBy: notifyqtype.Operation{Actor: "ann"},
 			SlotAt: maybe(now.Add(time.Minute)), Ahead: random.IntN(2),
 		}
 		if random.IntN(2) == 0 {
@@ -98,7 +99,7 @@ func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 
 	job = store.Job{Status: store.StatusFailed, FinishedAt: now, RedriveCount: 2, LastRedrivenAt: now.Add(-time.Minute)}
 	require.Contains(t, explainJob(job, store.Situation{Now: now})[0].Text, "after a redrive at 2026-12-20 03:13:00 UTC. The provider permanently rejected")
-	job.Reason, job.ExpiresAt = reasonExpired, now
+	job.Reason, job.ExpiresAt = notifyqtype.ReasonExpired, now
 	require.NotContains(t, explainJob(job, store.Situation{Now: now})[0].Text, "redrive", "nothing was tried")
 }
 

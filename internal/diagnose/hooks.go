@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // maxHookPartitions limits the partitions that a health check searches for the failures of a hook.
@@ -100,7 +101,7 @@ func describeUnrendered(state *jobState) Cause {
 
 // cancelledAsUnreachable reports whether the Resolve hook cancelled the job. An operator can give the same reason, which does not count.
 func (s *jobState) cancelledAsUnreachable() bool {
-	return s.Job.Reason == store.ReasonUnreachable && s.Job.ErrorCode != "" && s.What != "cancel"
+	return s.Job.Reason == notifyqtype.ReasonUnreachable && s.Job.ErrorCode != "" && s.What != "cancel"
 }
 
 func whyUnreachable(code string) string {

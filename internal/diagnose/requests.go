@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A cause's code describes the job. Its text and advice also cover the other job of the request, so that nobody sends a
@@ -70,7 +71,7 @@ func isUndelivered(j *store.Job) bool {
 
 // isParked reports whether the job was dead-lettered because it may have been sent.
 func isParked(j *store.Job) bool {
-	return j.Status == store.StatusDeadLettered && j.Reason == reasonAmbiguous
+	return j.Status == store.StatusDeadLettered && j.Reason == notifyqtype.ReasonAmbiguous
 }
 
 // relatedProgress completes a sentence whose subject is the related job.
@@ -87,7 +88,7 @@ func (s *jobState) relatedProgress() string {
 		return "may have been sent"
 	case related.Status == store.StatusCancelled, related.Withdrawn != "":
 		return "was cancelled"
-	case related.Status == store.StatusPending, related.Reason == reasonExpired:
+	case related.Status == store.StatusPending, related.Reason == notifyqtype.ReasonExpired:
 		return "has expired"
 	}
 
@@ -162,13 +163,13 @@ func (s *jobState) withRequest(cause Cause) Cause {
 // whyWithdrawn says why a job was withdrawn. It never quotes the reason, which may be an operator's text.
 func whyWithdrawn(reason string) string {
 	switch reason {
-	case reasonErased:
+	case notifyqtype.ReasonErased:
 		return "its recipient's data was erased"
-	case reasonReplaced:
+	case notifyqtype.ReasonReplaced:
 		return "it was replaced"
-	case reasonRetracted:
+	case notifyqtype.ReasonRetracted:
 		return "its notice was retracted"
-	case reasonGroupCancelled:
+	case notifyqtype.ReasonGroupCancelled:
 		return "its group was cancelled"
 	}
 
@@ -218,9 +219,9 @@ func (s *jobState) withFallback(cause Cause) Cause {
 	case s.relatedMayBeSent() && (!isParked(job) || isUndelivered(job)):
 		cause.Advice = s.checkRelatedAdvice()
 		return cause.withFirstSentence(subject + "has not been sent yet.")
-	case fallback.Reason == reasonFallbackUnused && job.SharedFallback != uuid.Nil:
+	case fallback.Reason == notifyqtype.ReasonFallbackUnused && job.SharedFallback != uuid.Nil:
 		return cause.withFirstSentence(subject + "was not used." + sharedFallbackNote)
-	case fallback.Reason == reasonFallbackUnused && refusedForOptOut(job):
+	case fallback.Reason == notifyqtype.ReasonFallbackUnused && refusedForOptOut(job):
 		cause.Advice = Advice{Do: "Send the notification again only if the recipient asks for it."}
 		return cause.withFirstSentence(subject + "was not sent, because the recipient may have opted out.")
 	}
@@ -250,7 +251,7 @@ func (s *jobState) withPrimary(cause Cause) Cause {
 	}
 
 	progress := s.relatedProgress()
-	unused := job.Reason == reasonFallbackUnused
+	unused := job.Reason == notifyqtype.ReasonFallbackUnused
 	switch {
 	case s.relatedDecided(store.RequestSent) && !isUndelivered(primary):
 		cause.Advice = Advice{}
@@ -262,13 +263,13 @@ func (s *jobState) withPrimary(cause Cause) Cause {
 	case unused && primary.SharedFallback != uuid.Nil:
 		cause.Advice = Advice{}
 		return cause.withFirstSentence(s.fallbackForText() + ", which " + progress + "." + sharedFallbackNote)
-	case unused && (refusedForOptOut(primary) || primary.Reason == store.ReasonSuppressed):
+	case unused && (refusedForOptOut(primary) || primary.Reason == notifyqtype.ReasonSuppressed):
 		progress = "was not sent because its recipient may have opted out"
 		cause.Advice = s.checkRelatedAdvice()
-	case unused && primary.Reason == store.ReasonUnreachable && primary.ErrorCode != "":
+	case unused && primary.Reason == notifyqtype.ReasonUnreachable && primary.ErrorCode != "":
 		progress = "was cancelled because " + whyUnreachable(primary.ErrorCode)
 		cause.Advice = Advice{}
-	case unused, job.Reason == reasonExpired, job.Status == store.StatusPending:
+	case unused, job.Reason == notifyqtype.ReasonExpired, job.Status == store.StatusPending:
 		cause.Advice = s.checkRelatedAdvice()
 	}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 type change = func(*jobState)
@@ -59,7 +60,7 @@ func relatedEnded(status int16, reason, outcome string) change {
 var (
 	relatedSent = relatedEnded(store.StatusSent, "", store.RequestSent)
 	refused     = endedAs(store.StatusFailed, "refused")
-	unused      = endedAs(store.StatusCancelled, reasonFallbackUnused)
+	unused      = endedAs(store.StatusCancelled, notifyqtype.ReasonFallbackUnused)
 )
 
 func started(s *jobState)      { s.Job.FallbackStarted = true }
@@ -71,7 +72,7 @@ func seenByWorker(s *jobState) { s.Job.Created = now.Add(-time.Hour) }
 
 func hasExpired(s *jobState) {
 	s.Job.Status = store.StatusFailed
-	s.Job.Reason = reasonExpired
+	s.Job.Reason = notifyqtype.ReasonExpired
 	s.Job.ExpiresAt = now
 }
 
@@ -116,12 +117,12 @@ var requestCases = map[string]struct {
 		text: itsFallback + "took its place." + rejected,
 	},
 	"refused for a possible opt-out": {
-		changes: []change{withFallback, refused, relatedEnded(store.StatusCancelled, reasonFallbackUnused, "")}, code: CauseFailed,
+		changes: []change{withFallback, refused, relatedEnded(store.StatusCancelled, notifyqtype.ReasonFallbackUnused, "")}, code: CauseFailed,
 		text:   itsFallback + "was not sent, because the recipient may have opted out." + rejected,
 		advice: "Send the notification again only if the recipient asks for it.",
 	},
 	"a dead address, and its fallback was sent": {
-		changes: []change{withFallback, endedAs(store.StatusCancelled, store.ReasonSuppressed), started, relatedSent, func(s *jobState) { s.Job.ErrorCode = "bounce" }},
+		changes: []change{withFallback, endedAs(store.StatusCancelled, notifyqtype.ReasonSuppressed), started, relatedSent, func(s *jobState) { s.Job.ErrorCode = "bounce" }},
 		code:    CauseSuppressed, advice: checkFallback,
 		text: itsFallback + "took its place and was sent. The job was cancelled at {now} because its recipient was on the suppression list (bounce).",
 	},
@@ -202,7 +203,7 @@ var requestCases = map[string]struct {
 		text: fallbackOf + ", which was not sent because its recipient may have opted out. The job was cancelled at {now}.",
 	},
 	"an unused fallback of a parked job": {
-		changes: []change{asFallback, unused, relatedEnded(store.StatusDeadLettered, reasonAmbiguous, store.RequestUnknown)}, code: CauseCancelled, advice: checkPrimary,
+		changes: []change{asFallback, unused, relatedEnded(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous, store.RequestUnknown)}, code: CauseCancelled, advice: checkPrimary,
 		text: fallbackOf + ", which may have been sent. The job was cancelled at {now}.",
 	},
 
@@ -239,11 +240,11 @@ var requestCases = map[string]struct {
 		changes: []change{hasExpired, inDoubt}, code: CauseFailed, text: "An attempt may have sent the notification. The job expired at {now}.", advice: searchFirst,
 	},
 	"parked, and not redrivable": {
-		changes: []change{endedAs(store.StatusDeadLettered, reasonAmbiguous), inDoubt, func(s *jobState) { s.Job.Sensitive = true }}, code: CauseDeadLettered,
+		changes: []change{endedAs(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous), inDoubt, func(s *jobState) { s.Job.Sensitive = true }}, code: CauseDeadLettered,
 		text: "The job was dead-lettered at {now} to avoid a duplicate, because the provider may already have accepted it.", advice: searchFirst,
 	},
 	"withdrawn with its group": {
-		changes: []change{refused, func(s *jobState) { s.Job.Withdrawn = reasonGroupCancelled }}, code: CauseFailed,
+		changes: []change{refused, func(s *jobState) { s.Job.Withdrawn = notifyqtype.ReasonGroupCancelled }}, code: CauseFailed,
 		text: "The job cannot be redriven, because its group was cancelled after it failed." + rejected,
 	},
 	"withdrawn by an operator": {
@@ -297,7 +298,7 @@ func TestOverdueFallbackShowsWhatHoldsIt(t *testing.T) {
 
 func TestDroppedDeadLetterIsNoLongerAmbiguous(t *testing.T) {
 	t.Parallel()
-	c := explainAfter(endedAs(store.StatusDeadLettered, reasonAmbiguous), func(s *jobState) { s.Job.DeliveryState = "dropped" })[0]
+	c := explainAfter(endedAs(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous), func(s *jobState) { s.Job.DeliveryState = "dropped" })[0]
 	require.Contains(t, c.Text, "A delivery report has since shown that it was not sent.")
 	require.Equal(t, "To retry the job, redrive it.", c.Do)
 }

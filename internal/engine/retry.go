@@ -6,6 +6,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // RetryPolicy decides what follows a failed attempt of a job that has been failing for tried. random is in [0, 1).
@@ -35,10 +36,6 @@ type RetryRules struct {
 
 // Stored values. The root package has their public constants.
 const (
-	ReasonAmbiguous = "ambiguous"
-	ReasonExhausted = "exhausted"
-	ReasonRefused   = "refused"
-
 	DefaultMaxAttempts = 1000
 )
 
@@ -66,16 +63,16 @@ func (r RetryRules) retryOrEnd(job *Job, result Result, tried time.Duration, ran
 
 	switch {
 	case result.Refunded && isOwnError(result) && job.RefusedFor >= r.GiveUpAfter:
-		return finalDecision(store.StatusDeadLettered, ReasonExhausted)
+		return finalDecision(store.StatusDeadLettered, notifyqtype.ReasonExhausted)
 	case result.Refunded:
 		// A refunded attempt counts against neither MaxAttempts nor GiveUpAfter.
 		tried = 0
 	case unknown && job.Park, refused && job.MayBeDelivered:
-		return finalDecision(store.StatusDeadLettered, ReasonAmbiguous)
+		return finalDecision(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous)
 	case refused:
-		return finalDecision(store.StatusFailed, ReasonRefused)
+		return finalDecision(store.StatusFailed, notifyqtype.ReasonRefused)
 	case job.AttemptCount >= job.MaxAttempts, limitedByTime(job) && tried >= r.GiveUpAfter:
-		return finalDecision(store.StatusDeadLettered, ReasonExhausted)
+		return finalDecision(store.StatusDeadLettered, notifyqtype.ReasonExhausted)
 	}
 
 	return Decision{Retry: true, Delay: r.nextDelay(job, result, tried, random)}
@@ -129,7 +126,7 @@ func (r RetryRules) Decide(job *Job, result Result, tried time.Duration, random 
 	callsLeft := r.MaxUnansweredCalls - job.Unanswered - 1
 	switch {
 	case callsLeft <= 0, !decision.Retry:
-		return finalDecision(store.StatusDeadLettered, ReasonAmbiguous)
+		return finalDecision(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous)
 	case job.Unanswered == 0 && callsLeft > 1: // a single timeout is common
 		return decision
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // counters holds a worker's totals since it started.
@@ -167,7 +168,7 @@ func (c *counters) countOutcome(o *outcome) {
 	case expiredUnsent:
 		c.failed.Add(1)
 	case failedByCheck, stopped:
-		if o.job.verdict.Reason == store.ReasonSuppressed {
+		if o.job.verdict.Reason == notifyqtype.ReasonSuppressed {
 			c.suppressed.Add(1)
 		} else if o.kind == failedByCheck {
 			c.failed.Add(1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // endpoints holds the endpoints that this relay has used. Their shared state is in the database. It is written when it
@@ -281,7 +282,7 @@ func (p *endpoints) redriveEnabled(ctx context.Context) error {
 func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 	const batch = 200 // small enough for a short statement_timeout
 	scope := store.ParkedFilter{Endpoint: name, Reason: "disabled"}
-	action := store.NewBulkAction(store.By{Actor: p.relay.cfg.ID, Reason: "the endpoint is enabled"}, "")
+	action := store.NewBulkAction(notifyqtype.Operation{Actor: p.relay.cfg.ID, Reason: "the endpoint is enabled"}, "")
 
 	for ctx.Err() == nil {
 		var redriven int

@@ -8,19 +8,20 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // BulkAction identifies an action that can take several transactions. Each of them adds a row to the audit log, which is
 // append-only. A job's history finds that row by its time, and AuditLog returns all the rows as one entry.
 type BulkAction struct {
-	By
+	notifyqtype.Operation
 	ID      uuid.UUID
 	Details audittext.Details
 }
 
 // NewBulkAction gives an action its ID.
-func NewBulkAction(by By, details audittext.Details) BulkAction {
-	return BulkAction{By: by, ID: uuid.Must(uuid.NewV7()), Details: details}
+func NewBulkAction(by notifyqtype.Operation, details audittext.Details) BulkAction {
+	return BulkAction{Operation: by, ID: uuid.Must(uuid.NewV7()), Details: details}
 }
 
 // args returns the values of the columns actor, reason, bulk_id and details.
@@ -31,7 +32,7 @@ func (a BulkAction) args() []any {
 // AuditRecord is a new entry of the audit log. The subjects that do not apply are zero.
 type AuditRecord struct {
 	What     string
-	By       By
+	By       notifyqtype.Operation
 	Tenant   *string // nil if the action was not limited to a tenant
 	Affected int
 	Details  audittext.Details

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Choice selects the jobs of a background redrive.
@@ -36,8 +37,8 @@ type Redrive struct {
 	Done      int
 	StartedAt time.Time
 	EndedAt   time.Time
-	By        By
-	ChangedBy By
+	By        notifyqtype.Operation
+	ChangedBy notifyqtype.Operation
 
 	lastScanned uuid.UUID // the last job scanned
 	skippedJobs bool      // a job up to lastScanned was skipped because it was locked or its partition was blocked
@@ -238,7 +239,7 @@ var redriveActions = map[string]string{"paused": "pause_redrive", "running": "re
 
 // ChangeRedrive changes a redrive's state if the current state is in from, audits that, and reports whether it did.
 func (s *Store) ChangeRedrive(
-	ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by By,
+	ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by notifyqtype.Operation,
 ) (bool, error) {
 	record := AuditRecord{What: redriveActions[to], By: by, Redrive: id, Affected: 1}
 
@@ -508,7 +509,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		}
 
 		step.Redriven = len(requeued)
-		if err := s.removeRefusals(ctx, q, requeued, addressesOf, BulkAction{By: redrive.By, ID: redrive.ID}); err != nil {
+		if err := s.removeRefusals(ctx, q, requeued, addressesOf, BulkAction{Operation: redrive.By, ID: redrive.ID}); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -142,12 +143,12 @@ var discardEventSQL = register(changeEventTemplate,
 ), `+signalChangedSQL)
 
 // RedriveEvent redrives an event that is parked, or is ordered and has failed.
-func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (EventChange, error) {
+func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by notifyqtype.Operation) (EventChange, error) {
 	return scanEventChange(q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason))
 }
 
 // DiscardEvent deletes an unpublished event that is parked, has failed or is untaken.
-func (s *Store) DiscardEvent(ctx context.Context, q Querier, id uuid.UUID, untaken []topics.Topic, by By) (EventChange, error) {
+func (s *Store) DiscardEvent(ctx context.Context, q Querier, id uuid.UUID, untaken []topics.Topic, by notifyqtype.Operation) (EventChange, error) {
 	return scanEventChange(q.QueryRow(ctx, s.sql(discardEventSQL), pgUUID(id), by.Actor, by.Reason, indexedTopics(untaken)))
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // PolicyKey identifies a category's default policy, or a tenant's override of it.
@@ -47,7 +48,7 @@ func (s *Store) SetPolicy(ctx context.Context, q Querier, key PolicyKey, rules s
 }
 
 // DeletePolicy deletes a policy, audits that, and reports whether it existed.
-func (s *Store) DeletePolicy(ctx context.Context, tx Querier, key PolicyKey, by By) (bool, error) {
+func (s *Store) DeletePolicy(ctx context.Context, tx Querier, key PolicyKey, by notifyqtype.Operation) (bool, error) {
 	deleted, err := collect(ctx, tx, s.sql(deletePolicySQL), []any{key.Override, key.Tenant, key.Category}, pgx.RowTo[string])
 	if err != nil {
 		return false, err
@@ -59,7 +60,7 @@ func (s *Store) DeletePolicy(ctx context.Context, tx Querier, key PolicyKey, by 
 }
 
 // AuditPolicy records a change to a policy.
-func (s *Store) AuditPolicy(ctx context.Context, tx Querier, what string, key PolicyKey, details audittext.Details, by By) error {
+func (s *Store) AuditPolicy(ctx context.Context, tx Querier, what string, key PolicyKey, details audittext.Details, by notifyqtype.Operation) error {
 	record := AuditRecord{What: what, By: by, Category: key.Category, Affected: 1, Details: details}
 	if key.Override {
 		record.Tenant = &key.Tenant

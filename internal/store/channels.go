@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Covers reports whether channel is general or one of its subchannels, as PUSH.ios is of PUSH.
@@ -75,7 +77,7 @@ func joinPauseSQL(channel string) string {
 type ChannelRow struct {
 	Name            string
 	PausedAt        time.Time // zero if not paused
-	PausedBy        By
+	PausedBy        notifyqtype.Operation
 	PausedWith      string // the more general channel whose pause this is, or empty
 	CircuitOpenedAt time.Time
 	ProbeAt         time.Time // the time of the next probe
@@ -217,7 +219,7 @@ func (s *Store) PausedChannels(ctx context.Context, q Querier) ([]string, error)
 }
 
 // SetPaused pauses or resumes a channel. It audits only a change.
-func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by By) error {
+func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by notifyqtype.Operation) error {
 	sql := s.sql(resumeSQL)
 	what := "resume"
 	if paused {

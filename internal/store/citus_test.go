@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var (
@@ -100,7 +101,7 @@ func TestCitusCommitThatLosesItsNodeMayHaveSucceeded(t *testing.T) {
 	err := InTx(t.Context(), db.Pool, func(q Querier) error {
 		var backend int
 		s := citusStore(db)
-		require.NoError(t, s.SetPaused(t.Context(), q, "EMAIL", true, By{}))
+		require.NoError(t, s.SetPaused(t.Context(), q, "EMAIL", true, notifyqtype.Operation{}))
 		require.NoError(t, q.QueryRow(t.Context(), s.expand(`select pg_backend_pid() from @schema_version`)).Scan(&backend))
 		_, err := db.Storage().Exec(t.Context(), `select pg_terminate_backend($1::int, 60000)`, backend)
 		require.NoError(t, err)

@@ -15,8 +15,6 @@ import (
 const (
 	// WaitsForCopy marks a job that came with a copy of the database.
 	WaitsForCopy = "copy"
-	// ReasonCopied is the reason of such a job after CancelCopy.
-	ReasonCopied = "copied"
 )
 
 // CopyDecision says what becomes of the work that came with a copy. The work waits while it is empty.

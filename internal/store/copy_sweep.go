@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var decideCopySQL = register(`
@@ -16,7 +18,7 @@ update @database_origins o set decision = $1, sweep_after = ` + firstID + ` wher
 
 // DecideCopy stores and audits a decision, and sweeps the first batch. It reports false, and changes nothing, if the database is
 // no copy. tx must be a transaction.
-func (s *Store) DecideCopy(ctx context.Context, tx Querier, decision CopyDecision, by By) (isCopy bool, err error) {
+func (s *Store) DecideCopy(ctx context.Context, tx Querier, decision CopyDecision, by notifyqtype.Operation) (isCopy bool, err error) {
 	live, err := s.liveOIDs(ctx, tx)
 	if err != nil {
 		return false, err
@@ -137,7 +139,7 @@ func (s *Store) sweepCopy(ctx context.Context, tx Querier) (CopySwept, error) {
 
 	done := CopySwept{More: len(jobs) == sweepBatch}
 	if sweep.decision == CancelCopy {
-		_, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(jobs), ReasonCopied)
+		_, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(jobs), notifyqtype.ReasonCopied)
 	} else {
 		err = done.wake(ctx, tx, s.sql(wakeCopiedJobsSQL), uuids(jobs))
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Situation is a job and the state that explains it. Fields that do not apply are zero.
@@ -22,7 +24,7 @@ type Situation struct {
 
 	LockedAt   time.Time // when it was claimed
 	PausedAt   time.Time // the channel
-	PausedBy   By
+	PausedBy   notifyqtype.Operation
 	PausedWith string    // see ChannelRow
 	SlotAt     time.Time // the booked rate limit slot
 	Ahead      int       // due jobs of a higher priority or earlier in the same partition, up to AheadCap+1
@@ -37,7 +39,7 @@ type Situation struct {
 	Proven  bool // a report has shown that an attempt sent the job
 	InDoubt bool // it is not Proven, but an attempt may have sent it
 
-	LastActionBy By // the latest operator action
+	LastActionBy notifyqtype.Operation // the latest operator action
 	LastActionAt time.Time
 	What         string
 
@@ -451,7 +453,7 @@ select n.channel, count(*) filter (where o.status = {sent} and ($1::text is not 
   left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at, ` + onOwnAccountSQL("o") + ` as own_account
                        from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)
-   and coalesce(o.reason, '') not in ('` + ReasonNotAllowed + `', '` + ReasonSuppressed + `') and not ` + expiredInQuietHoursSQL + `
+   and coalesce(o.reason, '') not in ('` + notifyqtype.ReasonNotAllowed + `', '` + notifyqtype.ReasonSuppressed + `') and not ` + expiredInQuietHoursSQL + `
    and ($1::text is not null or o.status = {sent} or not o.own_account)
  where $1::text is null or n.tenant = $1
  group by n.channel`

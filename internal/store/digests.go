@@ -17,11 +17,10 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	wire "github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
-	// ReasonDigested is the reason of an item that is part of a digest.
-	ReasonDigested = "digested"
 	// ChosenDigestKey is the key of the items that wait for their user's daily or weekly digest.
 	ChosenDigestKey = "notifyq:timing"
 	// WaitsForDigest marks an item whose window has ended, but whose digest is not built yet.
@@ -371,7 +370,7 @@ func itemEnding(reason string) string {
 var endDigestItemsSQL = register(`
 with {end}
 update @notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & ({guarded} - 1)
-  from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(ReasonDigested))
+  from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(notifyqtype.ReasonDigested))
 
 // RestoredDigest is a digest that was built after a backup.
 type RestoredDigest struct {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func at(name, target string) EndpointKey { return EndpointKey{Name: name, Target: target} }
@@ -246,7 +248,7 @@ func TestReceiverIsDisabledByCombinedRelayReports(t *testing.T) {
 func (b *testStore) enabled(name string) (since time.Time, found bool) {
 	b.t.Helper()
 	err := InTx(b.t.Context(), b.Pool, func(q Querier) (err error) {
-		since, found, err = b.store.EnableEndpoint(b.t.Context(), q, name, BulkAction{By: By{Actor: "ann", Reason: "fixed"}})
+		since, found, err = b.store.EnableEndpoint(b.t.Context(), q, name, BulkAction{Operation: notifyqtype.Operation{Actor: "ann", Reason: "fixed"}})
 		return err
 	})
 	require.NoError(b.t, err)

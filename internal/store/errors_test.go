@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestErrorsThatLeaveCommitOutcomeUnknown(t *testing.T) {
@@ -127,7 +128,7 @@ func TestEveryWriteToStandbyFailsAsReadOnly(t *testing.T) {
 			return err
 		},
 		"InTx": func(ctx context.Context) error {
-			return InTx(ctx, db.Pool, func(q Querier) error { return s.SetPaused(ctx, q, "SMS", true, By{}) })
+			return InTx(ctx, db.Pool, func(q Querier) error { return s.SetPaused(ctx, q, "SMS", true, notifyqtype.Operation{}) })
 		},
 		"a statement of its own": func(ctx context.Context) error {
 			_, err := db.Pool.Exec(ctx, "delete from "+db.Schema+".operations")

@@ -12,9 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// ReasonNotAllowed is the reason of a job that a list of allowed recipients refused.
-const ReasonNotAllowed = "not_allowed"
-
 // FailureRow is a failed job with its last error, or its reason if it has no error.
 type FailureRow struct {
 	ID      uuid.UUID
@@ -34,7 +31,7 @@ type FailureRow struct {
 	Covered bool
 	Paired  bool
 
-	NotAllowed bool // it has ReasonNotAllowed
+	NotAllowed bool // it has notifyqtype.ReasonNotAllowed
 	OwnAccount bool // see Job.OnOwnAccount
 }
 

@@ -17,8 +17,6 @@ import (
 const (
 	// WaitsForFallback marks a fallback that waits for its primary's outcome.
 	WaitsForFallback = "fallback"
-	// ReasonFallbackUnused is the reason of a fallback that was not needed.
-	ReasonFallbackUnused = "fallback_unused"
 )
 
 // NewFallback is the fallback of a NewJob. Its ExpiresAt is zero if it is inherited.

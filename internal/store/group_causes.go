@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // These statements explain the state of a group's jobs.
@@ -89,14 +91,14 @@ select o.actor, o.reason
  order by $5::boolean and o.id < $3::bigint, abs(o.id - $3::bigint) limit 1`)
 
 // GroupCanceller returns who cancelled the group of a finished job. ok is false if the entry is gone or too far from the job's end.
-func (s *Store) GroupCanceller(ctx context.Context, pool *pgxpool.Pool, job *Job) (by By, ok bool, err error) {
+func (s *Store) GroupCanceller(ctx context.Context, pool *pgxpool.Pool, job *Job) (by notifyqtype.Operation, ok bool, err error) {
 	args := []any{job.Tenant, job.Group, job.FinishedAt.UnixMicro() << operationTimeShift, AuditScan, job.Status != StatusCancelled}
-	found, err := collectWithForcedPlan(ctx, s, pool, s.sql(groupCancellerSQL), args, pgx.RowToStructByPos[By])
+	found, err := collectWithForcedPlan(ctx, s, pool, s.sql(groupCancellerSQL), args, pgx.RowToStructByPos[notifyqtype.Operation])
 	if err != nil {
-		return By{}, false, err
+		return notifyqtype.Operation{}, false, err
 	}
 	if len(found) == 0 {
-		return By{}, false, nil
+		return notifyqtype.Operation{}, false, nil
 	}
 	return found[0], true, nil
 }

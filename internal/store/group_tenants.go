@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // AllTenants is the GroupKey.Tenant of a group in all tenants, and chr(10) in SQL. No tenant has a control character. Its row
@@ -206,7 +208,7 @@ update @groups g
 
 // changeInAllTenants writes one row for a pause, so that it covers tenants that have no jobs yet and waits for no tenant's
 // lock. Resuming and cancelling start a sweep in each tenant.
-func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by By) (Swept, error) {
+func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by notifyqtype.Operation) (Swept, error) {
 	// The pause is locked before the tenants are listed, because a worker holds that lock while it defers a job.
 	pauseChanged, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup)
 	if err != nil {

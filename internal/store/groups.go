@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // GroupKey identifies a group.
@@ -106,7 +108,7 @@ func (w *Swept) scan(row pgx.Row) error {
 }
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
-func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by By) (Swept, error) {
+func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by notifyqtype.Operation) (Swept, error) {
 	if action == CancelGroup {
 		if err := s.NoteCancellation(ctx, q, group, time.Time{}); err != nil {
 			return Swept{}, err
@@ -422,7 +424,7 @@ func registerGroupProgress(jobs string, allTenants bool) statement {
 		"{member}", member,
 		"{expected}", `q.waits_for is distinct from '`+WaitsForFallback+`'`,
 		// An operator's reason always has a private_reason. Reading digest_id instead would rule out the index-only scan.
-		"{digested}", `o.reason = '`+ReasonDigested+`' and o.private_reason is null`,
+		"{digested}", `o.reason = '`+notifyqtype.ReasonDigested+`' and o.private_reason is null`,
 		"{recent}", `j.status between {sent} and {dead_lettered} and j.at > (select statement_timestamp() - interval '5 minutes')`)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // rowsRead returns how many rows of the tables do reads, in a transaction that is rolled back. Unlike EXPLAIN, it sees
@@ -54,7 +55,7 @@ func TestSystemErasureReadsOnlyTheReasonsThatNameTheRecipient(t *testing.T) {
 		for _, spelling := range []string{"user7@example.test", "01711055433", "id_17"} {
 			for _, tenant := range []*string{nil, new("a")} {
 				read := p.rowsRead(t, tables, func(q Querier) error {
-					return p.store.RecordErasure(t.Context(), q, []string{spelling}, tenant, NewBulkAction(By{}, ""), 0)
+					return p.store.RecordErasure(t.Context(), q, []string{spelling}, tenant, NewBulkAction(notifyqtype.Operation{}, ""), 0)
 				})
 				require.Equal(t, len(tables), read, "%s, %s", stage, spelling)
 			}

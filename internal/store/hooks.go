@@ -89,8 +89,6 @@ const (
 	WaitsForSignUp = "sign_up"
 	// WaitsForTemplate marks a job that the Prepare hook did not render.
 	WaitsForTemplate = "template"
-	// ReasonUnreachable is the reason of a job that Resolve cancelled.
-	ReasonUnreachable = "unreachable"
 )
 
 // The error codes of the unreachable jobs whose fallbacks start. The SQL function fallback_verdict must agree.

@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Job is a job's current state, without its payload.
@@ -258,7 +260,7 @@ const historyCap = 100
 type Operation struct {
 	At   time.Time
 	What string
-	By   By
+	By   notifyqtype.Operation
 }
 
 var jobOperationsSQL = register(`
@@ -340,12 +342,12 @@ func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *
 
 // bulkOperation returns the actor and reason of the bulk action at the given time, if it is unambiguous. ok is false if
 // there was no such action.
-func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, ok bool, err error) {
-	var found []By
+func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by notifyqtype.Operation, ok bool, err error) {
+	var found []notifyqtype.Operation
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		lowestID := at.UnixMicro() << operationTimeShift
 		queueForEachRow(b, s.sql(bulkOperationSQL), []any{lowestID, storedTime(at), what}, func(row pgx.CollectableRow) error {
-			var by By
+			var by notifyqtype.Operation
 			if err := row.Scan(&by.Actor, &by.Reason); err != nil {
 				return err
 			}
@@ -355,13 +357,13 @@ func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what stri
 		})
 	})
 	if err != nil {
-		return By{}, false, err
+		return notifyqtype.Operation{}, false, err
 	}
 
 	if len(found) == 1 {
 		return found[0], true, nil
 	}
-	return By{}, len(found) > 0, nil
+	return notifyqtype.Operation{}, len(found) > 0, nil
 }
 
 // PastEvent is an event for one of a job's outcomes, including outcomes before a redrive.
@@ -454,7 +456,7 @@ type Revealed struct {
 }
 
 // Reveal writes an audit record and returns the job, if it exists. Do not display the result until q has committed.
-func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) ([]Revealed, error) {
+func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by notifyqtype.Operation) ([]Revealed, error) {
 	tag, err := q.Exec(ctx, s.sql(auditRevealSQL), pgUUID(id), tenant, by.Actor, by.Reason)
 	if err != nil {
 		return nil, err

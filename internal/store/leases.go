@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Claims holds IDs and their claim tokens in parallel slices.
@@ -292,7 +294,7 @@ with found as materialized (
                  join @notification_outcomes o on o.id = any(array[n.fallback_for])
                 where n.id = q.id and n.fallback_state is distinct from 'started' and coalesce(p.delivery_state, '') not in ('bounced', 'dropped')
                   and (o.status + 0 = {sent} or o.status + 0 = {cancelled} and o.reason is distinct from 'suppressed'
-                       and (o.reason = '`+ReasonUnreachable+`' and o.error_code in ('`+CodeNoContact+`', '`+CodeAddressChanged+`')) is not true
+                       and (o.reason = '`+notifyqtype.ReasonUnreachable+`' and o.error_code in ('`+CodeNoContact+`', '`+CodeAddressChanged+`')) is not true
                        or o.reason = 'ambiguous' and n.on_ambiguous & {park} > 0) offset 0
            ) then 'fallback_unused' end) as cancelled,
            `+quietCodeSQL+` as quiet_code,

@@ -7,6 +7,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // The queue's operations on the notices of package users.
@@ -161,7 +163,7 @@ func (s *Store) CancelItems(
 
 	return n, s.Audit(ctx, tx, AuditRecord{
 		What:     "cancel_items",
-		By:       action.By,
+		By:       action.Operation,
 		Tenant:   &group.Tenant,
 		Group:    group.Name,
 		Affected: n,
@@ -197,7 +199,7 @@ insert into @operations (id, what, tenant, group_name, user_ref, affected, actor
 values ({operation_id}, 'retract_for_user', $1, nullif($2::text, ''), $3::uuid, $4::integer, $5, $6)`)
 
 // AuditUserRetraction is like AuditRetraction, for the notices of one user.
-func (s *Store) AuditUserRetraction(ctx context.Context, tx Querier, group GroupKey, ref uuid.UUID, notices int, by By) error {
+func (s *Store) AuditUserRetraction(ctx context.Context, tx Querier, group GroupKey, ref uuid.UUID, notices int, by notifyqtype.Operation) error {
 	_, err := tx.Exec(ctx, s.sql(auditUserRetractionSQL), group.Tenant, group.Name, ref.String(), notices, by.Actor, by.Reason)
 	return err
 }
@@ -206,7 +208,7 @@ var auditUserSQL = register(`
 insert into @operations (id, what, tenant, user_ref, actor, reason) overriding system value values ({operation_id}, $1, $2, $3::uuid, $4, $5)`)
 
 // AuditUser records an access to a user's data.
-func (s *Store) AuditUser(ctx context.Context, tx Querier, what, tenant string, ref uuid.UUID, by By) error {
+func (s *Store) AuditUser(ctx context.Context, tx Querier, what, tenant string, ref uuid.UUID, by notifyqtype.Operation) error {
 	_, err := tx.Exec(ctx, s.sql(auditUserSQL), what, tenant, pgUUID(ref), by.Actor, by.Reason)
 	return err
 }

@@ -8,13 +8,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-)
 
-// By is the actor and reason for the audit log.
-type By struct {
-	Actor  string
-	Reason string
-}
+	"github.com/notifyq/notifyq/notifyqtype"
+)
 
 // operationID combines the time in microseconds with part of the transaction ID. The first release uses the column's
 // sequence, but logical replication does not copy sequences, so after a switchover it would repeat existing IDs.
@@ -45,7 +41,7 @@ func cancelEnding(rows, private string) ending {
 }
 
 // Cancel cancels a pending job and reports whether it did.
-func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
+func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by notifyqtype.Operation) (bool, error) {
 	return s.applyChange(ctx, q, cancelSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
@@ -98,7 +94,7 @@ with due as (
 select count(*) from due`)
 
 // SendNow makes a job due and reports whether it was pending and unexpired.
-func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
+func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by notifyqtype.Operation) (bool, error) {
 	done, err := s.applyChange(ctx, q, sendNowSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 	if err != nil {
 		return false, err
@@ -145,7 +141,7 @@ func (s *Store) LockJob(ctx context.Context, q Querier, id uuid.UUID) error {
 }
 
 // RequestCancel is like LockJob, but also marks the job if it is claimed.
-func (s *Store) RequestCancel(ctx context.Context, q Querier, id uuid.UUID, by By) error {
+func (s *Store) RequestCancel(ctx context.Context, q Querier, id uuid.UUID, by notifyqtype.Operation) error {
 	if err := s.LockJob(ctx, q, id); err != nil {
 		return err
 	}
@@ -171,7 +167,7 @@ func (s *Store) Withdraw(ctx context.Context, q Querier, jobs []uuid.UUID, reaso
 		return cancelled, nil
 	}
 
-	_, err = q.Exec(ctx, s.sql(cancelJobsSQL), uuids(fallbacks), ReasonFallbackUnused)
+	_, err = q.Exec(ctx, s.sql(cancelJobsSQL), uuids(fallbacks), notifyqtype.ReasonFallbackUnused)
 	return cancelled, err
 }
 

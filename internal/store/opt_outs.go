@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A user's opt-out is stored once, in user_preferences. This file derives the suppression entries that it stands for, and stores
@@ -332,7 +333,7 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, removal Remova
 		events = append(events, entry)
 	}
 
-	return len(found), s.AnnounceOptOuts(ctx, q, TopicSuppressionRemoved, events)
+	return len(found), s.AnnounceOptOuts(ctx, q, notifyqtype.TopicSuppressionRemoved, events)
 }
 
 // resetOptOut resets the preference from which e is derived, and writes the restore event.

@@ -5,6 +5,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // addOverloadsSQL gives each function overloads that differ in the type of one parameter. They are procedures, so a statement
@@ -49,7 +51,7 @@ func TestOverloadsCaptureNoCall(t *testing.T) {
 		require.Nil(t, detail)
 	}
 
-	_, _, err = b.store.RevokeTenantKeys(t.Context(), conn, "acme", By{Actor: "test"})
+	_, _, err = b.store.RevokeTenantKeys(t.Context(), conn, "acme", notifyqtype.Operation{Actor: "test"})
 	require.NoError(t, err)
 
 	found, err := NewAPIKeys(b.Schema).Grant(t.Context(), b.Pool, b.Pool.Config().ConnConfig.User, "")

@@ -148,7 +148,7 @@ delete from @tenant_endpoints w using mine where w.id = any(array[mine.id])`)
 
 // StartPurge pauses a tenant, deletes its webhook endpoints, and records and audits its purge. limits is the row that
 // LockTenantLimits has locked.
-func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
+func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by notifyqtype.Operation) (Purge, error) {
 	// The event comes first, so that a replay finds the purge newer than its own event.
 	err := s.WriteRestoreEvents(ctx, tx, func(secret *Secret) []journal.Event {
 		return []journal.Event{{
@@ -590,7 +590,7 @@ func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor strin
 	if err != nil {
 		return err
 	}
-	if err := s.Audit(ctx, tx, AuditRecord{What: "finish_purge", By: By{Actor: actor}, Tenant: &tenant, Affected: 1}); err != nil {
+	if err := s.Audit(ctx, tx, AuditRecord{What: "finish_purge", By: notifyqtype.Operation{Actor: actor}, Tenant: &tenant, Affected: 1}); err != nil {
 		return err
 	}
 

@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // sendableSQL is true if the finished job n still has its payload, was not withdrawn, and was not replaced by its fallback.
@@ -80,7 +82,7 @@ with chosen as materialized (` + selectFinishedSQL + `
 select count(*) from gone`)
 
 // Redrive requeues a finished job and reports whether it did. Like every redrive, it removes the refusals that would stop the job.
-func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, addressesOf AddressesOf, by By) (bool, error) {
+func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, addressesOf AddressesOf, by notifyqtype.Operation) (bool, error) {
 	done, err := s.applyChange(ctx, q, redriveSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 	if err != nil {
 		return false, err
@@ -88,7 +90,7 @@ func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *st
 	if !done {
 		return false, nil
 	}
-	return true, s.removeRefusals(ctx, q, []uuid.UUID{id}, addressesOf, BulkAction{By: by})
+	return true, s.removeRefusals(ctx, q, []uuid.UUID{id}, addressesOf, BulkAction{Operation: by})
 }
 
 // Bulk selects finished jobs.

@@ -74,7 +74,7 @@ func (s *Store) removeRefusals(ctx context.Context, q Querier, jobs []uuid.UUID,
 		return nil
 	}
 
-	record := AuditRecord{What: "remove_suppressions", By: redrive.By, Tenant: tenant, Affected: removed}
+	record := AuditRecord{What: "remove_suppressions", By: redrive.Operation, Tenant: tenant, Affected: removed}
 	if redrive.ID != uuid.Nil {
 		// The removals of a redrive are one entry for each tenant, because a tenant must see only its own count.
 		scope := AllTenants

@@ -241,9 +241,6 @@ on conflict (tenant, name) do update set sweep_after = excluded.sweep_after wher
 	"{members}", `select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = t.tenant`,
 )
 
-// ReasonStateLost is the reason of a fallback whose primary has lost its state or its notification.
-const ReasonStateLost = "state_lost"
-
 // StateLost reports whether the job has neither a queue row nor an outcome. Such a job reads as pending, without a due time.
 func (j *Job) StateLost() bool { return j.Status == StatusPending && j.NextAttemptAt.IsZero() }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A request is one idempotency key with its job, its fallback and its digest.
@@ -249,8 +251,8 @@ select n.id from unnest($1::uuid[]) x (id)
 // Erasure cannot reach the reason in an event, and tenants read it. The text of an operator or of Skip therefore becomes a code.
 const eventReasonSQL = `case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
             when r.reason in ('cancel_requested', 'replaced', 'retracted', 'group_cancelled', 'erased', 'payload_erased', 'category_limit',
-                              'fallback_started', 'fallback_unused', '` + ReasonSuppressed + `', '` + ReasonUnreachable + `',
-                              '` + ReasonCopied + `') then r.reason else 'skipped' end`
+                              'fallback_started', 'fallback_unused', '` + notifyqtype.ReasonSuppressed + `', '` + notifyqtype.ReasonUnreachable + `',
+                              '` + notifyqtype.ReasonCopied + `') then r.reason else 'skipped' end`
 
 // An outcome must not change just because retention has deleted a job. Hence sent is final, and a job that has lost its
 // digest or fallback has no event. A further device's job has no fallback of its own, so its cancellation is final.
@@ -258,7 +260,7 @@ var changeOutcomesSQL = register(`
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, ` + eventReasonSQL + ` as reason, statement_timestamp() as now
       from unnest($1::uuid[]) x (id)` + requestSQL + `
-     where r.ended and (r.by_operator or r.outcome <> '` + RequestCancelled + `' or r.reason not in ('` + ReasonDigested + `', 'fallback_started')
+     where r.ended and (r.by_operator or r.outcome <> '` + RequestCancelled + `' or r.reason not in ('` + notifyqtype.ReasonDigested + `', 'fallback_started')
                         or r.reason = 'fallback_started' and (select n.fallback_id is null from @notifications n where n.id = x.id))
 )
 update @notifications n set request_outcome = c.outcome, request_sequence = coalesce(n.request_sequence, 0) + 1

@@ -9,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // CountCap is the limit above which a count is an estimate or a lower bound.
@@ -218,7 +220,7 @@ const CancellationsCap = 10_000
 
 // An operator's reason always has a private_reason.
 const cancellationsTemplate = `
-select count(*), count(*) filter (where o.private_reason is null and o.reason = '` + ReasonDigested + `'),
+select count(*), count(*) filter (where o.private_reason is null and o.reason = '` + notifyqtype.ReasonDigested + `'),
        count(*) filter (where o.private_reason is null and o.reason = any($1::text[]))
   from ({jobs} limit $2) o`
 

@@ -10,12 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// Topics of the events for a new suppression and for a removed opt-out.
-const (
-	TopicSuppressionAdded   = "suppression.added"
-	TopicSuppressionRemoved = "suppression.removed"
-)
-
 type suppressionEvent struct {
 	*Suppression
 	id    uuid.UUID

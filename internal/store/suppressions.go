@@ -15,6 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Stored reasons of a suppression.
@@ -26,9 +28,6 @@ const (
 	SuppressStop        = "stop"
 	SuppressManual      = "manual"
 )
-
-// ReasonSuppressed is the reason of a job that a suppression cancelled.
-const ReasonSuppressed = "suppressed"
 
 // SourceNational is the Source of an entry for a national phone number. Its canonical form may equal a foreign number.
 const SourceNational = "national"
@@ -206,7 +205,7 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if err := s.writeSuppressionChanges(ctx, q, added, false); err != nil {
 		return 0, err
 	}
-	return len(added), s.writeSuppressionEvents(ctx, q, TopicSuppressionAdded, added)
+	return len(added), s.writeSuppressionEvents(ctx, q, notifyqtype.TopicSuppressionAdded, added)
 }
 
 // upsertSuppressions writes entries, which must be sorted by ID. It returns the new and extended ones, with their stored times.
@@ -460,7 +459,7 @@ insert into @operations (id, what, tenant, actor, reason, affected) overriding s
 values ({operation_id}, $1::text, $2::text, $3::text, $4::text, $5::integer)`)
 
 // AuditSuppressions writes the audit entry of a change to the list.
-func (s *Store) AuditSuppressions(ctx context.Context, q Querier, what string, tenant *string, by By, affected int) error {
+func (s *Store) AuditSuppressions(ctx context.Context, q Querier, what string, tenant *string, by notifyqtype.Operation, affected int) error {
 	_, err := q.Exec(ctx, s.sql(auditSuppressionsSQL), what, tenant, by.Actor, by.Reason, affected)
 	return err
 }
@@ -693,7 +692,7 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, removal Remov
 	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction
 		return 0, err
 	}
-	return len(removed), s.writeSuppressionEvents(ctx, q, TopicSuppressionRemoved, optOuts)
+	return len(removed), s.writeSuppressionEvents(ctx, q, notifyqtype.TopicSuppressionRemoved, optOuts)
 }
 
 const suppressionTypesSQL = `select distinct s.reason from {source} where $1::text is null or s.source = $1`

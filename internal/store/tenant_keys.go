@@ -34,7 +34,7 @@ type KeyChange struct {
 	Action   string
 	Key      APIKey        // Tenant and Name; Hash of a new key; Scopes of a created key
 	Duration time.Duration // the lifetime of a created key, or the grace period of a rotation
-	By       By
+	By       notifyqtype.Operation
 }
 
 // The statement is not registered, because the default grants do not allow it.
@@ -124,7 +124,7 @@ select has_function_privilege($1::text::regprocedure::oid, 'execute') and not ha
 // RevokeTenantKeys revokes all of a tenant's keys if the role may, and reports whether there were any. Otherwise it returns how
 // many are still usable, or ErrKeysNotGranted if the role cannot read them. On Citus it commits the revocation, because two
 // roles cannot write to a node in one transaction.
-func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string, by By) (revoked bool, left int, err error) {
+func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string, by notifyqtype.Operation) (revoked bool, left int, err error) {
 	if tenant == "" || tenant == "*" { // these keys belong to the operator
 		return false, 0, nil
 	}

@@ -56,7 +56,7 @@ func (s *keysStage) change(action, tenant, name string, scopes ...string) (strin
 }
 
 func (s *keysStage) left(tenant string) int {
-	_, left, err := s.store.RevokeTenantKeys(s.Context(), s.tx, tenant, By{})
+	_, left, err := s.store.RevokeTenantKeys(s.Context(), s.tx, tenant, notifyqtype.Operation{})
 	require.NoError(s, err)
 	return left
 }
@@ -75,7 +75,7 @@ func TestChangingTenantsKeysIsOptIn(t *testing.T) {
 	require.Equal(t, 1, s.left("acme"))
 
 	s.exec(`reset role; revoke execute on function @change_tenant_key from public; revoke select on @api_keys from {role}; set local role {role}`)
-	_, _, err = s.store.RevokeTenantKeys(t.Context(), s.tx, "acme", By{})
+	_, _, err = s.store.RevokeTenantKeys(t.Context(), s.tx, "acme", notifyqtype.Operation{})
 	require.ErrorIs(t, err, notifyqtype.ErrKeysNotGranted, "the role cannot count them")
 
 	s.exec(`reset role; grant execute on function @change_tenant_key to {role}; set local role {role}`)

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var sendersSQL = register(`select s.tenant, s.senders from @tenant_senders s where s.tenant = any($1::text[])`)
@@ -36,7 +38,7 @@ func (s *Store) SetSenders(ctx context.Context, tx Querier, tenant string, sende
 }
 
 // DeleteSenders deletes a tenant's list, if it has one, and writes an audit entry.
-func (s *Store) DeleteSenders(ctx context.Context, tx Querier, tenant string, by By) (found bool, err error) {
+func (s *Store) DeleteSenders(ctx context.Context, tx Querier, tenant string, by notifyqtype.Operation) (found bool, err error) {
 	tag, err := tx.Exec(ctx, s.sql(deleteSendersSQL), tenant)
 	if err != nil {
 		return false, err

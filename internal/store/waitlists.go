@@ -10,6 +10,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Waitlist holds back the jobs that are far from their turn under a category limit; see package category. Its jobs are all
@@ -165,7 +167,7 @@ select u.job_id, split_part(u.channel, ' ', 1), split_part(u.channel, ' ', 2)::s
  order by u.limit_key, u.used_at
  limit $1`,
 	"{first_due}", dueAheadSQL, "{id}", `u.claim_token`, "{last_due}", dueAheadSQL, "{id}", `split_part(u.channel, ' ', 4)::uuid`,
-	"{category}", WaitsForCategory, "{digested}", ReasonDigested)
+	"{category}", WaitsForCategory, "{digested}", notifyqtype.ReasonDigested)
 
 var nextWaitlistCheckSQL = register(`
 select (extract(epoch from u.used_at - statement_timestamp()) * 1000000)::bigint from @category_usage u

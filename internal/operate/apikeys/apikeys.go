@@ -95,7 +95,7 @@ func changeKey(
 	}
 
 	change.Key.Hash = apikey.Hash(secret)
-	change.By = store.By(op)
+	change.By = op
 	key, err = action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.TenantKey]{
 		Name:          change.Action + " key",
 		Op:            op,

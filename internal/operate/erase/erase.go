@@ -447,7 +447,7 @@ func hashSharedSuppressions(ctx context.Context, c *action.Client, q store.Queri
 }
 
 func erasureAction(c *action.Client, op notifyqtype.Operation) store.BulkAction {
-	return store.BulkAction{By: store.By(op), ID: c.Options.AuditID}
+	return store.BulkAction{Operation: op, ID: c.Options.AuditID}
 }
 
 // recordSharedErasure audits hashSharedSuppressions. The entries were added by actions on all tenants, whose reasons the tenant's

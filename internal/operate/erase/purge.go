@@ -50,7 +50,7 @@ func startPurge(ctx context.Context, c *action.Client, q store.Querier, tenant s
 		return store.Purge{}, err
 	}
 
-	hadKeys, usable, err := c.Store.RevokeTenantKeys(ctx, q, tenant, store.By(op))
+	hadKeys, usable, err := c.Store.RevokeTenantKeys(ctx, q, tenant, op)
 	if err != nil {
 		return store.Purge{}, err
 	}
@@ -85,7 +85,7 @@ func startPurge(ctx context.Context, c *action.Client, q store.Querier, tenant s
 		return latest, nil
 	}
 
-	return c.Store.StartPurge(ctx, q, limits, store.By(op))
+	return c.Store.StartPurge(ctx, q, limits, op)
 }
 
 // GetPurge implements notifyq.Client.GetPurge.

@@ -112,7 +112,7 @@ func findDiscard(ctx context.Context, c *action.Client, p notifyqtype.DiscardEve
 
 func discardCounted(ctx context.Context, c *action.Client, discard *store.Discard, op notifyqtype.Operation) (store.TopicChange, error) {
 	var total store.TopicChange
-	bulk := store.NewBulkAction(store.By(op), "")
+	bulk := store.NewBulkAction(op, "")
 	for batch := range discard.Batches {
 		ids, err := c.Store.DiscardBatch(ctx, c.Pool, discard.ID, batch)
 		if err != nil {

@@ -52,7 +52,7 @@ func EnableEndpoint(ctx context.Context, c *action.Client, p notifyqtype.EnableP
 		return 0, action.Invalid("Limit", "must be between 0 and 1,000,000")
 	}
 
-	bulk := store.NewBulkAction(store.By(p.Operation), audittext.Details("").WithRate(p.PerSecond))
+	bulk := store.NewBulkAction(p.Operation, audittext.Details("").WithRate(p.PerSecond))
 	since, err := action.Perform(ctx, c, action.OwnTx, action.Action[time.Time]{
 		Name: "enable",
 		Op:   p.Operation,

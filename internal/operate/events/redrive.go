@@ -23,7 +23,7 @@ func RedriveEvent(ctx context.Context, c *action.Client, id uuid.UUID, op notify
 		Op:            op,
 		ValidationErr: checkOutboxAccess(c),
 		Run: func(q store.Querier) (action.None, error) {
-			change, err := c.Store.RedriveEvent(ctx, q, id, store.By(op))
+			change, err := c.Store.RedriveEvent(ctx, q, id, op)
 			if err != nil {
 				return action.None{}, err
 			}
@@ -51,7 +51,7 @@ func DiscardEvent(ctx context.Context, c *action.Client, id uuid.UUID, op notify
 		Name: "discard",
 		Op:   op,
 		Run: func(q store.Querier) (action.None, error) {
-			change, err := c.Store.DiscardEvent(ctx, q, id, untaken, store.By(op))
+			change, err := c.Store.DiscardEvent(ctx, q, id, untaken, op)
 			if err != nil {
 				return action.None{}, err
 			}
@@ -90,7 +90,7 @@ func RedriveEvents(ctx context.Context, c *action.Client, p notifyqtype.RedriveE
 	}
 
 	details := audittext.Details("").With("cause", string(p.Reason)).WithTime("since", p.Since).WithRate(p.PerSecond)
-	done, _, err := redriveEvents(ctx, c, filter, p.Limit, every, store.NewBulkAction(store.By(p.Operation), details))
+	done, _, err := redriveEvents(ctx, c, filter, p.Limit, every, store.NewBulkAction(p.Operation, details))
 	return done, err
 }
 
@@ -154,7 +154,7 @@ func redriveTopic(ctx context.Context, c *action.Client, p notifyqtype.RedriveEv
 	}
 
 	var total store.TopicChange
-	bulk := store.NewBulkAction(store.By(p.Operation), audittext.Details("").WithRate(p.PerSecond))
+	bulk := store.NewBulkAction(p.Operation, audittext.Details("").WithRate(p.PerSecond))
 	redrive := func(q store.Querier, ids []uuid.UUID) (store.TopicChange, error) {
 		return c.Store.RedriveFailed(ctx, q, p.Topic, ids, total.Done, every, bulk)
 	}

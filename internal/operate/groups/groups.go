@@ -179,7 +179,7 @@ func (g Group) apply(
 
 	var swept store.Swept
 	err := g.client.Store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
-		swept, err = g.client.Store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+		swept, err = g.client.Store.ChangeGroup(ctx, q, g.target.GroupKey, change, op)
 		return err
 	})
 	if err != nil {

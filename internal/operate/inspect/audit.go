@@ -121,7 +121,7 @@ func auditEntry(c *action.Client, row *store.AuditEntry) notifyqtype.AuditEntry 
 		e.Tenant = *row.Tenant
 	}
 	if c.Tenant == nil { // the actor may not belong to the entry's tenant
-		e.Operation = notifyqtype.Operation(row.By)
+		e.Operation = row.By
 	}
 	return e
 }

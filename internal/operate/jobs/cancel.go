@@ -31,7 +31,7 @@ func cancelJob(ctx context.Context, c *action.Client, q store.Querier, id uuid.U
 	// Retry if the job returns to pending between the two statements.
 	const tries = 5
 	for try := 1; ; try++ {
-		done, err := c.Store.Cancel(ctx, q, id, c.Tenant, store.By(op))
+		done, err := c.Store.Cancel(ctx, q, id, c.Tenant, op)
 		if err != nil {
 			return notifyqtype.Job{}, err
 		}
@@ -160,7 +160,7 @@ func mayHaveArrived(job *notifyqtype.Job) bool {
 func cancelClaimed(
 	ctx context.Context, c *action.Client, q store.Querier, id uuid.UUID, op notifyqtype.Operation,
 ) (notifyqtype.Job, error) {
-	if err := c.Store.RequestCancel(ctx, q, id, store.By(op)); err != nil {
+	if err := c.Store.RequestCancel(ctx, q, id, op); err != nil {
 		return notifyqtype.Job{}, err
 	}
 
@@ -198,7 +198,7 @@ func SendNow(ctx context.Context, c *action.Client, id uuid.UUID, op notifyqtype
 				return notifyqtype.Job{}, err
 			}
 
-			done, err := c.Store.SendNow(ctx, q, id, c.Tenant, store.By(op))
+			done, err := c.Store.SendNow(ctx, q, id, c.Tenant, op)
 			if err != nil {
 				return notifyqtype.Job{}, err
 			}

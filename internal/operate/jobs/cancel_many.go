@@ -127,7 +127,7 @@ func cancelPages(
 	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, filter store.Filter, before uuid.UUID, onePage bool, done *notifyqtype.Cancelled,
 ) (store.Page, error) {
 	began := time.Now()
-	audit := store.NewBulkAction(store.By(p.Operation), cancelDetails(&p.Filter))
+	audit := store.NewBulkAction(p.Operation, cancelDetails(&p.Filter))
 
 	page := store.Page{Last: before, More: true}
 	for page.More && time.Since(began) < action.MaxScanTime {

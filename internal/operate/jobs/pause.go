@@ -19,7 +19,7 @@ func SetChannelPaused(ctx context.Context, c *action.Client, channel notifyqtype
 			if err := c.Store.LockChannelPause(ctx, q, string(channel), paused, c.Options.AsOf); err != nil {
 				return action.None{}, err
 			}
-			return action.None{}, c.Store.SetPaused(ctx, q, string(channel), paused, store.By(op))
+			return action.None{}, c.Store.SetPaused(ctx, q, string(channel), paused, op)
 		},
 	}
 

@@ -204,7 +204,7 @@ func lockAndStore(
 		if existed && old.Err == nil && changes == "" {
 			return nil
 		}
-		return s.AuditPolicy(ctx, q, "set_policy", key, audittext.Details(changes), store.By(op))
+		return s.AuditPolicy(ctx, q, "set_policy", key, audittext.Details(changes), op)
 	})
 }
 
@@ -315,7 +315,7 @@ func DeleteInTx(ctx context.Context, c *action.Client, tx action.Tx, name string
 		Op:    op,
 		Owner: key.Tenant,
 		Run: func(q store.Querier) (action.None, error) {
-			existed, err := c.Store.DeletePolicy(ctx, q, key, store.By(op))
+			existed, err := c.Store.DeletePolicy(ctx, q, key, op)
 			if err != nil {
 				return action.None{}, err
 			}

@@ -90,7 +90,7 @@ func newRedrive(ctx context.Context, c *action.Client, p *notifyqtype.StartRedri
 		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
 		Owner:     c.Tenant,
 		PerSecond: p.PerSecond,
-		By:        store.By(p.Operation),
+		By:        p.Operation,
 	}
 
 	if err := action.CheckOptionalName("Channel", string(p.Channel)); err != nil {
@@ -132,14 +132,14 @@ func redriveFromRow(c *action.Client, row *store.Redrive) notifyqtype.Redrive {
 		PerSecond:     row.PerSecond,
 		StartedAt:     action.UTC(row.StartedAt),
 		EndedAt:       action.UTC(row.EndedAt),
-		StartedBy:     notifyqtype.Operation(row.By),
+		StartedBy:     row.By,
 		CreatedSince:  action.UTC(row.Created.Since),
 		CreatedUntil:  action.UTC(row.Created.Until),
 		ErrorContains: row.Contains,
 	}
 
 	if c.Tenant == nil {
-		out.ChangedBy = notifyqtype.Operation(row.ChangedBy)
+		out.ChangedBy = row.ChangedBy
 	}
 	if row.Tenant != nil {
 		out.Tenant = *row.Tenant
@@ -199,7 +199,7 @@ func Change(
 			}
 
 			var err error
-			changed, err = c.Store.ChangeRedrive(ctx, q, id, c.Tenant, states, string(to), store.By(op))
+			changed, err = c.Store.ChangeRedrive(ctx, q, id, c.Tenant, states, string(to), op)
 			if err != nil {
 				return notifyqtype.Redrive{}, err
 			}

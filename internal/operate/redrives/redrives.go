@@ -30,7 +30,7 @@ func One(ctx context.Context, c *action.Client, id uuid.UUID, op notifyqtype.Ope
 				return notifyqtype.Job{}, err
 			}
 
-			done, err := c.Store.Redrive(ctx, q, id, c.Tenant, refusedForms(c), store.By(op))
+			done, err := c.Store.Redrive(ctx, q, id, c.Tenant, refusedForms(c), op)
 			if err != nil {
 				return notifyqtype.Job{}, err
 			}
@@ -90,7 +90,7 @@ func Many(ctx context.Context, c *action.Client, p notifyqtype.RedriveParams) (n
 		return notifyqtype.Redriven{}, err
 	}
 
-	audit := store.NewBulkAction(store.By(p.Operation), bulk.Details().WithRate(p.PerSecond))
+	audit := store.NewBulkAction(p.Operation, bulk.Details().WithRate(p.PerSecond))
 
 	var total store.RedriveCount
 	var after uuid.UUID

@@ -14,7 +14,7 @@ func DecideCopy(ctx context.Context, c *action.Client, decision store.CopyDecisi
 		Op:            op,
 		ValidationErr: c.CheckUnscoped("a copy of the database has all tenants"),
 		Run: func(q store.Querier) (action.None, error) {
-			isCopy, err := c.Store.DecideCopy(ctx, q, decision, store.By(op))
+			isCopy, err := c.Store.DecideCopy(ctx, q, decision, op)
 			if err != nil {
 				return action.None{}, err
 			}

@@ -169,7 +169,7 @@ func isCancellation(event *journal.Event) bool {
 
 // isAutomatic reports whether a worker has cancelled a job with this reason, because of its recipient or its fallback.
 func isAutomatic(reason string) bool {
-	return reason == notifyqtype.ReasonSuppressed || reason == store.ReasonUnreachable || reason == notifyqtype.ReasonFallbackStarted
+	return reason == notifyqtype.ReasonSuppressed || reason == notifyqtype.ReasonUnreachable || reason == notifyqtype.ReasonFallbackStarted
 }
 
 func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {

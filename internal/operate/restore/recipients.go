@@ -429,7 +429,7 @@ func (r *replay) applyErasures(ctx context.Context) error {
 			if r.users == nil {
 				return false, errNoUsers
 			}
-			return true, r.users.ReplayErasure(ctx, id, event, store.By(r.op))
+			return true, r.users.ReplayErasure(ctx, id, event, r.op)
 		}
 
 		p := notifyqtype.EraseParams{

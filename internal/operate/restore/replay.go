@@ -155,7 +155,7 @@ func (r *replay) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return r.client.Store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
+		return r.client.Store.AuditSuppressions(ctx, q, "replay", nil, r.op, len(r.events))
 	})
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ func Job(ctx context.Context, c *action.Client, id uuid.UUID, op notifyqtype.Ope
 		Name: "reveal",
 		Op:   op,
 		Run: func(q store.Querier) (notifyqtype.Revealed, error) {
-			found, err := c.Store.Reveal(ctx, q, id, c.Tenant, store.By(op))
+			found, err := c.Store.Reveal(ctx, q, id, c.Tenant, op)
 			if err != nil {
 				return notifyqtype.Revealed{}, err
 			}

@@ -170,7 +170,7 @@ func addAll(
 
 	err = c.Store.Audit(ctx, q, store.AuditRecord{
 		What:     "add_suppressions",
-		By:       store.By(op),
+		By:       op,
 		Tenant:   tenant,
 		Affected: writer.added,
 		Details:  details,

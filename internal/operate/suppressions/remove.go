@@ -69,7 +69,7 @@ func removeMatching(
 		return 0, checkNotInherited(ctx, c, q, removal)
 	}
 
-	return removed, c.Store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
+	return removed, c.Store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, op, removed)
 }
 
 // checkNotInherited refuses a removal that found nothing on its subchannel, if a parent channel has such an entry. Removing that

@@ -90,7 +90,7 @@ func auditBudget(
 
 	return c.Store.Audit(ctx, q, store.AuditRecord{
 		What:     what,
-		By:       store.By(op),
+		By:       op,
 		Channel:  channel,
 		Affected: int(next.Daily),
 		Details:  audittext.Details(settingdiff.Changes(old, next)),

@@ -156,7 +156,7 @@ func auditLimits(ctx context.Context, c *action.Client, q store.Querier, old, st
 
 	record := store.AuditRecord{
 		What:     limitsOperation(old.Paused(), stored.Paused()),
-		By:       store.By(op),
+		By:       op,
 		Affected: 1,
 		Details:  audittext.Details(changes),
 	}

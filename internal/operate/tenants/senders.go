@@ -51,7 +51,7 @@ func SetSenders(ctx context.Context, c *action.Client, tenant string, senders []
 			added := len(list) - len(before) + len(removed)
 			return list, c.Store.Audit(ctx, q, store.AuditRecord{
 				What:     "set_senders",
-				By:       store.By(op),
+				By:       op,
 				Tenant:   &tenant,
 				Affected: len(list),
 				Details:  audittext.Details("").WithCount("added", added).WithCount("removed", len(removed)),
@@ -93,7 +93,7 @@ func DeleteSenders(ctx context.Context, c *action.Client, tenant string, op noti
 		Owner:         tenant,
 		ValidationErr: c.CheckCanManage(tenant),
 		Run: func(q store.Querier) (action.None, error) {
-			found, err := c.Store.DeleteSenders(ctx, q, tenant, store.By(op))
+			found, err := c.Store.DeleteSenders(ctx, q, tenant, op)
 			if err != nil {
 				return action.None{}, err
 			}

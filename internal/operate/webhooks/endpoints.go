@@ -341,7 +341,7 @@ func prepareEndpoint(ctx context.Context, c *action.Client, q store.Querier, end
 }
 
 func endpointEntry(what string, endpoint *store.TenantEndpoint, op notifyqtype.Operation) store.AuditRecord {
-	return store.AuditRecord{What: what, By: store.By(op), Tenant: &endpoint.Tenant, Endpoint: endpoint.Name, Affected: 1}
+	return store.AuditRecord{What: what, By: op, Tenant: &endpoint.Tenant, Endpoint: endpoint.Name, Affected: 1}
 }
 
 func logChange(c *action.Client, what string, op notifyqtype.Operation) func(notifyqtype.WebhookEndpoint) {

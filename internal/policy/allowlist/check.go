@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/addresslist"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Key identifies the general list among a worker's settings. A worker registers it even without a list.
@@ -59,7 +60,7 @@ func (c Check) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error
 		}
 
 		if why := c.Refusal(j.Channel, j.Recipient, payload); why != "" {
-			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: store.ReasonNotAllowed, Error: why}
+			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: notifyqtype.ReasonNotAllowed, Error: why}
 		}
 	}
 	return nil

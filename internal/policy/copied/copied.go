@@ -30,6 +30,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // recheckAfter is a job's delay if the decision is made before the verdict is recorded. Otherwise the job waits for the decision.
@@ -59,7 +60,7 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) er
 		switch {
 		case !j.MayBeCopied():
 		case origin.Decision == store.CancelCopy:
-			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonCopied}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonCopied}
 		default:
 			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForCopy, Delay: recheckAfter}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -101,11 +102,11 @@ func withoutStopped(pairs []fallbackPair) []fallbackPair {
 func Stop(v store.FallbackVerdict, now time.Time) presend.Verdict {
 	switch {
 	case v.Unused:
-		return presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
+		return presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonFallbackUnused}
 	case v.StateLost: // it would wait forever
 		return presend.Verdict{
 			Action: presend.Fail,
-			Reason: store.ReasonStateLost,
+			Reason: notifyqtype.ReasonStateLost,
 			Error:  "a row of the primary job was deleted, so it is unknown whether this fallback is needed",
 		}
 	case v.Until.After(now):
@@ -145,7 +146,7 @@ func (c Check) applyOptOuts(ctx context.Context, pairs []fallbackPair) error {
 
 	for i := range stopped {
 		if stopped[i] {
-			fallbacks[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
+			fallbacks[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonFallbackUnused}
 		} else if fallbacks[i].Action == presend.Pass && primaries[i].Action == presend.Wait {
 			fallbacks[i].Verdict = primaries[i].Verdict
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -169,7 +170,7 @@ func (c *Check) resolveJobs(
 	for n, i := range positions {
 		results[i] = c.resultOf(&targets[n])
 		if refused[jobs[i].FallbackFor] && results[i].Verdict.Action != presend.Cancel {
-			results[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
+			results[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonFallbackUnused}
 		}
 	}
 	return results
@@ -476,11 +477,11 @@ func (c *Check) resultOf(target *Target) presend.Resolution {
 			Delay:  invalidFor,
 		}}
 	case target.Unreachable != "":
-		resolution.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: target.Unreachable}
+		resolution.Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonUnreachable, Code: target.Unreachable}
 	case resolution.Recipient != "" && !canMove(j):
 		resolution.Verdict = presend.Verdict{
 			Action: presend.Cancel,
-			Reason: store.ReasonUnreachable,
+			Reason: notifyqtype.ReasonUnreachable,
 			Code:   store.CodeAddressChanged,
 		}
 	}

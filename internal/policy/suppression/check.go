@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Check cancels jobs to a suppressed address, and removes suppressed copy recipients from the others. It leaves a job to
@@ -68,7 +69,7 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 			continue
 		}
 		if blocked.reason != "" {
-			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonSuppressed, Code: blocked.reason}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonSuppressed, Code: blocked.reason}
 			continue
 		}
 

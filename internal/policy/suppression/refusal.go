@@ -6,6 +6,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // refusedBefore is the LastError of a job that RefusalCheck has failed.
@@ -22,7 +23,7 @@ type RefusalCheck struct{ Check }
 func (RefusalCheck) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error {
 	for _, j := range jobs {
 		if j.Refusal != "" {
-			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: store.ReasonSuppressed, Code: j.Refusal, Error: refusedBefore}
+			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: notifyqtype.ReasonSuppressed, Code: j.Refusal, Error: refusedBefore}
 		}
 	}
 	return nil

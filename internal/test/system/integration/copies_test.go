@@ -316,7 +316,7 @@ func TestDecisionBetweenVerdictAndRecordStrandsNoCopiedJob(t *testing.T) {
 	require.Equal(t, 1, b.count(copiedJobs))
 
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-		_, err := b.store.DecideCopy(t.Context(), tx, store.ReleaseCopy, store.By{})
+		_, err := b.store.DecideCopy(t.Context(), tx, store.ReleaseCopy, notifyqtype.Operation{})
 		require.NoError(t, err)
 		wait(ids[1])
 	})

@@ -194,7 +194,7 @@ func TestFallbackWaitsForAnUncommittedCancellation(t *testing.T) {
 	b := newBundle(t)
 	primary, fallback := b.scheduleWithFallback()
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-		_, err := b.store.Cancel(t.Context(), tx, primary, nil, store.By{}) // leaves the fallback pending, like an earlier release
+		_, err := b.store.Cancel(t.Context(), tx, primary, nil, notifyqtype.Operation{}) // leaves the fallback pending, like an earlier release
 		require.NoError(t, err)
 		decided, err := b.store.DecideFallbacks(t.Context(), b.Pool, []uuid.UUID{fallback})
 		require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // The model gives each job's expected state under the state machine and fencing rules. The whole store is compared with
@@ -394,7 +395,7 @@ func (m *model) deferClaim(r *rapid.T) {
 
 func (m *model) cancel(r *rapid.T) {
 	id, j := m.job(r)
-	done, err := m.b.store.Cancel(m.ctx, m.b.Pool, id, nil, store.By{Reason: "because"})
+	done, err := m.b.store.Cancel(m.ctx, m.b.Pool, id, nil, notifyqtype.Operation{Reason: "because"})
 	require.NoError(r, err)
 	require.Equal(r, j.Status == 0, done)
 	if done {
@@ -404,7 +405,7 @@ func (m *model) cancel(r *rapid.T) {
 
 func (m *model) redrive(r *rapid.T) {
 	id, j := m.job(r)
-	done, err := m.b.store.Redrive(m.ctx, m.b.Pool, id, nil, storedRecipient, store.By{})
+	done, err := m.b.store.Redrive(m.ctx, m.b.Pool, id, nil, storedRecipient, notifyqtype.Operation{})
 	require.NoError(r, err)
 	may := (j.Status == 3 || j.Status == 4) && j.Reason != notifyq.ReasonExpired && !j.timeOver
 	require.Equal(r, may, done)
