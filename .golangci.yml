@@ -24,93 +24,116 @@ linters:
         #   internal/server and the other public packages
         #   internal/cloud
         #   the root package
+        #   internal/operate
+        #   internal/action
         #   internal/producer and internal/diagnose
         #   internal/core
         #   internal/engine and internal/relay, which do not import each other
         #   internal/intake, policy, maintenance, lease, postgres, store, wire, base
+        #   notifyqtype
         #
         # Each layer below the root package is denied the whole module, except for itself and the layers under it.
+        notifyqtype:
+          list-mode: strict
+          files: ["**/notifyqtype/*.go", "!$test"]
+          allow: [$gostd, github.com/google/uuid]
         base:
           list-mode: lax
           files: ["**/internal/base/**", "!$test"]
           deny: &module
             - pkg: github.com/notifyq/notifyq
               desc: a layer may import only the layers below it
-          allow: [&base github.com/notifyq/notifyq/internal/base]
+          allow: [&type github.com/notifyq/notifyq/notifyqtype, &base github.com/notifyq/notifyq/internal/base]
         wire:
           list-mode: lax
           files: ["**/internal/wire/**", "!$test"]
           deny: *module
-          allow: [*base, &wire github.com/notifyq/notifyq/internal/wire]
+          allow: [*type, *base, &wire github.com/notifyq/notifyq/internal/wire]
         store:
           list-mode: lax
           files: ["**/internal/store/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, &store github.com/notifyq/notifyq/internal/store]
+          allow: [*type, *base, *wire, &store github.com/notifyq/notifyq/internal/store]
         postgres:
           list-mode: lax
           files: ["**/internal/postgres/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, &postgres github.com/notifyq/notifyq/internal/postgres]
+          allow: [*type, *base, *wire, *store, &postgres github.com/notifyq/notifyq/internal/postgres]
         lease:
           list-mode: lax
           files: ["**/internal/lease/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, &lease github.com/notifyq/notifyq/internal/lease]
+          allow: [*type, *base, *wire, *store, *postgres, &lease github.com/notifyq/notifyq/internal/lease]
         maintenance:
           list-mode: lax
           files: ["**/internal/maintenance/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, &maintenance github.com/notifyq/notifyq/internal/maintenance]
+          allow: [*type, *base, *wire, *store, *postgres, *lease, &maintenance github.com/notifyq/notifyq/internal/maintenance]
         policy:
           list-mode: lax
           files: ["**/internal/policy/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, &policy github.com/notifyq/notifyq/internal/policy]
+          allow: [*type, *base, *wire, *store, *postgres, *lease, *maintenance, &policy github.com/notifyq/notifyq/internal/policy]
         intake:
           list-mode: lax
           files: ["**/internal/intake/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, &intake github.com/notifyq/notifyq/internal/intake]
+          allow: [*type, *base, *wire, *store, *postgres, *lease, *maintenance, *policy, &intake github.com/notifyq/notifyq/internal/intake]
         engine:
           list-mode: lax
           files: ["**/internal/engine/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/engine]
+          allow: [*type, *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/engine]
         relay:
           list-mode: lax
           files: ["**/internal/relay/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/relay]
+          allow: [*type, *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, github.com/notifyq/notifyq/internal/relay]
         core:
           list-mode: lax
           files: ["**/internal/core/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *policy, &core github.com/notifyq/notifyq/internal/core]
+          allow: [*type, *base, *wire, *store, *policy, &core github.com/notifyq/notifyq/internal/core]
         producer:
           list-mode: lax
           files: ["**/internal/producer/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *intake, github.com/notifyq/notifyq/internal/engine]
+          allow: [*type, *base, *wire, *store, *postgres, *intake, github.com/notifyq/notifyq/internal/engine]
         diagnose:
           list-mode: lax
           files: ["**/internal/diagnose/**", "!$test"]
           deny: *module
-          allow: [*base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core]
+          allow: [*type, *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core]
+        action:
+          list-mode: lax
+          files: ["**/internal/action/**", "!$test"]
+          deny: *module
+          allow: [
+            *type, *base, *wire, *store, *postgres, *policy, *intake, *core,
+            &producer github.com/notifyq/notifyq/internal/producer, &diagnose github.com/notifyq/notifyq/internal/diagnose,
+          ]
+        operate:
+          list-mode: lax
+          files: ["**/internal/operate/**", "!$test"]
+          deny: *module
+          allow: [
+            *type, *base, *wire, *store, *postgres, *maintenance, *policy, *intake, *core, *diagnose,
+            &action github.com/notifyq/notifyq/internal/action, &operate github.com/notifyq/notifyq/internal/operate,
+          ]
         cloud:
           list-mode: lax
           files: ["**/internal/cloud/**", "!$test"]
           deny:
             - pkg: github.com/notifyq/notifyq/
               desc: a layer may import only the layers below it
-          allow: [*base, *wire, github.com/notifyq/notifyq/internal/cloud]
+          allow: [*type, *base, *wire, github.com/notifyq/notifyq/internal/cloud]
         root:
           list-mode: strict
           files: ["${config-path}/*.go", "!$test"]
           allow: [
-            *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core,
+            *type, *base, *wire, *store, *postgres, *lease, *maintenance, *policy, *intake, *core,
             github.com/notifyq/notifyq/internal/engine, github.com/notifyq/notifyq/internal/relay,
-            github.com/notifyq/notifyq/internal/producer, github.com/notifyq/notifyq/internal/diagnose,
+            *producer, *diagnose, *action, *operate,
             $gostd, github.com/google/uuid, github.com/jackc/pgx/v5,
           ]
         # An embedding service must not pay for the parts that only notifyq-api serves.
@@ -199,7 +222,7 @@ linters:
         linters: [ineffassign, staticcheck]
       # Packages testmode, timing and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|marginSlot|corePort|relayOptions|clientStages|workerStages|deliveryFacts|callerAccess|hiddenOptions) is unused
+        text: (testOptions|marginSlot|corePort|clientBase|relayOptions|clientStages|workerStages|deliveryFacts|callerAccess|hiddenOptions) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("
