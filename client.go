@@ -341,7 +341,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 }
 
 // with returns a copy of c that has these options.
-func (c *Client) with(options core.Options) *Client {
+func (c *Client) with(options action.Options) *Client {
 	clone := *c
 	*clone.base() = *c.base().With(options)
 	return &clone

@@ -14,7 +14,6 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/topics"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
@@ -435,7 +434,7 @@ func withEventIndex(index int, err error) error {
 // requestChannel returns the channel of a request of package forward, or "" for any other event. It refuses the changes that would
 // send a request to the wrong place, or keep it from its tenant's purge.
 func (e *Event) requestChannel(tenant string) (Channel, error) {
-	owner, isRequest := strings.CutPrefix(e.Reason, core.RequestMark)
+	owner, isRequest := strings.CutPrefix(e.Reason, action.RequestMark)
 	switch {
 	case !isRequest:
 		return "", nil

@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/producer"
@@ -541,9 +541,9 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 		}
 
 		job.Warning = text
-		if core.WarningsOf(ctx) != nil || !recent(c.base().ItemChecks.LoggedAt.Load()) {
+		if warn.CollectorOf(ctx) != nil || !recent(c.base().ItemChecks.LoggedAt.Load()) {
 			c.base().ItemChecks.LoggedAt.Store(new(time.Now()))
-			core.Warn(ctx, c.base().Log, "schedule", text)
+			warn.Report(ctx, c.base().Log, "schedule", text)
 		}
 	}
 

@@ -32,7 +32,6 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/policies"
 	"github.com/notifyq/notifyq/internal/operate/restore"
-	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
@@ -366,13 +365,9 @@ func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events
 	return restore.ReplayRequest(ctx, cc.client.base(), tx, events, jobs)
 }
 
-func (cc coreClient) Link(ctx context.Context, token string) (core.Link, error) {
-	return suppressions.Link(ctx, cc.client.base(), token)
-}
-
 func (coreClient) DatabaseError(what string, err error) error { return action.DatabaseError(what, err) }
 
-func (coreClient) With(c *Client, options core.Options) *Client { return c.with(options) }
+func (coreClient) With(c *Client, options action.Options) *Client { return c.with(options) }
 
 func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // A page reads the database's clock before it reads the state that it shows. Its forms return that time in the field asOfField,
-// and their actions leave whatever has changed since. See core.Options.AsOf.
+// and their actions leave whatever has changed since. See action.Options.AsOf.
 const asOfField = "asOf"
 
 var errNotShown = &pageError{
@@ -73,7 +74,7 @@ func (req *request) confirmation() (notifyq.Operation, stamp, error) {
 }
 
 func (req *request) clientAsOf(asOf stamp) *notifyq.Client {
-	return core.With(req.client, core.Options{AsOf: asOf.Time})
+	return core.With(req.client, action.Options{AsOf: asOf.Time})
 }
 
 // messages are the possible results of a confirmed action.

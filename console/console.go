@@ -28,9 +28,8 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/server/form"
 )
 
@@ -159,9 +158,9 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 		"POST /find":               s.serveSearch,
 		"GET /jobs/{id}":           s.serveJob,
 		"POST /jobs/{id}/reveal":   withPage(s.serveJob, s.revealJob),
-		"POST /jobs/{id}/redrive":  action(s.serveJob, s.redriveJob),
-		"POST /jobs/{id}/cancel":   action(s.serveJob, s.cancelJob),
-		"POST /jobs/{id}/send-now": action(s.serveJob, s.sendJobNow),
+		"POST /jobs/{id}/redrive":  formAction(s.serveJob, s.redriveJob),
+		"POST /jobs/{id}/cancel":   formAction(s.serveJob, s.cancelJob),
+		"POST /jobs/{id}/send-now": formAction(s.serveJob, s.sendJobNow),
 		"POST /jobs/{id}/erase":    requireOperator(s.eraseJobRecipient),
 		"GET /jobs/{id}/{action}":  redirectUp(1),
 
@@ -174,9 +173,9 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 		"GET /redrives/new":           requireOperator(s.newRedrive),
 		"POST /redrives/new":          requireOperator(s.countRedrive),
 		"POST /redrives":              requireOperator(s.startRedrive),
-		"POST /redrives/{id}/pause":   action(s.serveRedrive, s.pauseRedrive),
-		"POST /redrives/{id}/resume":  action(s.serveRedrive, s.resumeRedrive),
-		"POST /redrives/{id}/cancel":  action(s.serveRedrive, s.cancelRedrive),
+		"POST /redrives/{id}/pause":   formAction(s.serveRedrive, s.pauseRedrive),
+		"POST /redrives/{id}/resume":  formAction(s.serveRedrive, s.resumeRedrive),
+		"POST /redrives/{id}/cancel":  formAction(s.serveRedrive, s.cancelRedrive),
 		"GET /redrives/{id}/{action}": redirectUp(1),
 	}
 }
@@ -185,28 +184,28 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 func (s *site) controlRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /groups":          s.serveGroup,
-		"POST /groups/pause":   action(s.serveGroup, s.pauseGroup),
-		"POST /groups/resume":  action(s.serveGroup, s.resumeGroup),
-		"POST /groups/cancel":  action(s.serveGroup, s.cancelGroup),
+		"POST /groups/pause":   formAction(s.serveGroup, s.pauseGroup),
+		"POST /groups/resume":  formAction(s.serveGroup, s.resumeGroup),
+		"POST /groups/cancel":  formAction(s.serveGroup, s.cancelGroup),
 		"GET /groups/{action}": redirectToGroup,
 		"GET /policies":        s.servePolicies,
 
 		"GET /tenants":          s.serveTenants,
-		"POST /tenants/limits":  requireAllTenants(action(s.serveTenants, s.saveLimits)),
-		"POST /tenants/pause":   requireAllTenants(action(s.serveTenants, s.pauseTenant)),
-		"POST /tenants/resume":  requireAllTenants(action(s.serveTenants, s.resumeTenant)),
+		"POST /tenants/limits":  requireAllTenants(formAction(s.serveTenants, s.saveLimits)),
+		"POST /tenants/pause":   requireAllTenants(formAction(s.serveTenants, s.pauseTenant)),
+		"POST /tenants/resume":  requireAllTenants(formAction(s.serveTenants, s.resumeTenant)),
 		"GET /tenants/{action}": redirectToTenant,
 
 		"GET /suppressions":              s.serveSuppressions,
 		"POST /suppressions":             s.serveSuppressions,
 		"GET /suppressions/new":          requireOperator(s.suppressionForm),
-		"POST /suppressions/new":         action(s.suppressionForm, s.addSuppression),
-		"POST /suppressions/{id}/remove": action(s.serveSuppressions, s.removeSuppression),
+		"POST /suppressions/new":         formAction(s.suppressionForm, s.addSuppression),
+		"POST /suppressions/{id}/remove": formAction(s.serveSuppressions, s.removeSuppression),
 		"GET /suppressions/{id}/remove":  redirectUp(2),
 
 		"GET /channels":                    requireAllTenants(s.serveChannels),
-		"POST /channels/{channel}/pause":   requireAllTenants(action(s.serveChannels, s.pauseChannel)),
-		"POST /channels/{channel}/resume":  requireAllTenants(action(s.serveChannels, s.resumeChannel)),
+		"POST /channels/{channel}/pause":   requireAllTenants(formAction(s.serveChannels, s.pauseChannel)),
+		"POST /channels/{channel}/resume":  requireAllTenants(formAction(s.serveChannels, s.resumeChannel)),
 		"GET /channels/{channel}/{action}": redirectUp(2),
 	}
 }
@@ -219,7 +218,7 @@ func userRoutes() map[string]func(*request) error {
 		"GET /users/{ref}":          showUser,
 		"POST /users/{ref}/reveal":  withPage(showUser, onUser((*userRequest).reveal)),
 		"POST /users/{ref}/export":  withPage(showUser, onUser((*userRequest).export)),
-		"POST /users/{ref}/erase":   action(showUser, onUser((*userRequest).eraseUser)),
+		"POST /users/{ref}/erase":   formAction(showUser, onUser((*userRequest).eraseUser)),
 		"GET /users/{ref}/{action}": redirectUp(1),
 		"GET /jobs/{id}/user":       userOfJob,
 	}
@@ -229,32 +228,32 @@ func userRoutes() map[string]func(*request) error {
 func (s *site) webhookRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /webhooks":                 s.serveWebhooks,
-		"POST /webhooks":                action(s.serveWebhooks, s.createWebhook),
+		"POST /webhooks":                formAction(s.serveWebhooks, s.createWebhook),
 		"GET /webhooks/{name}":          serveWebhook,
-		"POST /webhooks/{name}":         action(serveWebhook, onWebhook(updateWebhook)),
-		"POST /webhooks/{name}/enable":  action(serveWebhook, onWebhook(enableWebhook)),
-		"POST /webhooks/{name}/disable": action(serveWebhook, onWebhook(disableWebhook)),
-		"POST /webhooks/{name}/rotate":  action(serveWebhook, onWebhook(rotateWebhookSecret)),
-		"POST /webhooks/{name}/test":    action(serveWebhook, onWebhook(testWebhook)),
-		"POST /webhooks/{name}/replay":  action(serveWebhook, onWebhook(replayWebhook)),
-		"POST /webhooks/{name}/delete":  action(serveWebhook, deleteWebhook),
+		"POST /webhooks/{name}":         formAction(serveWebhook, onWebhook(updateWebhook)),
+		"POST /webhooks/{name}/enable":  formAction(serveWebhook, onWebhook(enableWebhook)),
+		"POST /webhooks/{name}/disable": formAction(serveWebhook, onWebhook(disableWebhook)),
+		"POST /webhooks/{name}/rotate":  formAction(serveWebhook, onWebhook(rotateWebhookSecret)),
+		"POST /webhooks/{name}/test":    formAction(serveWebhook, onWebhook(testWebhook)),
+		"POST /webhooks/{name}/replay":  formAction(serveWebhook, onWebhook(replayWebhook)),
+		"POST /webhooks/{name}/delete":  formAction(serveWebhook, deleteWebhook),
 		"GET /webhooks/{name}/{action}": redirectToWebhook,
 
 		"GET /receivers":                     requireAllTenants(s.serveEndpoints),
 		"GET /receivers/events":              requireAllTenants(s.serveParkedEvents),
-		"POST /receivers/enable":             requireAllTenants(action(s.serveParkedEvents, s.enableEndpoint)),
-		"POST /receivers/events/resend":      requireAllTenants(action(s.serveParkedEvents, s.redriveEvents)),
-		"POST /receivers/events/{id}/resend": requireAllTenants(action(s.serveParkedEvents, s.redriveEvent)),
+		"POST /receivers/enable":             requireAllTenants(formAction(s.serveParkedEvents, s.enableEndpoint)),
+		"POST /receivers/events/resend":      requireAllTenants(formAction(s.serveParkedEvents, s.redriveEvents)),
+		"POST /receivers/events/{id}/resend": requireAllTenants(formAction(s.serveParkedEvents, s.redriveEvent)),
 
 		"GET /receivers/blocked":               requireAllTenants(s.serveBlockedKeys),
-		"POST /receivers/blocked/{id}/resend":  requireAllTenants(action(s.serveBlockedKeys, s.redriveBlockingEvent)),
-		"POST /receivers/blocked/{id}/discard": requireAllTenants(action(s.serveBlockedKeys, s.discardBlockingEvent)),
+		"POST /receivers/blocked/{id}/resend":  requireAllTenants(formAction(s.serveBlockedKeys, s.redriveBlockingEvent)),
+		"POST /receivers/blocked/{id}/discard": requireAllTenants(formAction(s.serveBlockedKeys, s.discardBlockingEvent)),
 		"GET /receivers/blocked/{id}/{action}": redirectUp(2),
 
 		"GET /receivers/topic":          requireAllTenants(s.serveTopic),
-		"POST /receivers/topic/resend":  requireAllTenants(action(s.serveTopic, onTopic(redriveTopic))),
-		"POST /receivers/topic/count":   requireAllTenants(action(s.serveTopic, onTopic(countTopic))),
-		"POST /receivers/topic/discard": requireAllTenants(action(s.serveTopic, onTopic(discardTopic))),
+		"POST /receivers/topic/resend":  requireAllTenants(formAction(s.serveTopic, onTopic(redriveTopic))),
+		"POST /receivers/topic/count":   requireAllTenants(formAction(s.serveTopic, onTopic(countTopic))),
+		"POST /receivers/topic/discard": requireAllTenants(formAction(s.serveTopic, onTopic(discardTopic))),
 		"GET /receivers/topic/{action}": redirectToTopic,
 
 		"GET /receivers/enable":             redirectUp(1),
@@ -314,7 +313,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		}
 
 		ctx, req.warnings = req.client.WithWarnings(ctx)
-		core.WarningsOf(ctx).Console = true
+		warn.CollectorOf(ctx).Console = true
 		req.r = r.WithContext(ctx)
 
 		if form.FollowsRedirect(r) { // another process may have made the change

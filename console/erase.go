@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/form"
@@ -105,7 +106,7 @@ func (s *site) eraseJobRecipient(req *request) error {
 // holdsAllJobs reports whether it is certain that no other tenant has jobs for the recipient.
 func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool {
 	params := notifyq.EraseParams{Recipient: recipient, DryRun: true}
-	options := core.Options{SkipCopies: true}
+	options := action.Options{SkipCopies: true}
 
 	// These trials must not add their warnings to the page.
 	ctx, _ := req.client.WithWarnings(req.ctx())
@@ -157,7 +158,7 @@ func (req *request) previewErasure(client *notifyq.Client, params notifyq.EraseP
 		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
 	}
 
-	options := core.Options{MaskUser: maskUser, AllTenants: req.viewer.Tenant == nil}
+	options := action.Options{MaskUser: maskUser, AllTenants: req.viewer.Tenant == nil}
 	counted, err := core.With(client, options).Erase(req.ctx(), params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
@@ -189,7 +190,7 @@ func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseP
 	ctx, _ = req.client.WithWarnings(ctx)
 
 	params.Operation = op
-	erased, err := core.With(client, core.Options{AllTenants: req.viewer.Tenant == nil}).Erase(ctx, params)
+	erased, err := core.With(client, action.Options{AllTenants: req.viewer.Tenant == nil}).Erase(ctx, params)
 	moved := errors.Is(err, notifyq.ErrTenantMoved)
 	if err != nil && !moved {
 		return err

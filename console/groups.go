@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
@@ -54,7 +55,7 @@ func groupQuery(tenant, name string) string {
 }
 
 // selectedGroup returns the group that the URL names.
-func (req *request) selectedGroup(options core.Options) (notifyq.Group, *groupPage, error) {
+func (req *request) selectedGroup(options action.Options) (notifyq.Group, *groupPage, error) {
 	query := req.r.URL.Query()
 	page := &groupPage{Name: query.Get("name"), Tenant: query.Get("tenant"), AllTenants: query.Get("all") == "true"}
 	if own := req.viewer.Tenant; own != nil {
@@ -83,7 +84,7 @@ func (req *request) selectedGroup(options core.Options) (notifyq.Group, *groupPa
 
 // serveGroup serves a group's progress. Without the name of an existing group, it lists the groups that start with the name.
 func (s *site) serveGroup(req *request) error {
-	group, page, err := req.selectedGroup(core.Options{})
+	group, page, err := req.selectedGroup(action.Options{})
 	if err != nil {
 		return err
 	}
@@ -299,7 +300,7 @@ func (req *request) confirmedGroup() (notifyq.Group, *groupPage, notifyq.Operati
 		return notifyq.Group{}, nil, op, err
 	}
 
-	group, page, err := req.selectedGroup(core.Options{AsOf: asOf.Time})
+	group, page, err := req.selectedGroup(action.Options{AsOf: asOf.Time})
 	return group, page, op, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
@@ -258,7 +259,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		return err
 	}
 
-	explanation, err := core.With(req.client, core.Options{WithGroupCanceller: true}).Explain(req.ctx(), id)
+	explanation, err := core.With(req.client, action.Options{WithGroupCanceller: true}).Explain(req.ctx(), id)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -30,7 +31,7 @@ type parkedEvent struct{ notifyq.ParkedEvent }
 
 // listParked returns events whose idempotency keys are masked like those of jobs.
 func (req *request) listParked(ctx context.Context, params notifyq.ParkedParams) (notifyq.ParkedPage, error) {
-	return core.With(req.client, core.Options{MaskKeys: true}).ListParked(ctx, params)
+	return core.With(req.client, action.Options{MaskKeys: true}).ListParked(ctx, params)
 }
 
 // serveParkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.

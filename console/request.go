@@ -161,12 +161,12 @@ func (req *request) unchanged(page, message string) error {
 	return nil
 }
 
-// action returns the handler of a form on the given page. If act fails, the page is shown again with the error and the entries.
-func action(page, act func(*request) error) func(*request) error {
+// formAction returns the handler of a form on the given page. If act fails, the page is shown again with the error and the entries.
+func formAction(page, act func(*request) error) func(*request) error {
 	return requireOperator(withPage(page, act))
 }
 
-// withPage is like action, for a form that read-only viewers may submit too.
+// withPage is like formAction, for a form that read-only viewers may submit too.
 func withPage(page, act func(*request) error) func(*request) error {
 	return func(req *request) error {
 		err := act(req)

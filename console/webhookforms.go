@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/form"
@@ -78,7 +79,7 @@ func (s *site) createWebhook(req *request) error {
 	tenant := fields.text("Tenant")
 	name := fields.text("Name")
 	creation := store.EndpointOperation{What: "create_webhook", Actor: op.Actor}
-	endpoints := core.With(req.clientOf(tenant), core.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
+	endpoints := core.With(req.clientOf(tenant), action.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
 
 	settings := notifyq.WebhookSettings{URL: fields.text("URL"), Events: splitTopics(fields.Get("Events"))}
 	_, secret, err := endpoints.Create(req.ctx(), name, settings, op)
@@ -178,7 +179,7 @@ func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
 		return check(ctx, tx, e)
 	}
 
-	return core.With(w.clientOf(w.hook.Tenant), core.Options{PrepareEndpoint: prepare, AuditID: w.auditID}).WebhookEndpoints()
+	return core.With(w.clientOf(w.hook.Tenant), action.Options{PrepareEndpoint: prepare, AuditID: w.auditID}).WebhookEndpoints()
 }
 
 // finish returns to the endpoint's page, which shows the message.

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
@@ -181,7 +182,7 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 		}
 	}
 
-	scheduled, err := core.With(r.client, core.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
+	scheduled, err := core.With(r.client, action.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
 	if err != nil {
 		return err
 	}

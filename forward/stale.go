@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -24,7 +24,7 @@ const maxClockLead = 5 * time.Second
 var errClockAhead = errors.New("forward: the request was written in the future; synchronize the clocks of the service and the database")
 
 // checkArrival returns for each request what its job needs to know, and the state from which that follows.
-func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.Forwarded, []store.ForwardedState, error) {
+func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]action.Forwarded, []store.ForwardedState, error) {
 	maxAge, err := r.maxAge(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -50,9 +50,9 @@ func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]core.F
 		return nil, nil, err
 	}
 
-	details := make([]core.Forwarded, len(batch))
+	details := make([]action.Forwarded, len(batch))
 	for i := range batch {
-		details[i] = core.Forwarded{
+		details[i] = action.Forwarded{
 			Trace:          batch[i].trace,
 			WrittenAt:      batch[i].writtenAt,
 			GroupCancelled: store.CancellationCovers(states[i].CancelledAt, batch[i].writtenAt),

@@ -13,7 +13,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
@@ -255,7 +257,7 @@ func (a *apiHandler) removeSuppressions(ctx context.Context, call *route.Call) (
 	filter := a.suppressionFilter(&req.SuppressionFilter)
 	filter.Reason = suppressionType(req.Type, req.Reason)
 	removed, err := call.Client.Suppressions().Remove(ctx, filter, call.Operation(req.Reason))
-	if refusal, ok := errors.AsType[*core.TypeError](err); ok {
+	if refusal, ok := errors.AsType[*suppressions.TypeError](err); ok {
 		return route.Reply{}, invalidRequest("type", refusal.Rule)
 	}
 	if err != nil {
@@ -374,7 +376,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (
 		client = client.ForTenant(call.Query.Get("tenant"))
 	}
 	if call.AllTenants {
-		client = core.With(client, core.Options{WithoutSuppressionCap: true})
+		client = core.With(client, action.Options{WithoutSuppressionCap: true})
 	}
 
 	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(call.Body), opts)

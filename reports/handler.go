@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -91,7 +92,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	counts, err := h.receive(w, r.WithContext(core.WithReportHop(r.Context(), hop)), provider, src)
+	counts, err := h.receive(w, r.WithContext(action.WithReportHop(r.Context(), hop)), provider, src)
 	if err != nil {
 		h.failRequest(w, r, provider, src, err)
 		return
@@ -121,16 +122,16 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // the webhook.
 const hopHeader = "Notifyq-Hop"
 
-func hopOf(r *http.Request, src source) (*core.ReportHop, error) {
+func hopOf(r *http.Request, src source) (*action.ReportHop, error) {
 	switch r.Header.Get(hopHeader) {
 	case "":
-		return &core.ReportHop{}, nil
+		return &action.ReportHop{}, nil
 	case "first":
-		return &core.ReportHop{HasNext: !src.signsURL}, nil
+		return &action.ReportHop{HasNext: !src.signsURL}, nil
 	case "middle":
-		return &core.ReportHop{Repeated: true, HasNext: true}, nil
+		return &action.ReportHop{Repeated: true, HasNext: true}, nil
 	case "last":
-		return &core.ReportHop{Repeated: true}, nil
+		return &action.ReportHop{Repeated: true}, nil
 	}
 	return nil, invalid(hopHeader, "must be first, middle or last")
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
@@ -253,7 +253,7 @@ func FuzzWebhook(f *testing.F) {
 type movedRecorder struct{}
 
 func (movedRecorder) RecordReports(ctx context.Context, _ []notifyq.Report) (notifyq.RecordedReports, error) {
-	core.ReportHopOf(ctx).Moved = true
+	action.ReportHopOf(ctx).Moved = true
 	return notifyq.RecordedReports{}, nil
 }
 

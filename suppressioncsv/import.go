@@ -49,7 +49,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -120,7 +120,7 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 	}
 
 	if f.needsTenant() && !f.has(colTenant) && !f.has(colAllTenants) {
-		return Result{}, invalid("Tenant", core.TenantRule)
+		return Result{}, invalid("Tenant", action.TenantRule)
 	}
 
 	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)

@@ -7,7 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 )
 
@@ -67,7 +67,7 @@ func (f *file) parseRow(cells []string) (notifyq.Suppression, error) {
 		return notifyq.Suppression{}, invalid("type", "is required; set a type for the import, such as unsubscribe or bounce, or add a type column")
 	}
 	if f.needsTenant() && suppression.Tenant == "" && !suppression.AllTenants {
-		return notifyq.Suppression{}, invalid("Tenant", core.TenantRule)
+		return notifyq.Suppression{}, invalid("Tenant", action.TenantRule)
 	}
 
 	date := evidence.blockDate

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
 )
 
@@ -19,7 +19,7 @@ var pageTemplate = sync.OnceValue(func() *template.Template { return linkpage.Pa
 // page names its title and text by their keys in the catalogue.
 type page struct {
 	status int
-	link   core.Link
+	link   suppressions.LinkState
 	Title  string
 	Text   string
 	Action string // the button, if there is one
@@ -32,7 +32,7 @@ type page struct {
 }
 
 // statePage shows what is stored. undone means that the reader has just pressed Undo.
-func statePage(link core.Link, undone bool) page {
+func statePage(link suppressions.LinkState, undone bool) page {
 	p := page{status: http.StatusOK, link: link, Action: linkpage.Unsubscribe}
 	switch {
 	case link.Unsubscribed:
@@ -51,7 +51,7 @@ func statePage(link core.Link, undone bool) page {
 }
 
 // stalePage has no button, because the second click of a double click would reverse the opt-out that it has kept.
-func stalePage(link core.Link) page {
+func stalePage(link suppressions.LinkState) page {
 	p := page{link: link, Title: "page.unsubscribed.title", Text: "page.stale.undo"}
 	if link.Blocked != "" {
 		p = blockedPage(link)
@@ -61,15 +61,15 @@ func stalePage(link core.Link) page {
 	return p
 }
 
-func keptPage(link core.Link) page {
+func keptPage(link suppressions.LinkState) page {
 	return page{status: http.StatusOK, link: link, Title: "page.unsubscribed.title", Text: "page.kept.text"}
 }
 
-func requiredPage(link core.Link) page {
+func requiredPage(link suppressions.LinkState) page {
 	return page{status: http.StatusOK, link: link, Title: "page.required.title", Text: "page.required.text"}
 }
 
-func blockedPage(link core.Link) page {
+func blockedPage(link suppressions.LinkState) page {
 	return page{status: http.StatusOK, link: link, Title: "page.blocked.title", Text: "page.blocked.text"}
 }
 

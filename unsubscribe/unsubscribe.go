@@ -21,8 +21,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/form"
@@ -154,7 +156,7 @@ func (h *handler) respond(r *http.Request, submitted linkpage.Form, undone bool)
 }
 
 func (h *handler) show(ctx context.Context, token string, undone bool) (page, error) {
-	link, err := h.core.Link(ctx, token)
+	link, err := suppressions.Link(ctx, core.Of(h.client), token)
 	if err != nil {
 		return page{}, err
 	}
@@ -173,7 +175,7 @@ func (h *handler) unsubscribe(ctx context.Context, token string, submitted linkp
 
 // undoShown reverses an opt-out, unless there is a later one than the form showed.
 func (h *handler) undoShown(ctx context.Context, token string, submitted linkpage.Form) (page, error) {
-	link, err := h.core.Link(ctx, token)
+	link, err := suppressions.Link(ctx, core.Of(h.client), token)
 	if err != nil {
 		return page{}, err
 	}
@@ -183,7 +185,7 @@ func (h *handler) undoShown(ctx context.Context, token string, submitted linkpag
 
 	// The removal checks again, because an opt-out may arrive meanwhile.
 	seen := cmp.Or(link.OptedOutAt, time.Unix(0, 0))
-	p, err := h.undo(ctx, core.With(h.client, core.Options{SeenOptOut: seen}), token, submitted)
+	p, err := h.undo(ctx, core.With(h.client, action.Options{SeenOptOut: seen}), token, submitted)
 	if err != nil {
 		return page{}, err
 	}
@@ -200,7 +202,7 @@ func (h *handler) undo(ctx context.Context, client *notifyq.Client, token string
 		return page{}, err
 	}
 
-	link, err := h.core.Link(ctx, token)
+	link, err := suppressions.Link(ctx, core.Of(h.client), token)
 	if err != nil {
 		return page{}, err
 	}
@@ -247,7 +249,7 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, submitted linkpa
 	}
 
 	p.Words = catalogue.Page("", r.Header.Get("Accept-Language"), defaultLocale)
-	if p.link != (core.Link{}) {
+	if p.link != (suppressions.LinkState{}) {
 		p.Name = h.describe(p.link, p.Words)
 		p.Reason = linkpage.BlockedNote(p.Words, notifyq.SuppressionReason(p.link.Blocked))
 		p.Sender = h.senders.For(r.Context(), p.link.Tenant, submitted)
@@ -256,7 +258,7 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, submitted linkpa
 	p.write(w)
 }
 
-func (h *handler) describe(link core.Link, words locale.Page) string {
+func (h *handler) describe(link suppressions.LinkState, words locale.Page) string {
 	s := notifyq.Subscription{
 		Tenant:       link.Tenant,
 		Channel:      notifyq.Channel(link.Channel),

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
@@ -275,7 +275,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 			return nil
 		}
 
-		return c.storeCategory(ctx, q, all, name, cat, notifyqtype.Operation{Actor: core.ActorOf(ctx)})
+		return c.storeCategory(ctx, q, all, name, cat, notifyqtype.Operation{Actor: action.ActorOf(ctx)})
 	})
 	if err != nil {
 		return err
@@ -373,7 +373,7 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 			}
 		}
 
-		by := notifyqtype.Operation{Actor: core.ActorOf(ctx)}
+		by := notifyqtype.Operation{Actor: action.ActorOf(ctx)}
 		return c.store.Audit(ctx, q, store.AuditRecord{What: "delete_category", By: by, Category: name, Affected: 1})
 	})
 	if err != nil {

@@ -37,6 +37,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/core"
@@ -192,7 +193,7 @@ func newClient(pool *pgxpool.Pool, queue *notifyq.Client) *Client {
 }
 
 // queueWith returns the tenant's queue with options. It adds the time of a replay and the caller's access.
-func (c *Client) queueWith(options core.Options) *notifyq.Client {
+func (c *Client) queueWith(options action.Options) *notifyq.Client {
 	options.ReplayedAt = c.replayedAt
 	options.AuditID = c.auditID
 	options.AllTenants = !c.scoped || core.Of(c).AllTenants

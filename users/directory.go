@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/server/person"
@@ -297,7 +298,7 @@ func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string
 
 func (d directory) Explain(ctx context.Context, id string, p ExplainParams) (Profile, error) {
 	c := *d.Client
-	c.queue = c.queueWith(core.Options{WithoutCaveat: true})
+	c.queue = c.queueWith(action.Options{WithoutCaveat: true})
 	return c.Explain(ctx, id, p)
 }
 

@@ -13,7 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -128,7 +129,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	erasing.auditID = uuid.Must(uuid.NewV7())
 	c = &erasing
 
-	queue := c.queueWith(core.Options{SkipCopies: ref != ""}) // eraseAddresses warns once, for all addresses
+	queue := c.queueWith(action.Options{SkipCopies: ref != ""}) // eraseAddresses warns once, for all addresses
 	erased, err := queue.Erase(ctx, notifyq.EraseParams{User: id, Operation: op})
 	c.addErased(ctx, &erased, total)
 	total = erased
@@ -295,7 +296,7 @@ func (c *Client) eraseIfUnshared(ctx context.Context, id, address string, op not
 	quietCtx, _ := c.queue.WithWarnings(ctx)
 
 	// The user leaves the requests last, so that a repeat after an error still finds the addresses.
-	queue := c.queueWith(core.Options{SkipCopies: true, SkipRequests: true})
+	queue := c.queueWith(action.Options{SkipCopies: true, SkipRequests: true})
 
 	// A failed erasure also returns its counts so far.
 	erased, err := queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
@@ -324,7 +325,7 @@ func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased no
 
 	// The user's own jobs, or another address, may have caused the same warning.
 	if !strings.Contains(total.Warning, erased.Warning) {
-		core.Warn(ctx, c.log, "erase", erased.Warning)
+		warn.Report(ctx, c.log, "erase", erased.Warning)
 		total.Warning = strings.TrimSpace(total.Warning + " " + erased.Warning)
 	}
 
@@ -346,7 +347,7 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 		return true, nil
 	}
 
-	queue := c.queueWith(core.Options{OnPrimary: true, SkipProviderIDs: true})
+	queue := c.queueWith(action.Options{OnPrimary: true, SkipProviderIDs: true})
 	p := notifyq.ListParams{Search: address, Limit: jobPageSize}
 	for {
 		page, err := queue.List(ctx, p)

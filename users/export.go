@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
@@ -37,7 +37,7 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 
 	e := &export{
 		client:  c,
-		queue:   c.queueWith(core.Options{OnPrimary: true, SkipProviderIDs: true}),
+		queue:   c.queueWith(action.Options{OnPrimary: true, SkipProviderIDs: true}),
 		out:     bufio.NewWriter(w),
 		Profile: Profile{User: user},
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -798,7 +798,7 @@ func (f *fanOut) result(ctx context.Context) Result {
 	}
 
 	if len(f.blocked) > 0 {
-		core.WarningsOf(ctx).Add(fmt.Sprintf("The notice was retracted for %d of its users, who did not get it.", len(f.blocked)))
+		warn.CollectorOf(ctx).Add(fmt.Sprintf("The notice was retracted for %d of its users, who did not get it.", len(f.blocked)))
 	}
 
 	f.reportGaps(ctx)
@@ -816,7 +816,7 @@ func (f *fanOut) result(ctx context.Context) Result {
 
 // reportGaps logs every gap, and adds the first maxGaps to ctx's warnings.
 func (f *fanOut) reportGaps(ctx context.Context) {
-	warnings := core.WarningsOf(ctx)
+	warnings := warn.CollectorOf(ctx)
 	gaps := f.payloads.warnings
 
 	for i, g := range gaps {

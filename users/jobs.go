@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -126,7 +126,7 @@ const expiryMargin = 10 * time.Second
 const maxBatchBytes = 16 << 20
 
 func (f *fanOut) scheduleJobs(ctx context.Context) error {
-	notice := &core.Notice{
+	notice := &action.Notice{
 		Renders:   f.payloads.canRender,
 		Warn:      f.payloads.noteMistake,
 		WrittenAt: f.origin.writtenAt,
@@ -134,7 +134,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 	if f.hasTails() { // a digest passes on the tail only of an item that has this time
 		notice.WrittenAt = cmp.Or(notice.WrittenAt, f.now)
 	}
-	queue := f.client.queueWith(core.Options{Notice: notice})
+	queue := f.client.queueWith(action.Options{Notice: notice})
 
 	var waiting []plannedJob
 	for _, user := range f.toNotify {
@@ -222,12 +222,12 @@ func (f *fanOut) hasTails() bool {
 }
 
 // tailsOf lets a replay recognize the jobs of a request.
-func (f *fanOut) tailsOf(jobs []plannedJob) []core.Tails {
+func (f *fanOut) tailsOf(jobs []plannedJob) []action.Tails {
 	if !f.hasTails() {
 		return nil
 	}
 
-	tails := make([]core.Tails, len(jobs))
+	tails := make([]action.Tails, len(jobs))
 	for i, job := range jobs {
 		user := job.user
 		if user.tails == nil && f.origin.requestID != uuid.Nil {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -172,7 +172,7 @@ func (c *Client) resultOf(ctx context.Context, f *fanOut) Result {
 
 	result.Warning = warnings()
 	if result.Warning != "" {
-		core.WarningsOf(ctx).Add(result.Warning)
+		warn.CollectorOf(ctx).Add(result.Warning)
 	}
 	return result
 }

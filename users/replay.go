@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
@@ -89,7 +90,7 @@ func (d directory) forReplay(tenant string, at time.Time) *Client {
 	c := d.ForTenant(tenant)
 	c.replayedAt = at
 	c.store = c.store.WithoutRestoreEvents()
-	c.queue = c.queueWith(core.Options{})
+	c.queue = c.queueWith(action.Options{})
 	return c
 }
 

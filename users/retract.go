@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -388,7 +388,7 @@ func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retrac
 
 	if changed > 0 {
 		group := store.GroupKey{Tenant: c.tenant, Name: retraction.Group}
-		if err := c.store.AuditRetraction(ctx, q, group, changed, core.ActorOf(ctx)); err != nil {
+		if err := c.store.AuditRetraction(ctx, q, group, changed, action.ActorOf(ctx)); err != nil {
 			return Retracted{}, err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -53,7 +53,7 @@ func (l *loggedWarnings) tryRecord(text string) bool {
 
 // warn logs a probable mistake, and passes it to notifyq.Client.WithWarnings.
 func (c *Client) warn(ctx context.Context, action, text string) {
-	core.WarningsOf(ctx).Add(text)
+	warn.CollectorOf(ctx).Add(text)
 	if c.logged.tryRecord(text) {
 		c.log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 	}
@@ -61,7 +61,7 @@ func (c *Client) warn(ctx context.Context, action, text string) {
 
 // warnAlways is like warn for a lost value, which the limit on logged warnings must not hide.
 func (c *Client) warnAlways(ctx context.Context, action, text string) {
-	core.WarningsOf(ctx).Add(text)
+	warn.CollectorOf(ctx).Add(text)
 	c.log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 }
 

@@ -37,7 +37,7 @@ type Client struct {
 	// These are set by ForTenant and With.
 	Tenant   *string // nil means all tenants
 	ScopeErr error   // returned by every call
-	Options  core.Options
+	Options  Options
 
 	// These come from the configuration.
 	KeyFunc        func(channel notifyqtype.Channel, recipient string) string
@@ -83,7 +83,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 }
 
 // With returns a copy of c that has these options instead of its own.
-func (c *Client) With(options core.Options) *Client {
+func (c *Client) With(options Options) *Client {
 	clone := *c
 	clone.Options = options
 	if clone.IsReplay() {

@@ -121,3 +121,23 @@ func isSentinel(err error) bool {
 	}
 	return false
 }
+
+// RefusalError adds the cause to an error that has several, such as ErrNotRedrivable.
+type RefusalError struct {
+	Err   error
+	Cause string // complete sentences for an operator, without personal data
+}
+
+func (e *RefusalError) Error() string { return e.Err.Error() + ". " + e.Cause }
+
+func (e *RefusalError) Unwrap() error { return e.Err }
+
+// TenantRule is the rule of the field Tenant, for a caller with access to all tenants who must say which ones it means.
+const TenantRule = "is required with access to all tenants. Set tenant, allTenants, or noTenant for the default tenant " +
+	"(CLI: -tenant, -all-tenants or -no-tenant)"
+
+// OneTenantRule is like TenantRule, for an action that cannot cover all tenants.
+const OneTenantRule = "is required with access to all tenants. Set tenant, or noTenant for the default tenant (CLI: -tenant or -no-tenant)"
+
+// ErrUnknownUser selects the text of an HTTP response. Go callers get a bare notifyq.ErrNotFound, which they may compare with ==.
+var ErrUnknownUser = errors.New("this tenant has no such user")

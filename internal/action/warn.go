@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -15,14 +15,14 @@ import (
 
 // WithWarnings implements notifyq.Client.WithWarnings.
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
-	list := &core.Warnings{Tenant: c.Tenant}
-	return core.WithWarnings(ctx, list), list.String
+	list := &warn.Collector{Tenant: c.Tenant}
+	return warn.WithCollector(ctx, list), list.String
 }
 
 // Warn reports the probable mistakes in an action's target.
 func (c *Client) Warn(ctx context.Context, action string, target diagnose.Target) {
 	reader := diagnose.Reader{Store: c.Store, Pool: c.Pool}
-	if list := core.WarningsOf(ctx); list != nil {
+	if list := warn.CollectorOf(ctx); list != nil {
 		reader.Tenant = list.Tenant
 	}
 
@@ -34,7 +34,7 @@ func (c *Client) Warn(ctx context.Context, action string, target diagnose.Target
 		c.Log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
 	}
 
-	core.Warn(ctx, c.Log, action, found...)
+	warn.Report(ctx, c.Log, action, found...)
 }
 
 // LastLogged has the time at which each frequent warning was last logged.
@@ -48,15 +48,15 @@ type LastLogged struct {
 
 // WarnSparingly always passes text to a collector, but logs it at most once a minute.
 func (c *Client) WarnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {
-	if core.WarningsOf(ctx) != nil {
-		core.Warn(ctx, c.Log, action, text)
+	if warn.CollectorOf(ctx) != nil {
+		warn.Report(ctx, c.Log, action, text)
 		return
 	}
 
 	last := loggedAt.Load()
 	due := last == nil || time.Since(*last) > time.Minute
 	if due && loggedAt.CompareAndSwap(last, new(time.Now())) {
-		core.Warn(ctx, c.Log, action, text)
+		warn.Report(ctx, c.Log, action, text)
 	}
 }
 

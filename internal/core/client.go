@@ -52,9 +52,6 @@ type Client interface {
 	// ReplayRequest ends the new jobs of a request of notify_json as the events that the request has kept say.
 	ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error
 
-	// Link reads the state of an unsubscribe link. Its errors are those of Suppressions.Subscription.
-	Link(ctx context.Context, token string) (Link, error)
-
 	// Canonical returns the form of a recipient that the suppression list uses.
 	Canonical(channel, recipient string) string
 	// Canonicals returns those forms for all channels.
@@ -68,7 +65,7 @@ type Client interface {
 // functions to every importer. C is *notifyq.Client, and A is its adapter.
 
 // With returns a copy of client that has these options instead of its own.
-func With[C hasPort[A], A interface{ With(C, Options) C }](client C, options Options) C {
+func With[C hasPort[A], A interface{ With(C, Options) C }, Options any](client C, options Options) C {
 	var adapter A
 	return adapter.With(client, options)
 }

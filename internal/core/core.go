@@ -7,7 +7,7 @@
 //
 // It passes [Options] to change what a public method does:
 //
-//	core.With(client, core.Options{SkipCopies: true}).Erase(ctx, params)
+//	core.With(client, action.Options{SkipCopies: true}).Erase(ctx, params)
 //
 // In the other direction, a sibling adds stages to a configuration, and the root package runs them:
 //

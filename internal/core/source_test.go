@@ -34,8 +34,8 @@ func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
 	allowed := []string{
 		// Facts about the request.
 		"cmd/internal/app traceKey",                 // its traceparent header
-		"internal/core actorKey",                    // its caller, for the audit log
-		"internal/core reportHopKey",                // its place in a proxy's chain, which crosses the application's Recorder
+		"internal/action actorKey",                  // its caller, for the audit log
+		"internal/action reportHopKey",              // its place in a proxy's chain, which crosses the application's Recorder
 		"internal/server/httpserver memoryKey",      // the budget of the server that received it
 		"internal/server/httpserver requestIDKey",   // its ID
 		"internal/server/httpserver trackedConnKey", // its connection
@@ -43,8 +43,8 @@ func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
 		"internal/server/signin viewerKey",          // who has signed in
 
 		// What the request collects.
-		". readAgeKey",                        // the age of its reads
-		"internal/core warningsKey",           // its warnings
+		"internal/action readAgeKey",          // the age of its reads
+		"internal/base/warn collectorKey",     // its warnings
 		"internal/server/httpserver entryKey", // its log line
 		"internal/server/httpserver routeKey", // its route, for metrics
 
@@ -61,7 +61,7 @@ func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
 	}
 
 	found := search(t, ".", `context\.WithValue\([^,]+,\s*([\w.]*)`)
-	require.ElementsMatch(t, allowed, found, "pass what changes a call's behavior in Options, or as a parameter")
+	require.ElementsMatch(t, allowed, found, "pass what changes a call's behavior in action.Options, or as a parameter")
 }
 
 // search returns the directory and the first group of each match in the product's code under dir.

@@ -2,7 +2,6 @@ package core
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -12,9 +11,6 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
-
-// ErrUnknownUser selects the text of an HTTP response. Go callers get a bare notifyq.ErrNotFound, which they may compare with ==.
-var ErrUnknownUser = errors.New("this tenant has no such user")
 
 // Users is what package users adds to a client.
 type Users struct {
@@ -35,7 +31,7 @@ type Users struct {
 
 // Access is hidden in a users.Client.
 type Access struct {
-	AllTenants bool // see Options.AllTenants
+	AllTenants bool // see action.Options.AllTenants
 }
 
 // SharedUsers holds the [Users] of a client and its copies. It is safe for concurrent use.

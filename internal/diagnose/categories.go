@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -105,7 +105,7 @@ func (r Reader) WaitWarnings(ctx context.Context, q store.Querier, w Waits) ([]s
 }
 
 func reserveAdvice(ctx context.Context) string {
-	how := core.Advice(ctx,
+	how := warn.Advice(ctx,
 		"Set a reserve with notifyq limits set -backlog-reserve (BacklogReserve in Go)",
 		"Enter a “Backlog reserve” on the tenant's page")
 	return how + ", and give the codes HIGH priority."

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -52,6 +52,6 @@ func (w WaitingRequests) Warning(advice string) string {
 // HowToStopRequests is the advice for requests that a cancellation has left.
 func HowToStopRequests(ctx context.Context) string {
 	return "A waiting request can create further jobs. To stop it, " +
-		core.Advice(ctx, "cancel its group, retract its notice,", "press “Cancel group” on its group's page, have the application retract its notice,") +
+		warn.Advice(ctx, "cancel its group, retract its notice,", "press “Cancel group” on its group's page, have the application retract its notice,") +
 		` or follow "Stop waiting notices" in docs/guides/run-service.md. Then cancel any new jobs.`
 }

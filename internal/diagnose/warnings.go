@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/suggest"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -333,7 +333,7 @@ func (r Reader) defaultLimitWarnings(ctx context.Context) ([]string, error) {
 	slices.Sort(channels)
 	names := strings.Join(channels[:min(len(channels), maxWarnings)], ", ")
 	warning := "Recent " + names + " jobs have no tenant, so default limits do not apply to them." +
-		core.Advice(ctx, " To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER.", "") // the console cannot set budgets
+		warn.Advice(ctx, " To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER.", "") // the console cannot set budgets
 	return []string{warning}, err
 }
 

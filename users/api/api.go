@@ -21,7 +21,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
@@ -101,7 +101,7 @@ func (s server) withUnknownUser(serve route.Serve) route.Serve {
 		}
 
 		if _, getErr := s.clientFor(call).Get(ctx, userID(call)); errors.Is(getErr, notifyq.ErrNotFound) {
-			return reply, errors.Join(err, core.ErrUnknownUser)
+			return reply, errors.Join(err, action.ErrUnknownUser)
 		}
 		return reply, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/categoryjson"
 	"github.com/notifyq/notifyq/internal/server/route"
@@ -208,7 +208,7 @@ func (s server) retract(ctx context.Context, call *route.Call) (route.Reply, err
 		}
 	}
 
-	ctx = core.WithActor(ctx, call.Actor)
+	ctx = action.WithActor(ctx, call.Actor)
 	done, err := s.clientFor(call).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
 	if err != nil {
 		return route.Reply{}, err
@@ -265,7 +265,7 @@ func (s server) setCategory(ctx context.Context, call *route.Call) (route.Reply,
 		Priority:    categoryjson.Priorities[body.Priority],
 		Sensitive:   body.Sensitive,
 	}
-	if err := s.users.SetCategory(core.WithActor(ctx, call.Actor), name, cat); err != nil {
+	if err := s.users.SetCategory(action.WithActor(ctx, call.Actor), name, cat); err != nil {
 		return route.Reply{}, err
 	}
 
@@ -305,7 +305,7 @@ func (s server) deleteCategory(ctx context.Context, call *route.Call) (route.Rep
 	}
 
 	name := call.Request.PathValue("name")
-	if err := s.users.DeleteCategory(core.WithActor(ctx, call.Actor), name); err != nil {
+	if err := s.users.DeleteCategory(action.WithActor(ctx, call.Actor), name); err != nil {
 		return route.Reply{}, err
 	}
 

@@ -20,7 +20,7 @@ func events(t *testing.T) surface {
 				return true
 			}
 			method, _ := call.Fun.(*ast.SelectorExpr)
-			if method == nil || types.ExprString(method) == "core.Warn" { // its arguments are not a logger's
+			if method == nil || types.ExprString(method) == "warn.Report" { // its arguments are not a logger's
 				return true
 			}
 			at := messageAt(method.Sel.Name)

@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/erasure"
@@ -167,7 +167,7 @@ func hasOtherUser(ctx context.Context, c *action.Client, recipient, user string,
 		return true, nil
 	}
 
-	queue := c.ForTenant(*tenant).With(core.Options{OnPrimary: true, SkipProviderIDs: true})
+	queue := c.ForTenant(*tenant).With(action.Options{OnPrimary: true, SkipProviderIDs: true})
 	p := notifyqtype.ListParams{Search: recipient, Limit: eraseBatch}
 	for {
 		page, err := jobs.List(ctx, queue, p)
@@ -252,7 +252,7 @@ func WarnOfCopies(ctx context.Context, c *action.Client, tenant *string, user st
 
 	text := copiesWarning(jobs, complete)
 	if len(jobs) > 0 {
-		core.Warn(ctx, c.Log, "erase", text)
+		warn.Report(ctx, c.Log, "erase", text)
 	} else if !complete { // as with every erasure in a large queue
 		c.WarnSparingly(ctx, "erase", &c.LastLogged.Unsearched, text)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/mask"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
@@ -97,7 +97,7 @@ func Person(ctx context.Context, c *action.Client, p notifyqtype.EraseParams) (t
 	// An interrupted erasure warns too, because its repeat finds the jobs already cancelled.
 	total = progress.counts
 	total.Warning = progress.essentialWarning(p.DryRun)
-	core.Warn(ctx, c.Log, "erase", total.Warning)
+	warn.Report(ctx, c.Log, "erase", total.Warning)
 	if err != nil {
 		return total, action.DatabaseError("erase", err)
 	}
@@ -136,13 +136,13 @@ func warnIfUserStored(ctx context.Context, c *action.Client, tenant, user string
 
 	if stored {
 		const text = "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "
-		core.Warn(ctx, c.Log, "erase", text+howToEraseUsers(ctx))
+		warn.Report(ctx, c.Log, "erase", text+howToEraseUsers(ctx))
 	}
 	return nil
 }
 
 func howToEraseUsers(ctx context.Context) string {
-	return core.Advice(ctx,
+	return warn.Advice(ctx,
 		"Erase them with notifyq users erase, on their page in the console, with POST /users/{user}/erase, or with Erase in package users.",
 		"Press “Erase user” on each user's page.")
 }
@@ -187,11 +187,11 @@ func warnOfUsers(ctx context.Context, c *action.Client, spellings []string, tena
 	}
 
 	text := "This erases only the address. Its users keep their names, other contacts, preferences and inboxes"
-	if names != nil && core.WarningsOf(ctx) != nil { // the log gets no IDs
+	if names != nil && warn.CollectorOf(ctx) != nil { // the log gets no IDs
 		text += ": " + strings.Join(names, ", ")
 	}
 
-	core.Warn(ctx, c.Log, "erase", text+"."+hidden+" "+howToEraseUsers(ctx))
+	warn.Report(ctx, c.Log, "erase", text+"."+hidden+" "+howToEraseUsers(ctx))
 	return nil
 }
 

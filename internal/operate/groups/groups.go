@@ -8,7 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -64,11 +64,11 @@ func (g Group) check() error {
 
 // find looks up the group. It names other tenants only if both the client and the collector of warnings may see them.
 func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
-	if list := core.WarningsOf(ctx); list != nil && list.Tenant != nil {
+	if list := warn.CollectorOf(ctx); list != nil && list.Tenant != nil {
 		g.target.SeesAll = false
 	}
 
-	g.target.Advice = core.Advice(ctx, group.SelectTenants, group.SelectTenantsInConsole)
+	g.target.Advice = warn.Advice(ctx, group.SelectTenants, group.SelectTenantsInConsole)
 	return group.Find(ctx, g.client.Store, q, g.target)
 }
 
@@ -155,9 +155,9 @@ func (g Group) change(ctx context.Context, tx action.Tx, change store.GroupActio
 	}
 
 	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
-	routine := change == store.CancelGroup && !result.suspect && core.WarningsOf(ctx) == nil
+	routine := change == store.CancelGroup && !result.suspect && warn.CollectorOf(ctx) == nil
 	if result.Warning != "" && !routine {
-		core.Warn(ctx, c.Log, "change group", result.Warning)
+		warn.Report(ctx, c.Log, "change group", result.Warning)
 	}
 	return result, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -212,9 +212,9 @@ func SendNow(ctx context.Context, c *action.Client, id uuid.UUID, op notifyqtype
 			case done:
 				return job, nil
 			case job.Status == notifyqtype.StatusPending && job.NextAttemptAt.IsZero():
-				return job, &core.RefusalError{Err: notifyqtype.ErrNotPending, Cause: "The job's queue row or outcome was deleted."}
+				return job, &action.RefusalError{Err: notifyqtype.ErrNotPending, Cause: "The job's queue row or outcome was deleted."}
 			case job.Status == notifyqtype.StatusPending:
-				return job, &core.RefusalError{Err: notifyqtype.ErrNotPending, Cause: "The job has expired."}
+				return job, &action.RefusalError{Err: notifyqtype.ErrNotPending, Cause: "The job has expired."}
 			default:
 				return job, notifyqtype.ErrNotPending
 			}
@@ -246,7 +246,7 @@ func reportJob(ctx context.Context, c *action.Client, action, event string, op n
 				Key:      job.IdempotencyKey[:end],
 			},
 			ItemsWarning: "The notice's scheduled inbox item is unchanged, and will still appear at its own time. " +
-				core.Advice(ctx, "Retract the notice to remove it.", "To remove it, cancel its group, or have the application retract the notice."),
+				warn.Advice(ctx, "Retract the notice to remove it.", "To remove it, cancel its group, or have the application retract the notice."),
 		})
 	}
 }

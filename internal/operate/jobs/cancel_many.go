@@ -11,7 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -87,7 +87,7 @@ func CancelMany(ctx context.Context, c *action.Client, p notifyqtype.CancelParam
 	// A whole group's cancellation covers its requests, but none follows a dry run that has counted nothing.
 	if !isWholeGroup(&p.Filter) || done.Count+done.InboxItems == 0 {
 		done.WaitingRequests = requests.Count
-		core.Warn(ctx, c.Log, "cancel", requests.Warning(diagnose.HowToStopRequests(ctx)))
+		warn.Report(ctx, c.Log, "cancel", requests.Warning(diagnose.HowToStopRequests(ctx)))
 	}
 
 	return done, nil
@@ -258,7 +258,7 @@ func warnOfItems(
 			User:     filter.User,
 		},
 		ItemsWarning: "Scheduled inbox items remain, and will still appear. " +
-			core.Advice(ctx,
+			warn.Advice(ctx,
 				"To remove them, cancel their whole group without other filters, or retract their notices.",
 				"To remove them, open their group on the Groups page, and press “Cancel group”."),
 	}
@@ -336,7 +336,7 @@ func warnOfFutureJobs(ctx context.Context, c *action.Client, f *notifyqtype.List
 	if slices.ContainsFunc(jobs, inFuture) {
 		c.WarnSparingly(ctx, "cancel", &c.LastLogged.Future,
 			"Some of these jobs are scheduled for the future, because the filter compares creation times. "+
-				"To select only stale jobs, use "+core.Advice(ctx, "ScheduledUntil (CLI: -scheduled-until).", "the filter “Scheduled before”."))
+				"To select only stale jobs, use "+warn.Advice(ctx, "ScheduledUntil (CLI: -scheduled-until).", "the filter “Scheduled before”."))
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/unicode15"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -75,7 +75,7 @@ func List(ctx context.Context, c *action.Client, p notifyqtype.ListParams) (noti
 
 	byGroupOrUser := p.Group != "" || p.User != ""
 	foundNothing := len(page.Jobs) == 0 && p.Cursor == "" && page.Next == ""
-	if byGroupOrUser && foundNothing && core.WarningsOf(ctx) != nil { // a read logs no warning
+	if byGroupOrUser && foundNothing && warn.CollectorOf(ctx) != nil { // a read logs no warning
 		c.Warn(ctx, "list", FilterTarget(c, &p, 0))
 	}
 	return page, nil

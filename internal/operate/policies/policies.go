@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/policy/category"
@@ -73,7 +73,7 @@ func Set(ctx context.Context, c *action.Client, tx action.Tx, name string, p *no
 		return err
 	}
 
-	core.Warn(ctx, c.Log, "change policy", warning)
+	warn.Report(ctx, c.Log, "change policy", warning)
 	return nil
 }
 
@@ -137,7 +137,7 @@ func Update(ctx context.Context, c *action.Client, name string, change func(*not
 		OnCommit: func(action.None) {
 			afterChange(ctx, c, name, op)
 			warnOfNames(ctx, c, key, &p)
-			core.Warn(ctx, c.Log, "change policy", warning)
+			warn.Report(ctx, c.Log, "change policy", warning)
 		},
 	})
 
@@ -267,7 +267,7 @@ func CountExpired(
 			Category:  name,
 			DueBefore: filter.ScheduledUntil.Add(-p.ExpireAfter),
 		})
-		core.Warn(ctx, c.Log, "count expired jobs", requests.Warning("The count omits such requests, which can expire too."))
+		warn.Report(ctx, c.Log, "count expired jobs", requests.Warning("The count omits such requests, which can expire too."))
 	}
 	return count, "", nil
 }

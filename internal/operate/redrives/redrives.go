@@ -10,7 +10,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
@@ -41,7 +40,7 @@ func One(ctx context.Context, c *action.Client, id uuid.UUID, op notifyqtype.Ope
 				return notifyqtype.Job{}, err
 			}
 			if !done {
-				return job, &core.RefusalError{Err: notifyqtype.ErrNotRedrivable, Cause: whyNotRedrivable(&rows[0])}
+				return job, &action.RefusalError{Err: notifyqtype.ErrNotRedrivable, Cause: whyNotRedrivable(&rows[0])}
 			}
 			return job, nil
 		},

@@ -11,7 +11,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
@@ -94,7 +93,7 @@ func Record(ctx context.Context, c *action.Client, reports []notifyqtype.Report)
 		return total, action.Invalid("reports", "must have at most 10,000 items")
 	}
 
-	hop := core.ReportHopOf(ctx)
+	hop := action.ReportHopOf(ctx)
 	batch := make([]deliveryreport.Report, len(reports))
 	for i := range reports {
 		if err := checkReport(&reports[i], fmt.Sprintf("reports[%d].", i)); err != nil {
@@ -132,7 +131,7 @@ func Record(ctx context.Context, c *action.Client, reports []notifyqtype.Report)
 }
 
 // noteMoved asks for the reports to be repeated at the next database, or warns that nothing will do so.
-func noteMoved(c *action.Client, batch []deliveryreport.Report, hop *core.ReportHop) {
+func noteMoved(c *action.Client, batch []deliveryreport.Report, hop *action.ReportHop) {
 	if !slices.ContainsFunc(batch, func(r deliveryreport.Report) bool { return r.Moved }) {
 		return
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/operate/reporting"
@@ -49,7 +50,7 @@ func Replay(ctx context.Context, c *action.Client, p notifyqtype.ReplayParams) (
 
 	err = r.run(ctx)
 	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) { // an interrupted replay has warnings too
-		core.Warn(ctx, c.Log, "replay", warning)
+		warn.Report(ctx, c.Log, "replay", warning)
 	}
 	if err != nil {
 		return r.Replayed, action.DatabaseError("replay", err)
@@ -248,7 +249,7 @@ func (r *replay) applyEach(ctx context.Context, counts *notifyqtype.ReplayCounts
 			continue
 		}
 
-		changed, err := apply(ctx, r.client.With(core.Options{ReplayedAt: event.At}), event)
+		changed, err := apply(ctx, r.client.With(action.Options{ReplayedAt: event.At}), event)
 		if err := r.countResult(counts, event.ID, changed, err); err != nil {
 			return err
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -49,7 +49,7 @@ func AddMany(
 		c.Warn(ctx, "add suppressions", target)
 		if refused > 0 {
 			warning := fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused)
-			core.Warn(ctx, c.Log, "add suppressions", warning)
+			warn.Report(ctx, c.Log, "add suppressions", warning)
 		}
 		return 0, yielded
 	}

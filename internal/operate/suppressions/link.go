@@ -3,9 +3,9 @@ package suppressions
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
@@ -23,21 +23,35 @@ func Subscription(ctx context.Context, c *action.Client, token string) (notifyqt
 	return subscriptionOf(&entry, len(found) > 0), action.DatabaseError("read subscription", err)
 }
 
+// LinkState is what the page of an address's unsubscribe link shows.
+type LinkState struct {
+	Tenant   string
+	Channel  string
+	Category string
+	Title    string // of the category, if it is declared with one
+
+	Essential bool // the category has become essential, so no opt-out stops it
+
+	Unsubscribed bool      // as in notifyq.Subscription
+	Blocked      string    // the reason of another suppression that stops the category
+	OptedOutAt   time.Time // the latest of all those entries, except dead addresses
+}
+
 // Link is like Subscription, but has everything that the link's page shows.
-func Link(ctx context.Context, c *action.Client, token string) (core.Link, error) {
+func Link(ctx context.Context, c *action.Client, token string) (LinkState, error) {
 	entry, err := entryFromToken(ctx, c, token)
 	if err != nil {
-		return core.Link{}, err
+		return LinkState{}, err
 	}
 
 	declared, err := c.Store.ReadLinkCategory(ctx, c.Pool, entry.Category)
 	if err != nil {
-		return core.Link{}, action.DatabaseError("read subscription", err)
+		return LinkState{}, action.DatabaseError("read subscription", err)
 	}
 
 	stored, err := c.Store.SuppressionsOfHash(ctx, c.Pool, entry.Hash)
 	if err != nil {
-		return core.Link{}, action.DatabaseError("read subscription", err)
+		return LinkState{}, action.DatabaseError("read subscription", err)
 	}
 
 	var job store.Claimed
@@ -45,7 +59,7 @@ func Link(ctx context.Context, c *action.Client, token string) (core.Link, error
 	job.Channel = entry.Channel
 	job.Category = entry.Category
 
-	link := core.Link{
+	link := LinkState{
 		Tenant:    entry.Tenant,
 		Channel:   entry.Channel,
 		Category:  entry.Category,

@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -128,7 +127,7 @@ func removeUndeliverable(ctx context.Context, c *action.Client, q store.Querier,
 	}
 	if len(remaining) > 0 {
 		rule := "is required, because the address has only entries that may be opt-outs: " + strings.Join(remaining, ", ")
-		return 0, &core.TypeError{Err: action.Invalid("Reason", rule), Rule: rule}
+		return 0, &TypeError{Err: action.Invalid("Reason", rule), Rule: rule}
 	}
 	return 0, nil
 }

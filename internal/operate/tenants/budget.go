@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -68,7 +68,7 @@ func ChangeBudget(
 			c.Log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
 				c.Warn(ctx, "set budget", target)
-				core.Warn(ctx, c.Log, "set budget", settingdiff.Warning("the whole budget", removed))
+				warn.Report(ctx, c.Log, "set budget", settingdiff.Warning("the whole budget", removed))
 			}
 		},
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -23,7 +23,7 @@ func SetLimits(ctx context.Context, c *action.Client, tenant string, limits noti
 		return err
 	}
 
-	core.Warn(ctx, c.Log, "change limits", warning)
+	warn.Report(ctx, c.Log, "change limits", warning)
 	return nil
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -60,10 +60,10 @@ func SetSenders(ctx context.Context, c *action.Client, tenant string, senders []
 		OnCommit: func([]string) {
 			sendersChanged(c, tenant, op)
 			c.Warn(ctx, "set senders", c.WarningTarget(tenant, ""))
-			if len(removed) > 0 && core.WarningsOf(ctx) == nil { // the log must have no address
+			if len(removed) > 0 && warn.CollectorOf(ctx) == nil { // the log must have no address
 				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
 			}
-			core.Warn(ctx, c.Log, "set senders", settingdiff.Warning("the whole list of senders", removed))
+			warn.Report(ctx, c.Log, "set senders", settingdiff.Warning("the whole list of senders", removed))
 		},
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/topics"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -105,5 +105,5 @@ func warnOfFilter(ctx context.Context, c *action.Client, action string, filter [
 	}
 
 	const format = "The endpoint will not receive topics such as %s. Add their names, or a pattern with a longer prefix."
-	core.Warn(ctx, c.Log, action, fmt.Sprintf(format, missed[0]))
+	warn.Report(ctx, c.Log, action, fmt.Sprintf(format, missed[0]))
 }

@@ -11,7 +11,7 @@ import (
 	"net/http"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -51,7 +51,7 @@ func (m Message) IsServerFault() bool { return m.Status >= http.StatusInternalSe
 // Of returns the message for err. A caller adds what only it knows: the names of its fields, and what was not found.
 func Of(err error) Message {
 	m := lookUp(err)
-	if refusal, ok := errors.AsType[*core.RefusalError](err); ok {
+	if refusal, ok := errors.AsType[*action.RefusalError](err); ok {
 		m.Detail = refusal.Cause
 	}
 	if reached, ok := errors.AsType[*store.CapError](err); ok {
@@ -122,7 +122,7 @@ var sentinels = []struct {
 	{notifyq.ErrCapReached, conflict(CodeCapReached, "The tenant has reached a cap",
 		"The request would exceed one of the tenant's caps. Nothing was stored.")},
 
-	{core.ErrUnknownUser, notFound("User not found", "This tenant has no such user. Store the user with PUT /users/{id} first.")},
+	{action.ErrUnknownUser, notFound("User not found", "This tenant has no such user. Store the user with PUT /users/{id} first.")},
 	{notifyq.ErrNotFound, notFound("Not found", "The requested resource does not exist.")},
 
 	{notifyq.ErrNotCancellable, conflict(CodeNotCancellable, "The job cannot be cancelled",

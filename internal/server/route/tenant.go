@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -66,9 +67,9 @@ func (c *Call) RequireTenant(ctx context.Context, choice TenantChoice) error {
 	case !exist:
 		return nil
 	case choice.OffersAll:
-		return &notifyq.InvalidError{Field: "Tenant", Rule: core.TenantRule}
+		return &notifyq.InvalidError{Field: "Tenant", Rule: action.TenantRule}
 	default:
-		return &notifyq.InvalidError{Field: "Tenant", Rule: core.OneTenantRule}
+		return &notifyq.InvalidError{Field: "Tenant", Rule: action.OneTenantRule}
 	}
 }
 

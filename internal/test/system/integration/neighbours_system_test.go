@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 )
 
@@ -96,7 +97,7 @@ func TestSystemErasureReadsEachJobAFewTimes(t *testing.T) {
 	before := read()
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["application_name"] = b.Schema })
 	client := b.newClient(pool, notifyq.ClientConfig{})
-	options := core.Options{SkipCopies: true} // that search has its own bound, which does not grow with the erasure
+	options := action.Options{SkipCopies: true} // that search has its own bound, which does not grow with the erasure
 	erased, err := core.With(client, options).EraseRecipient(t.Context(), "u@example.test")
 	require.NoError(t, err)
 	require.Equal(t, notifyq.Erased{Erased: jobs}, erased)

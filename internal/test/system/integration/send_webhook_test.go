@@ -14,7 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/topics"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -104,8 +104,8 @@ func TestFilterThatOnlySeemsToSelectTheApplicationsEventsWarns(t *testing.T) {
 	h.offer(invoicePaid, "@notifyq")
 	h.create("acme", "crm", invoicePaid)
 
-	var warnings core.Warnings
-	_, err := h.acme.Update(core.WithWarnings(t.Context(), &warnings), "crm", notifyq.WebhookSettings{Events: []string{"*"}}, h.op)
+	var warnings warn.Collector
+	_, err := h.acme.Update(warn.WithCollector(t.Context(), &warnings), "crm", notifyq.WebhookSettings{Events: []string{"*"}}, h.op)
 	require.NoError(t, err)
 	require.Contains(t, warnings.String(), invoicePaid)
 }

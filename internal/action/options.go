@@ -1,4 +1,4 @@
-package core
+package action
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
-// Options change what a client's public methods do; see [With]. The zero value changes nothing.
+// Options change what a client's public methods do; see [Client.With]. The zero value changes nothing.
 type Options struct {
 	// Notice says that the jobs of ScheduleManyTx belong to one notice.
 	Notice *Notice
