@@ -110,9 +110,9 @@ func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archi
 	archived := make([]ArchivedJob, len(found))
 	for i := range found {
 		archived[i] = ArchivedJob{
-			Job:      jobs.FromRow(&found[i].Job),
+			Job:      jobs.Unredacted(&found[i].Job),
 			Payload:  found[i].Payload,
-			Attempts: jobs.AttemptsFromRows(found[i].Attempts),
+			Attempts: append([]Attempt{}, found[i].Attempts...),
 		}
 
 		j := &archived[i].Job

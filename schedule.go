@@ -212,7 +212,7 @@ func wasWithdrawn(j *store.Job) bool {
 	}
 
 	handled := []string{ReasonDigested, ReasonFallbackStarted, ReasonSuppressed}
-	return j.Status == store.StatusCancelled && !slices.Contains(handled, j.Reason)
+	return j.Status == notifyqtype.StatusCancelled && !slices.Contains(handled, j.Reason)
 }
 
 // warnOfRefusals counts the rejected items of a batch by their HTTP error codes, because the call itself succeeds.

@@ -371,6 +371,6 @@ func (coreClient) With(c *Client, options action.Options) *Client { return c.wit
 
 func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
 
-func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobs.FromRow) }
+func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobs.Unredacted) }
 
 func (coreClient) Rules(p *Policy) (category.Rules, error) { return policies.RulesOf(p) }

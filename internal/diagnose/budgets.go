@@ -193,7 +193,7 @@ func describeBudget(state *jobState) Cause {
 	}
 
 	return Cause{
-		Text:   text + "." + alsoCovers(channel, state.Job.Channel) + " The job waits at least until " + formatTime(period.End) + ".",
+		Text:   text + "." + alsoCovers(channel, string(state.Job.Channel)) + " The job waits at least until " + formatTime(period.End) + ".",
 		Until:  period.End,
 		Advice: Advice{Do: "To send the job sooner, raise the channel's budget."},
 	}

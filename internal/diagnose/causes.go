@@ -218,7 +218,7 @@ func describeWorkerGone(state *jobState) Cause {
 }
 
 func describeCancelling(state *jobState) Cause {
-	if state.Job.Status == store.StatusPending {
+	if state.Job.Status == notifyqtype.StatusPending {
 		return Cause{Text: "The job will not be sent. A worker will mark it as cancelled."}
 	}
 	return Cause{Text: "The job was cancelled after a worker claimed it. " +
@@ -257,7 +257,7 @@ func (s *jobState) expiredDuring() CauseCode {
 	switch {
 	case job.LastError != "":
 		return ""
-	case job.Status != store.StatusPending:
+	case job.Status != notifyqtype.StatusPending:
 		return CauseCode(job.ErrorCode)
 	case job.NextAttemptAt.Before(job.ExpiresAt):
 		return ""
@@ -299,9 +299,9 @@ func describeTenantPaused(state *jobState) Cause {
 }
 
 func describeChannelPaused(state *jobState) Cause {
-	paused := cmp.Or(state.PausedWith, state.Job.Channel)
+	paused := cmp.Or(state.PausedWith, string(state.Job.Channel))
 	return Cause{
-		Text:   "The " + paused + " channel was paused at " + formatTime(state.PausedAt) + "." + alsoCovers(paused, state.Job.Channel),
+		Text:   "The " + paused + " channel was paused at " + formatTime(state.PausedAt) + "." + alsoCovers(paused, string(state.Job.Channel)),
 		Advice: resumeChannel(paused),
 		By:     state.PausedBy.Actor,
 		Reason: state.PausedBy.Reason,
@@ -318,7 +318,7 @@ func alsoCovers(general, channel string) string {
 
 func describeNoWorker(state *jobState) Cause {
 	return Cause{
-		Text:   "No running worker is registered for the " + state.Job.Channel + " channel." + channelHint(state.Job.Channel, state.Workers),
+		Text:   "No running worker is registered for the " + string(state.Job.Channel) + " channel." + channelHint(string(state.Job.Channel), state.Workers),
 		Advice: Advice{Do: "Check the channel name, or start a worker with a provider for this channel."},
 	}
 }
@@ -338,10 +338,10 @@ func describeTenantRate(state *jobState) Cause {
 }
 
 func describeCopies(state *jobState) Cause {
-	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + state.Job.Channel +
+	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + string(state.Job.Channel) +
 		" quota. It waits until they fit."
 	if state.Job.WaitsFor == store.WaitsForLargerQuota {
-		text = "The job has more to, cc and bcc addresses than the tenant's whole " + state.Job.Channel + " quota allows. " +
+		text = "The job has more to, cc and bcc addresses than the tenant's whole " + string(state.Job.Channel) + " quota allows. " +
 			"It cannot be sent until the quota is raised."
 	}
 	return Cause{
@@ -356,7 +356,7 @@ func describeTenantQuota(state *jobState) Cause {
 	}
 
 	period := state.delay.Quota
-	channel := cmp.Or(state.delay.QuotaChannel, state.Job.Channel)
+	channel := cmp.Or(state.delay.QuotaChannel, string(state.Job.Channel))
 	usable := period.Limit
 	if state.Job.Priority != priorityHigh {
 		usable -= period.HighOnly
@@ -369,7 +369,7 @@ func describeTenantQuota(state *jobState) Cause {
 		do = "To send the job sooner, raise the tenant's quota or lower its reserve."
 	}
 
-	text += "." + alsoCovers(channel, state.Job.Channel)
+	text += "." + alsoCovers(channel, string(state.Job.Channel))
 	if period.Sent < usable {
 		text += " The quota includes " + countNoun(int(period.Reserved), "job") + " in flight or with an unknown outcome."
 	}
@@ -459,7 +459,7 @@ func (s *jobState) deferredByCategory(text string) Cause {
 }
 
 func (s *jobState) deferredUntil() string {
-	if s.Job.DigestWindow > 0 {
+	if s.Job.Digest.Window > 0 {
 		return "The job's digest keeps collecting items until"
 	}
 	return "The job is deferred until"
@@ -492,7 +492,7 @@ func describeDigestWindow(state *jobState) Cause {
 func describeRateLimited(state *jobState) Cause {
 	text := "The recipient has reached the rate limit. " + state.deferredUntil()
 	switch {
-	case state.Job.DigestWindow > 0: // an item books no slot
+	case state.Job.Digest.Window > 0: // an item books no slot
 		return state.untilNextAttempt(text)
 	case state.SlotAt.IsZero(): // the job expires first, and cutShort completes the sentence
 		return Cause{Text: text + " the next free slot.", Until: state.Job.NextAttemptAt}
@@ -680,7 +680,7 @@ const removeSuppressionAdvice = "If the address should receive notifications, re
 
 func describeSuppressed(state *jobState) Cause {
 	job := &state.Job
-	if job.Status == store.StatusFailed {
+	if job.Status == notifyqtype.StatusFailed {
 		return Cause{
 			Text: state.redrivePrefix() + "The job was not sent at " + formatTime(job.FinishedAt) +
 				" because a provider had refused its recipient before (" + job.ErrorCode + ").",
@@ -723,7 +723,7 @@ func describeDigested(state *jobState) Cause {
 		return cause
 	}
 
-	sentWithoutJob := state.related.Status == store.StatusSent &&
+	sentWithoutJob := state.related.Status == notifyqtype.StatusSent &&
 		(state.relatedDecided(store.RequestCancelled) || state.relatedDecided(store.RequestUnknown))
 	if sentWithoutJob {
 		cause.Text = "The job joined digest " + cause.JobID.String() +

@@ -35,10 +35,10 @@ func dueJob() *jobState {
 	by := notifyqtype.Operation{Actor: "secret-operator", Reason: "secret reason"}
 	return &jobState{Situation: store.Situation{
 		Now: now, LockedAt: now, PausedBy: by, LastActionBy: by, Workers: []store.KnownWorker{runningWorker()},
-		Job: store.Job{
-			ID: jobID, Tenant: "acme", Channel: "SMS", MaxAttempts: 3, LockedBy: "secret-worker", Options: store.Options{Group: "sale", Category: "news"},
-			ScheduledAt: now, NextAttemptAt: now, Updated: now, LeasedUntil: later, FinishedAt: now, DeliveryStateAt: now,
-		},
+		Job: store.Job{FinishedAt: now, Job: notifyqtype.Job{
+			Status: notifyqtype.StatusPending, ID: jobID, Tenant: "acme", Channel: "SMS", MaxAttempts: 3, LockedBy: "secret-worker", Group: "sale", Category: "news",
+			ScheduledAt: now, NextAttemptAt: now, UpdatedAt: now, LeasedUntil: later, DeliveryStateAt: now,
+		}},
 	}}
 }
 
@@ -50,7 +50,7 @@ func waitingFor(what string) func(*jobState) {
 	}
 }
 
-func endedAs(status int16, reason string) func(*jobState) {
+func endedAs(status notifyqtype.Status, reason string) func(*jobState) {
 	return func(s *jobState) {
 		s.Job.Status = status
 		s.Job.Reason = reason
@@ -59,8 +59,10 @@ func endedAs(status int16, reason string) func(*jobState) {
 	}
 }
 
-func reportedAs(state string) func(*jobState) {
-	return func(s *jobState) { s.Job.Status, s.Job.DeliveryState = store.StatusSent, state }
+func reportedAs(state notifyqtype.DeliveryState) func(*jobState) {
+	return func(s *jobState) {
+		s.Job.Status, s.Job.DeliveryState = notifyqtype.StatusSent, state
+	}
 }
 
 func heldBy(scope store.Scope, open bool) func(*jobState) {
@@ -71,7 +73,7 @@ func heldBy(scope store.Scope, open bool) func(*jobState) {
 
 func withEvent(parkedAt time.Time, reason string) func(*jobState) {
 	return func(s *jobState) {
-		s.Job.Status = store.StatusSent
+		s.Job.Status = notifyqtype.StatusSent
 		s.Event = &store.JobEvent{ID: relatedID, ParkedAt: parkedAt, Reason: reason, Failures: 2, Endpoint: "secret-endpoint", LastError: "secret error"}
 	}
 }
@@ -114,7 +116,7 @@ var ownCauses = map[CauseCode]causeCase{
 		"An attempt may have sent the notification. To avoid a duplicate, the retry waits for a delivery report until {later}.", "", "",
 	},
 	CauseDigestWindow: {
-		func(s *jobState) { s.Job.NextAttemptAt, s.Job.DigestWindow = later, time.Hour },
+		func(s *jobState) { s.Job.NextAttemptAt, s.Job.Digest.Window = later, time.Hour },
 		"The job is waiting to be included in a digest. The window ends no later than {later}.", "", "",
 	},
 	CauseRateLimited: {
@@ -127,34 +129,34 @@ var ownCauses = map[CauseCode]causeCase{
 	},
 	CauseNotDue: {waitingFor(""), "The job is scheduled for {later}.", "", ""},
 	CauseSent: {
-		endedAs(store.StatusSent, ""), "The provider accepted the notification at {now}. This does not confirm that it reached the recipient.",
+		endedAs(notifyqtype.StatusSent, ""), "The provider accepted the notification at {now}. This does not confirm that it reached the recipient.",
 		"Search the provider's logs for the provider ID or the job ID.", "",
 	},
 	CauseFailed: {
-		endedAs(store.StatusFailed, "refused"), "The provider permanently rejected the job at {now}.",
+		endedAs(notifyqtype.StatusFailed, "refused"), "The provider permanently rejected the job at {now}.",
 		"If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it.", "notifyq redrive {job}",
 	},
 	CauseDeadLettered: {
-		endedAs(store.StatusDeadLettered, "exhausted"), "The job was dead-lettered at {now} after 3 attempts.",
+		endedAs(notifyqtype.StatusDeadLettered, "exhausted"), "The job was dead-lettered at {now} after 3 attempts.",
 		"To retry the job, redrive it.", "notifyq redrive {job}",
 	},
 	CauseCancelled: {
 		func(s *jobState) {
-			s.Job.Status = store.StatusCancelled
+			s.Job.Status = notifyqtype.StatusCancelled
 			s.Job.Reason = "secret reason"
 			s.What = "cancel"
 		},
 		"The job was cancelled at {now}.", "", "",
 	},
 	CauseSuppressed: {
-		endedAs(store.StatusCancelled, notifyqtype.ReasonSuppressed), "The job was cancelled at {now} because its recipient was on the suppression list (stop).",
+		endedAs(notifyqtype.StatusCancelled, notifyqtype.ReasonSuppressed), "The job was cancelled at {now} because its recipient was on the suppression list (stop).",
 		"Remove the suppression only if the recipient asks for these notifications again.", "",
 	},
 	CauseDigested: {
 		func(s *jobState) {
-			s.Job.Status = store.StatusCancelled
+			s.Job.Status = notifyqtype.StatusCancelled
 			s.Job.DigestID = relatedID
-			s.related = &store.Job{ID: relatedID}
+			s.related = &store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, ID: relatedID}}
 		},
 		"The job was included in digest {related} at {now} and is not sent separately. The digest has not been sent yet.",
 		"Check the digest's status.", "notifyq explain {related}",
@@ -173,11 +175,11 @@ var ownCauses = map[CauseCode]causeCase{
 // operatorCauses are the causes that only an operator can resolve.
 var operatorCauses = map[CauseCode]causeCase{
 	CauseDelivering: {
-		func(s *jobState) { s.Job.Status = store.StatusProcessing }, "A worker claimed the job at {now} and is processing it.",
+		func(s *jobState) { s.Job.Status = notifyqtype.StatusProcessing }, "A worker claimed the job at {now} and is processing it.",
 		"If this takes too long, check the worker's logs.", "",
 	},
 	CauseWorkerGone: {
-		func(s *jobState) { s.Job.Status, s.Workers[0].Alive = store.StatusProcessing, false },
+		func(s *jobState) { s.Job.Status, s.Workers[0].Alive = notifyqtype.StatusProcessing, false },
 		"A worker claimed the job at {now} and is now offline. Another worker will recover the job after its lease expires at {later}.",
 		"No running worker is registered for the SMS channel. Start one.", "",
 	},

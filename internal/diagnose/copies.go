@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 var decideCopy = Advice{
@@ -31,7 +32,7 @@ func (s *snapshot) copyProblems() []Problem {
 // heldByCopy reports whether the job waits for the decision about a copy, or for its sweep.
 func (s *jobState) heldByCopy() bool {
 	undecided := s.origin.Holds() && s.origin.StopsJob(s.Job.ID)
-	return s.Job.Status == store.StatusPending && (undecided || s.Job.WaitsFor == store.WaitsForCopy)
+	return s.Job.Status == notifyqtype.StatusPending && (undecided || s.Job.WaitsFor == store.WaitsForCopy)
 }
 
 func describeDatabaseCopied(state *jobState) Cause {

@@ -61,8 +61,8 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 	}
 
 	state := &jobState{Situation: situation, withoutCaveat: r.WithoutCaveat}
-	if state.Job.Status == store.StatusPending {
-		state.Job.Warning = jobWarning(state.Job.Channel, servedChannels(state.Workers))
+	if state.Job.Status == notifyqtype.StatusPending {
+		state.Job.Warning = jobWarning(string(state.Job.Channel), servedChannels(state.Workers))
 	}
 
 	if err := r.loadRequest(ctx, state); err != nil {
@@ -95,7 +95,7 @@ func (r Reader) loadGroupCanceller(ctx context.Context, state *jobState) error {
 // loadDelays reads the group, waitlist, holds and tenant limits that can delay an unfinished job.
 func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 	job := &state.Job
-	if job.Status > store.StatusProcessing || job.StateLost() {
+	if job.Status.Terminal() || job.StateLost() {
 		return nil
 	}
 
@@ -106,7 +106,7 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 	}
 
 	state.setStops(stops)
-	if job.Status != store.StatusPending {
+	if job.Status != notifyqtype.StatusPending {
 		return nil
 	}
 
@@ -123,20 +123,20 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 	}
 
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
-	state.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes)
+	state.Holds, err = r.Store.HoldsOn(ctx, r.Pool, string(job.Channel), scopes)
 	if err != nil {
 		return err
 	}
 
 	if slices.ContainsFunc(state.Holds, onSharedProvider) {
-		state.providers, err = r.providersOf(ctx, job.Tenant, job.Channel)
+		state.providers, err = r.providersOf(ctx, job.Tenant, string(job.Channel))
 		if err != nil {
 			return err
 		}
 	}
 
 	if state.isDue() && !state.ForTenant {
-		state.hungJobs, err = r.hungJobs(ctx, job.Channel)
+		state.hungJobs, err = r.hungJobs(ctx, string(job.Channel))
 		if err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 		}
 
 		held := slices.ContainsFunc(state.Holds, func(hold store.HoldRow) bool { return hold.Provider == store.TenantAccount })
-		state.slowAccount = !held && waits[job.Channel][store.Scope{Kind: store.ScopeTenant, Tenant: job.Tenant}]
+		state.slowAccount = !held && waits[string(job.Channel)][store.Scope{Kind: store.ScopeTenant, Tenant: job.Tenant}]
 	}
 
 	return r.loadLimits(ctx, state)
@@ -202,7 +202,7 @@ func (r Reader) loadLimits(ctx context.Context, state *jobState) error {
 	}
 
 	state.limits = inheritedLimits(own, job.Tenant)
-	if tenant.Metered(&state.limits, job.Channel) && state.isDue() {
+	if tenant.Metered(&state.limits, string(job.Channel)) && state.isDue() {
 		state.position, err = r.readPosition(ctx, state)
 		if err != nil {
 			return err
@@ -238,8 +238,8 @@ func (r Reader) readPosition(ctx context.Context, state *jobState) (queuePositio
 		}
 	}
 
-	others := slices.DeleteFunc(servedChannels(state.Workers), func(name string) bool { return name == job.Channel })
-	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
+	others := slices.DeleteFunc(servedChannels(state.Workers), func(name string) bool { return name == string(job.Channel) })
+	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, string(job.Channel)), &job.Tenant)
 	if err != nil {
 		return queuePosition{}, err
 	}
@@ -252,19 +252,20 @@ func (r Reader) readPosition(ctx context.Context, state *jobState) (queuePositio
 
 	// Add the due jobs of the tenant's other partitions, except for those with a lower priority.
 	for _, backlog := range partitions {
-		if backlog.Priority < job.Priority {
+		priority := notifyqtype.Priority(backlog.Priority)
+		if priority < job.Priority {
 			continue
 		}
 
-		sameChannel := backlog.Channel == job.Channel
-		higherPriority := backlog.Priority > job.Priority && backlog.Subqueue == ""
-		ownPartition := backlog.Priority == job.Priority && backlog.Subqueue == situation.Subqueue
+		sameChannel := backlog.Channel == string(job.Channel)
+		higherPriority := priority > job.Priority && backlog.Subqueue == ""
+		ownPartition := priority == job.Priority && backlog.Subqueue == situation.Subqueue
 		if sameChannel && (higherPriority || ownPartition) {
 			continue // Ahead has counted them
 		}
 
 		ahead := backlog.Due
-		if backlog.Priority == job.Priority { // partitions take turns
+		if priority == job.Priority { // partitions take turns
 			ahead = min(ahead, situation.Ahead)
 		}
 
@@ -285,15 +286,15 @@ func (s *jobState) explain() []Cause {
 	switch {
 	case s.Job.StateLost():
 		causes = []Cause{s.cause(CauseStateLost)}
-	case status == store.StatusPending && s.cancelRequested:
+	case status == notifyqtype.StatusPending && s.cancelRequested:
 		causes = []Cause{s.cause(CauseCancelling)}
-	case status == store.StatusPending && s.waitsForPrimary() && !s.hasExpired():
+	case status == notifyqtype.StatusPending && s.waitsForPrimary() && !s.hasExpired():
 		causes = s.withGroup([]Cause{s.cause(CauseFallback)})
-	case status == store.StatusPending:
+	case status == notifyqtype.StatusPending:
 		causes = append(s.pendingCauses(), s.deliveryCauses()...)
 		causes = s.withGroup(causes)
 		causes = s.withTenantLimits(causes)
-	case status == store.StatusProcessing:
+	case status == notifyqtype.StatusProcessing:
 		processing := s.cause(s.processingCode())
 		causes = append([]Cause{processing}, s.deliveryCauses()...)
 		causes = s.withGroup(causes)
@@ -316,17 +317,19 @@ func (s *jobState) isDue() bool { return !s.Job.NextAttemptAt.After(s.Now) }
 
 func (s *jobState) hasExpired() bool { return expiresBy(&s.Job, s.Now) }
 
-func (s *jobState) channelWorkers() channelWorkers { return workersOf(s.Job.Channel, s.Workers) }
+func (s *jobState) channelWorkers() channelWorkers {
+	return workersOf(string(s.Job.Channel), s.Workers)
+}
 
 func (s *jobState) groupPaused() bool {
-	return s.Job.Status == store.StatusPending && !s.groupPausedAt.IsZero()
+	return s.Job.Status == notifyqtype.StatusPending && !s.groupPausedAt.IsZero()
 }
 
 // waitsAfterUnansweredCall reports whether the job is in the long wait that bounds duplicates.
 func (s *jobState) waitsAfterUnansweredCall() bool { return s.Unanswered > 0 && s.LastUnknown }
 
 func (s *jobState) justRedriven() bool {
-	return !s.Job.LastRedrivenAt.IsZero() && s.Job.Updated.Equal(s.Job.LastRedrivenAt)
+	return !s.Job.LastRedrivenAt.IsZero() && s.Job.UpdatedAt.Equal(s.Job.LastRedrivenAt)
 }
 
 // pendingCauses returns the reasons why a pending job has not been claimed, except for its group and its tenant's limits.
@@ -364,7 +367,7 @@ func (s *jobState) pendingCauses() []Cause {
 	case !s.isDue():
 		notDue := s.cause(s.notDueCode())
 		causes = append(causes, s.cutShort(notDue))
-	case len(causes) > 0 && s.Job.WaitsFor == store.WaitsForFallback && s.primaryIs(store.StatusPending):
+	case len(causes) > 0 && s.Job.WaitsFor == store.WaitsForFallback && s.primaryIs(notifyqtype.StatusPending):
 		causes = append(causes, s.cause(CauseFallback))
 	case s.Ahead > 0:
 		behind := s.cause(CauseBehind)
@@ -387,8 +390,8 @@ func (s *jobState) notDueCode() CauseCode {
 	}
 
 	postponed := job.NextAttemptAt.After(job.ScheduledAt)
-	if job.DigestWindow > 0 {
-		if job.DigestKey == store.ChosenDigestKey && job.WaitsFor == "" && postponed {
+	if job.Digest.Window > 0 {
+		if job.Digest.Key == store.ChosenDigestKey && job.WaitsFor == "" && postponed {
 			return CauseUserTiming
 		}
 		return CauseDigestWindow
@@ -509,7 +512,7 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 // waitsForCopies reports whether the job was postponed because its cc and bcc addresses did not fit into a quota.
 func (s *jobState) waitsForCopies() bool {
 	waits := s.Job.WaitsFor == store.WaitsForLargerQuota || (s.Job.WaitsFor == store.WaitsForQuota && s.delay.Quota == nil)
-	return waits && tenant.CountsCopies(&s.limits, s.Job.Channel)
+	return waits && tenant.CountsCopies(&s.limits, string(s.Job.Channel))
 }
 
 // withoutQueuePosition removes the causes about the job's position. The position does not matter while a pause or a limit keeps
@@ -541,13 +544,13 @@ func (s *jobState) processingCode() CauseCode {
 func (s *jobState) outcomeCode() CauseCode {
 	job := &s.Job
 	switch {
-	case job.Status == store.StatusSent:
+	case job.Status == notifyqtype.StatusSent:
 		return CauseSent
-	case job.Status == store.StatusFailed && job.Reason == notifyqtype.ReasonSuppressed:
+	case job.Status == notifyqtype.StatusFailed && job.Reason == notifyqtype.ReasonSuppressed:
 		return CauseSuppressed
-	case job.Status == store.StatusFailed:
+	case job.Status == notifyqtype.StatusFailed:
 		return CauseFailed
-	case job.Status == store.StatusDeadLettered:
+	case job.Status == notifyqtype.StatusDeadLettered:
 		return CauseDeadLettered
 	case job.DigestID != uuid.Nil:
 		return CauseDigested

@@ -33,11 +33,11 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 	around := func() time.Time { return now.Add(time.Duration(random.IntN(3)-1) * time.Minute) }
 	seen := map[CauseCode]bool{}
 	for range 20_000 {
-		job := store.Job{
-			ID: uuid.New(), Status: []int16{store.StatusPending, store.StatusProcessing}[random.IntN(2)], Channel: "SMS", NextAttemptAt: around(),
-			ScheduledAt: now.Add(-time.Hour), ExpiresAt: maybe(around()), AttemptCount: int16(random.IntN(2)), MaxAttempts: 3, LockedBy: "w", LeasedUntil: around(),
+		job := store.Job{Job: notifyqtype.Job{
+			ID: uuid.New(), Status: []notifyqtype.Status{notifyqtype.StatusPending, notifyqtype.StatusProcessing}[random.IntN(2)], Channel: "SMS", NextAttemptAt: around(),
+			ScheduledAt: now.Add(-time.Hour), ExpiresAt: maybe(around()), AttemptCount: random.IntN(2), MaxAttempts: 3, LockedBy: "w", LeasedUntil: around(),
 			LastError: []string{"", "503"}[random.IntN(2)],
-		}
+		}}
 		at := store.Situation{
 			Now: now, LockedAt: now, PausedAt: maybe(now), PausedBy: notifyqtype.Operation{Actor: "ann"},
 			SlotAt: maybe(now.Add(time.Minute)), Ahead: random.IntN(2),
@@ -61,7 +61,7 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 			require.False(t, c.Code == CauseNext && len(causes) > 1, "%v", causes)
 		}
 		held := !at.PausedAt.IsZero() || at.Holds != nil || at.Ahead > 0 || job.NextAttemptAt.After(now)
-		require.False(t, job.Status == store.StatusPending && held && causes[0].Code == CauseNext)
+		require.False(t, job.Status == notifyqtype.StatusPending && held && causes[0].Code == CauseNext)
 	}
 	for _, code := range []CauseCode{
 		CauseDelivering, CauseWorkerGone, CauseExpired, CauseChannelPaused, CauseNoWorker, CauseProviderFailing, CauseRateLimited, CauseRetry,
@@ -74,7 +74,7 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 // Workers do not claim expired jobs, so no cause may promise an attempt after the expiry.
 func TestCauseReportsExpiryBeforeNextAttempt(t *testing.T) {
 	t.Parallel()
-	job := store.Job{Status: store.StatusPending, Channel: "SMS", NextAttemptAt: now.Add(time.Hour), ExpiresAt: now.Add(time.Minute), AttemptCount: 1, MaxAttempts: 3}
+	job := store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, Channel: "SMS", NextAttemptAt: now.Add(time.Hour), ExpiresAt: now.Add(time.Minute), AttemptCount: 1, MaxAttempts: 3}}
 	at := store.Situation{Now: now, Workers: []store.KnownWorker{{WorkerRow: store.WorkerRow{Channels: []string{"SMS"}}, Alive: true}}}
 	for _, turn := range []time.Time{{}, job.NextAttemptAt} {
 		at.SlotAt = turn
@@ -89,7 +89,7 @@ func TestCauseReportsExpiryBeforeNextAttempt(t *testing.T) {
 
 func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 	t.Parallel()
-	job := store.Job{Status: store.StatusDeadLettered, AttemptCount: 2, FinishedAt: now, RedriveCount: 1, LastRedrivenAt: now.Add(-time.Minute)}
+	job := store.Job{FinishedAt: now, Job: notifyqtype.Job{Status: notifyqtype.StatusDeadLettered, AttemptCount: 2, RedriveCount: 1, LastRedrivenAt: now.Add(-time.Minute)}}
 	again := explainJob(job, store.Situation{Now: now})[0]
 	require.Equal(t, "The job failed again after a redrive at 2026-12-20 03:13:00 UTC. The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts.", again.Text)
 	job.RedriveCount = 0
@@ -97,7 +97,7 @@ func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 	require.Equal(t, "The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts.", first.Text)
 	require.NotEqual(t, first.Do, again.Do)
 
-	job = store.Job{Status: store.StatusFailed, FinishedAt: now, RedriveCount: 2, LastRedrivenAt: now.Add(-time.Minute)}
+	job = store.Job{FinishedAt: now, Job: notifyqtype.Job{Status: notifyqtype.StatusFailed, RedriveCount: 2, LastRedrivenAt: now.Add(-time.Minute)}}
 	require.Contains(t, explainJob(job, store.Situation{Now: now})[0].Text, "after a redrive at 2026-12-20 03:13:00 UTC. The provider permanently rejected")
 	job.Reason, job.ExpiresAt = notifyqtype.ReasonExpired, now
 	require.NotContains(t, explainJob(job, store.Situation{Now: now})[0].Text, "redrive", "nothing was tried")
@@ -106,7 +106,7 @@ func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 func TestCauseOfDeferredEventPromisesNoTime(t *testing.T) {
 	t.Parallel()
 	event := &store.JobEvent{DeferredFor: "shop", Failures: 1, NextAttemptAt: now.Add(time.Hour)}
-	c := explainJob(store.Job{Status: store.StatusSent}, store.Situation{Now: now, Event: event})[1]
+	c := explainJob(store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusSent}}, store.Situation{Now: now, Event: event})[1]
 	require.Equal(t, CauseEventWaiting, c.Code)
 	require.Equal(t, "shop", c.By)
 	require.Zero(t, c.Until)

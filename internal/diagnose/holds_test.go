@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func holdCausesOf(job store.Job, situation store.Situation) []Cause {
@@ -30,11 +31,11 @@ func TestHoldCauses(t *testing.T) {
 		text  string
 		until time.Time
 	}{
-		"untried":  {store.Job{}, []store.HoldRow{rate, circuit}, CauseCircuitOpen, `SMS jobs of tenant "acme" because`, circuit.ProbeAt},
-		"retrying": {store.Job{LastError: "503"}, []store.HoldRow{circuit}, CauseCircuitOpen, "03:14:20", circuit.RetryAt},
-		"high":     {store.Job{Priority: priorityHigh}, []store.HoldRow{circuit}, CauseCircuitOpen, "bypasses the circuit unless", circuit.ProbeAt},
-		"rate":     {store.Job{}, []store.HoldRow{rate}, CauseThrottled, "The rate is lowered for all SMS jobs", time.Time{}},
-		"provider": {store.Job{}, []store.HoldRow{outage}, CauseProviderFailing, "The SMS provider is failing.", time.Time{}},
+		"untried":  {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{rate, circuit}, CauseCircuitOpen, `SMS jobs of tenant "acme" because`, circuit.ProbeAt},
+		"retrying": {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, LastError: "503"}}, []store.HoldRow{circuit}, CauseCircuitOpen, "03:14:20", circuit.RetryAt},
+		"high":     {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, Priority: priorityHigh}}, []store.HoldRow{circuit}, CauseCircuitOpen, "bypasses the circuit unless", circuit.ProbeAt},
+		"rate":     {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{rate}, CauseThrottled, "The rate is lowered for all SMS jobs", time.Time{}},
+		"provider": {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{outage}, CauseProviderFailing, "The SMS provider is failing.", time.Time{}},
 	} {
 		causes := holdCausesOf(c.job, store.Situation{Now: now, Holds: c.holds})
 		require.Len(t, causes, 1, name)
@@ -42,7 +43,7 @@ func TestHoldCauses(t *testing.T) {
 		require.Contains(t, causes[0].Text, c.text, name)
 		require.Equal(t, c.until, causes[0].Until, name)
 	}
-	scheduled := store.Job{NextAttemptAt: now.Add(time.Hour)}
+	scheduled := store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, NextAttemptAt: now.Add(time.Hour)}}
 	require.Empty(t, holdCausesOf(scheduled, store.Situation{Now: now, Holds: []store.HoldRow{rate, circuit}}))
 }
 
@@ -50,7 +51,7 @@ func TestWorkerReportWithoutAHoldIsNoCause(t *testing.T) {
 	t.Parallel()
 	w := store.KnownWorker{Alive: true}
 	w.Channels, w.OpenCircuits = []string{"SMS"}, []store.OpenCircuit{{Channel: "SMS"}}
-	require.Empty(t, holdCausesOf(store.Job{Channel: "SMS"}, store.Situation{Workers: []store.KnownWorker{w}}))
+	require.Empty(t, holdCausesOf(store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, Channel: "SMS"}}, store.Situation{Workers: []store.KnownWorker{w}}))
 }
 
 func TestSharedHoldTellsATenantNothingAboutOthers(t *testing.T) {

@@ -37,7 +37,7 @@ func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) 
 }
 
 func (s *jobState) missingHook() store.Hooks {
-	return missingHook(s.Job.Hooks(), s.Job.Channel, s.Workers)
+	return missingHook(s.Job.Options().Hooks(), string(s.Job.Channel), s.Workers)
 }
 
 // hookCode returns the cause for a pending job that waits for a hook, or "".
@@ -75,7 +75,7 @@ func describeMissingHook(hook store.Hooks, channel string) (string, Advice) {
 
 func (s *jobState) describeHook(failure string, advice Advice) Cause {
 	if missing := s.missingHook(); missing != 0 {
-		text, remedy := describeMissingHook(missing, s.Job.Channel)
+		text, remedy := describeMissingHook(missing, string(s.Job.Channel))
 		return Cause{Text: text, Advice: remedy}
 	}
 	if s.isDue() {

@@ -39,7 +39,7 @@ func (r Reader) loadRequest(ctx context.Context, state *jobState) error {
 	return nil
 }
 
-func (s *jobState) relatedID() uuid.UUID { return cmp.Or(s.Job.Partner(), s.Job.DigestID) }
+func (s *jobState) relatedID() uuid.UUID { return cmp.Or(s.Job.Options().Partner(), s.Job.DigestID) }
 
 // relatedDecided reports whether the related job gave the request this outcome.
 func (s *jobState) relatedDecided(outcome string) bool {
@@ -53,8 +53,8 @@ func (s *jobState) relatedMayBeSent() bool {
 	if related == nil {
 		return false
 	}
-	if related.Status != store.StatusPending {
-		return related.Status == store.StatusProcessing
+	if related.Status != notifyqtype.StatusPending {
+		return related.Status == notifyqtype.StatusProcessing
 	}
 
 	dueInTime := waitsWithoutEnd(related) || !expiresBy(related, related.NextAttemptAt)
@@ -71,7 +71,7 @@ func isUndelivered(j *store.Job) bool {
 
 // isParked reports whether the job was dead-lettered because it may have been sent.
 func isParked(j *store.Job) bool {
-	return j.Status == store.StatusDeadLettered && j.Reason == notifyqtype.ReasonAmbiguous
+	return j.Status == notifyqtype.StatusDeadLettered && j.Reason == notifyqtype.ReasonAmbiguous
 }
 
 // relatedProgress completes a sentence whose subject is the related job.
@@ -82,13 +82,13 @@ func (s *jobState) relatedProgress() string {
 		return "was sent but not delivered"
 	case s.relatedDecided(store.RequestSent):
 		return "was sent"
-	case related.Status == store.StatusProcessing, related.Status == store.StatusPending && !expiresBy(related, s.Now):
+	case related.Status == notifyqtype.StatusProcessing, related.Status == notifyqtype.StatusPending && !expiresBy(related, s.Now):
 		return "has not been sent yet"
 	case s.relatedDecided(store.RequestUnknown), isParked(related) && !isUndelivered(related):
 		return "may have been sent"
-	case related.Status == store.StatusCancelled, related.Withdrawn != "":
+	case related.Status == notifyqtype.StatusCancelled, related.Withdrawn != "":
 		return "was cancelled"
-	case related.Status == store.StatusPending, related.Reason == notifyqtype.ReasonExpired:
+	case related.Status == notifyqtype.StatusPending, related.Reason == notifyqtype.ReasonExpired:
 		return "has expired"
 	}
 
@@ -130,17 +130,17 @@ func searchBeforeSending(job string) Advice {
 // inDoubt reports whether an attempt may have sent the job. A digest item or a fallback that has not started cannot have
 // reached a provider, even if its lease expired.
 func (s *jobState) inDoubt() bool {
-	return s.InDoubt && s.Job.DigestWindow == 0 && (s.Job.FallbackFor == uuid.Nil || s.Job.FallbackStarted)
+	return s.InDoubt && s.Job.Digest.Window == 0 && (s.Job.FallbackFor == uuid.Nil || s.Job.FallbackStarted)
 }
 
 // withRequest completes the cause of a job that has finished or expired.
 func (s *jobState) withRequest(cause Cause) Cause {
 	job := &s.Job
 	switch {
-	case job.Status == store.StatusSent:
+	case job.Status == notifyqtype.StatusSent:
 		cause.Text += s.sentJobFallbackText()
 		return cause
-	case job.FallbackID != uuid.Nil, job.Superseded():
+	case job.FallbackID != uuid.Nil, job.Options().Superseded():
 		cause = s.withFallback(cause)
 	case job.FallbackFor != uuid.Nil:
 		cause = s.withPrimary(cause)
@@ -150,7 +150,7 @@ func (s *jobState) withRequest(cause Cause) Cause {
 	case s.Proven:
 		cause.Advice = Advice{}
 		return cause.withFirstSentence("A delivery report shows that an attempt sent the notification.")
-	case job.Withdrawn != "" && job.Status != store.StatusCancelled:
+	case job.Withdrawn != "" && job.Status != notifyqtype.StatusCancelled:
 		cause.Advice = Advice{}
 		return cause.withFirstSentence("The job cannot be redriven, because " + whyWithdrawn(job.Withdrawn) + " after it failed.")
 	case s.inDoubt() && !isParked(job):
@@ -234,7 +234,7 @@ const sharedFallbackNote = " A message that is sent, cancelled or opted out of o
 // refusedForOptOut reports whether a primary failed because of an opt-out. Its fallback must have ended unused: after a plain
 // failure, only an opt-out does that.
 func refusedForOptOut(primary *store.Job) bool {
-	failed := primary.Status == store.StatusFailed || primary.Status == store.StatusDeadLettered
+	failed := primary.Status == notifyqtype.StatusFailed || primary.Status == notifyqtype.StatusDeadLettered
 	return failed && !isParked(primary) && primary.Withdrawn == "" && primary.RedriveCount == 0
 }
 
@@ -269,7 +269,7 @@ func (s *jobState) withPrimary(cause Cause) Cause {
 	case unused && primary.Reason == notifyqtype.ReasonUnreachable && primary.ErrorCode != "":
 		progress = "was cancelled because " + whyUnreachable(primary.ErrorCode)
 		cause.Advice = Advice{}
-	case unused, job.Reason == notifyqtype.ReasonExpired, job.Status == store.StatusPending:
+	case unused, job.Reason == notifyqtype.ReasonExpired, job.Status == notifyqtype.StatusPending:
 		cause.Advice = s.checkRelatedAdvice()
 	}
 
@@ -281,10 +281,10 @@ func (s *jobState) waitsForPrimary() bool {
 	if s.Job.WaitsFor != store.WaitsForFallback {
 		return false
 	}
-	return !s.isDue() || s.primaryAccepted() || s.primaryIs(store.StatusProcessing)
+	return !s.isDue() || s.primaryAccepted() || s.primaryIs(notifyqtype.StatusProcessing)
 }
 
-func (s *jobState) primaryIs(status int16) bool {
+func (s *jobState) primaryIs(status notifyqtype.Status) bool {
 	return s.related != nil && s.related.Status == status
 }
 
@@ -300,7 +300,7 @@ func describeFallback(state *jobState) Cause {
 	text := state.fallbackForText()
 
 	// Only a worker that has seen the deadline changes a fallback that still waits.
-	postponed := state.primaryIs(store.StatusPending) && job.Updated.After(job.Created)
+	postponed := state.primaryIs(notifyqtype.StatusPending) && job.UpdatedAt.After(job.CreatedAt)
 	switch {
 	case state.primaryAccepted() && state.isDue():
 		return Cause{Text: text + ", which " + state.relatedProgress() + ". It is not needed, and a worker will cancel it."}
@@ -308,17 +308,17 @@ func describeFallback(state *jobState) Cause {
 		until := reportDeadline(job)
 		text += ", which " + state.relatedProgress() + ". It is sent only if that message is reported undelivered by "
 		return Cause{Text: text + formatTime(until) + ".", Until: until}
-	case primary != nil && primary.SharedFallback != uuid.Nil && primary.Status > store.StatusProcessing:
+	case primary != nil && primary.SharedFallback != uuid.Nil && primary.Status.Terminal():
 		return state.untilNextAttempt(text + ", which " + state.relatedProgress() +
 			". It waits for the jobs of the user's other devices, and is checked again at")
-	case state.primaryIs(store.StatusProcessing) && (state.isDue() || job.Updated.After(job.Created)):
+	case state.primaryIs(notifyqtype.StatusProcessing) && (state.isDue() || job.UpdatedAt.After(job.CreatedAt)):
 		return Cause{Text: text + ", whose attempt is in progress. It is sent if that attempt fails."}
 	case state.isDue():
 		return Cause{Text: text + ", which has missed its deadline. That job stays pending until the fallback starts."}
 	case postponed && waitCode(primary.WaitsFor) == CauseCategoryLimit:
 		return state.untilNextAttempt(text + ", which waits for a limit of the " + job.Category + " category. " +
 			"The fallback waits with it until")
-	case job.NextAttemptAt.Sub(job.Updated) >= horizon, expiresBy(job, job.NextAttemptAt):
+	case job.NextAttemptAt.Sub(job.UpdatedAt) >= horizon, expiresBy(job, job.NextAttemptAt):
 		return Cause{Text: text + ". It is sent if that job fails."}
 	case postponed && primary.AttemptCount == 0 && primary.LastError == "":
 		return state.untilNextAttempt(text + ". Both were held past the deadline, so that job goes first. " +

@@ -18,7 +18,7 @@ var soon = now.Add(time.Minute)
 
 // withFallback gives the job a fallback that waits until soon.
 func withFallback(s *jobState) {
-	s.Job.FallbackID, s.related = relatedID, &store.Job{ID: relatedID, WaitsFor: store.WaitsForFallback, NextAttemptAt: soon}
+	s.Job.FallbackID, s.related = relatedID, &store.Job{WaitsFor: store.WaitsForFallback, Job: notifyqtype.Job{Status: notifyqtype.StatusPending, ID: relatedID, NextAttemptAt: soon}}
 }
 
 // asFallback makes the job the waiting fallback of a pending primary, on a paused channel without a worker.
@@ -26,29 +26,29 @@ func asFallback(s *jobState) {
 	s.Job.FallbackFor = relatedID
 	s.Job.WaitsFor = store.WaitsForFallback
 	s.Job.NextAttemptAt = later
-	s.Job.Created = now
-	s.related = &store.Job{ID: relatedID}
+	s.Job.CreatedAt = now
+	s.related = &store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, ID: relatedID}}
 	s.Workers = nil
 	s.PausedAt = now
 }
 
 func asDigested(s *jobState) {
-	s.Job.Status = store.StatusCancelled
+	s.Job.Status = notifyqtype.StatusCancelled
 	s.Job.DigestID = relatedID
-	s.Job.DigestWindow = time.Hour
-	s.related = &store.Job{ID: relatedID}
+	s.Job.Digest.Window = time.Hour
+	s.related = &store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, ID: relatedID}}
 }
 
 func asItem(waitsFor string) change {
 	return func(s *jobState) {
-		s.Job.DigestWindow = time.Hour
+		s.Job.Digest.Window = time.Hour
 		s.Job.WaitsFor = waitsFor
 		s.Job.NextAttemptAt = later
 	}
 }
 
 // relatedEnded ends the related job, which gives the request its outcome unless that is empty.
-func relatedEnded(status int16, reason, outcome string) change {
+func relatedEnded(status notifyqtype.Status, reason, outcome string) change {
 	return func(s *jobState) {
 		s.related.Status = status
 		s.related.Reason = reason
@@ -58,9 +58,9 @@ func relatedEnded(status int16, reason, outcome string) change {
 }
 
 var (
-	relatedSent = relatedEnded(store.StatusSent, "", store.RequestSent)
-	refused     = endedAs(store.StatusFailed, "refused")
-	unused      = endedAs(store.StatusCancelled, notifyqtype.ReasonFallbackUnused)
+	relatedSent = relatedEnded(notifyqtype.StatusSent, "", store.RequestSent)
+	refused     = endedAs(notifyqtype.StatusFailed, "refused")
+	unused      = endedAs(notifyqtype.StatusCancelled, notifyqtype.ReasonFallbackUnused)
 )
 
 func started(s *jobState)      { s.Job.FallbackStarted = true }
@@ -68,10 +68,10 @@ func inDoubt(s *jobState)      { s.InDoubt = true }
 func retrying(s *jobState)     { s.Job.NextAttemptAt, s.Job.AttemptCount = later, 1 }
 func expiringSoon(s *jobState) { s.Job.ExpiresAt = soon }
 func dueNow(s *jobState)       { s.Job.NextAttemptAt = now }
-func seenByWorker(s *jobState) { s.Job.Created = now.Add(-time.Hour) }
+func seenByWorker(s *jobState) { s.Job.CreatedAt = now.Add(-time.Hour) }
 
 func hasExpired(s *jobState) {
-	s.Job.Status = store.StatusFailed
+	s.Job.Status = notifyqtype.StatusFailed
 	s.Job.Reason = notifyqtype.ReasonExpired
 	s.Job.ExpiresAt = now
 }
@@ -106,7 +106,7 @@ var requestCases = map[string]struct {
 		text: itsFallback + "took its place and was sent." + rejected, advice: checkFallback,
 	},
 	"failed, and its fallback failed": {
-		changes: []change{withFallback, refused, started, relatedEnded(store.StatusFailed, "refused", store.RequestFailed)}, code: CauseFailed,
+		changes: []change{withFallback, refused, started, relatedEnded(notifyqtype.StatusFailed, "refused", store.RequestFailed)}, code: CauseFailed,
 		text: itsFallback + "took its place and has failed." + rejected, advice: checkFallback,
 	},
 	"failed, and its fallback has not started": {
@@ -117,12 +117,12 @@ var requestCases = map[string]struct {
 		text: itsFallback + "took its place." + rejected,
 	},
 	"refused for a possible opt-out": {
-		changes: []change{withFallback, refused, relatedEnded(store.StatusCancelled, notifyqtype.ReasonFallbackUnused, "")}, code: CauseFailed,
+		changes: []change{withFallback, refused, relatedEnded(notifyqtype.StatusCancelled, notifyqtype.ReasonFallbackUnused, "")}, code: CauseFailed,
 		text:   itsFallback + "was not sent, because the recipient may have opted out." + rejected,
 		advice: "Send the notification again only if the recipient asks for it.",
 	},
 	"a dead address, and its fallback was sent": {
-		changes: []change{withFallback, endedAs(store.StatusCancelled, notifyqtype.ReasonSuppressed), started, relatedSent, func(s *jobState) { s.Job.ErrorCode = "bounce" }},
+		changes: []change{withFallback, endedAs(notifyqtype.StatusCancelled, notifyqtype.ReasonSuppressed), started, relatedSent, func(s *jobState) { s.Job.ErrorCode = "bounce" }},
 		code:    CauseSuppressed, advice: checkFallback,
 		text: itsFallback + "took its place and was sent. The job was cancelled at {now} because its recipient was on the suppression list (bounce).",
 	},
@@ -131,7 +131,7 @@ var requestCases = map[string]struct {
 		text: itsFallback + "has not been sent yet. The job expired at {now} before it could be sent.",
 	},
 	"sent, and its fallback waits for a report": {
-		changes: []change{withFallback, endedAs(store.StatusSent, "")}, code: CauseSent,
+		changes: []change{withFallback, endedAs(notifyqtype.StatusSent, "")}, code: CauseSent,
 		text: "The provider accepted the notification at {now}. This does not confirm that it reached the recipient. " +
 			"Its fallback, job {related}, is sent only if this message is reported undelivered by {soon}.",
 		advice: "Search the provider's logs for the provider ID or the job ID.",
@@ -170,7 +170,7 @@ var requestCases = map[string]struct {
 		text: fallbackOf + ", which waits for a limit of the news category. The fallback waits with it until {later}.",
 	},
 	"a fallback during its primary's call": {
-		changes: []change{asFallback, dueNow, func(s *jobState) { s.related.Status = store.StatusProcessing }}, code: CauseFallback,
+		changes: []change{asFallback, dueNow, func(s *jobState) { s.related.Status = notifyqtype.StatusProcessing }}, code: CauseFallback,
 		text: fallbackOf + ", whose attempt is in progress. It is sent if that attempt fails.",
 	},
 	"a fallback that waits for a report": {
@@ -190,7 +190,7 @@ var requestCases = map[string]struct {
 		text: fallbackOf + ", which was sent. The job expired at {now} before it could be sent.",
 	},
 	"a failed fallback of a job that was proven sent": {
-		changes: []change{asFallback, refused, started, relatedEnded(store.StatusCancelled, "fallback_started", store.RequestSent)}, code: CauseFailed,
+		changes: []change{asFallback, refused, started, relatedEnded(notifyqtype.StatusCancelled, "fallback_started", store.RequestSent)}, code: CauseFailed,
 		text: fallbackOf + ", which was sent." + rejected,
 	},
 	"a failed fallback of a bounced job": {
@@ -199,11 +199,11 @@ var requestCases = map[string]struct {
 		advice: "If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it. notifyq redrive {job}",
 	},
 	"an unused fallback after an opt-out": {
-		changes: []change{asFallback, unused, relatedEnded(store.StatusFailed, "refused", store.RequestFailed)}, code: CauseCancelled, advice: checkPrimary,
+		changes: []change{asFallback, unused, relatedEnded(notifyqtype.StatusFailed, "refused", store.RequestFailed)}, code: CauseCancelled, advice: checkPrimary,
 		text: fallbackOf + ", which was not sent because its recipient may have opted out. The job was cancelled at {now}.",
 	},
 	"an unused fallback of a parked job": {
-		changes: []change{asFallback, unused, relatedEnded(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous, store.RequestUnknown)}, code: CauseCancelled, advice: checkPrimary,
+		changes: []change{asFallback, unused, relatedEnded(notifyqtype.StatusDeadLettered, notifyqtype.ReasonAmbiguous, store.RequestUnknown)}, code: CauseCancelled, advice: checkPrimary,
 		text: fallbackOf + ", which may have been sent. The job was cancelled at {now}.",
 	},
 
@@ -221,7 +221,7 @@ var requestCases = map[string]struct {
 	},
 	"an item of a sent digest": {changes: []change{asDigested, inDoubt, relatedSent}, code: CauseDigested, text: digested + "was sent.", advice: checkDigest},
 	"an item of a failed digest": {
-		changes: []change{asDigested, relatedEnded(store.StatusDeadLettered, "exhausted", store.RequestFailed)}, code: CauseDigested,
+		changes: []change{asDigested, relatedEnded(notifyqtype.StatusDeadLettered, "exhausted", store.RequestFailed)}, code: CauseDigested,
 		text: digested + "has failed.", advice: checkDigest,
 	},
 	"an item of a deleted digest": {
@@ -229,18 +229,18 @@ var requestCases = map[string]struct {
 	},
 
 	"cancelled, but proven sent": {
-		changes: []change{endedAs(store.StatusCancelled, ""), func(s *jobState) { s.Proven = true }}, code: CauseCancelled,
+		changes: []change{endedAs(notifyqtype.StatusCancelled, ""), func(s *jobState) { s.Proven = true }}, code: CauseCancelled,
 		text: "A delivery report shows that an attempt sent the notification. The job was cancelled at {now}.",
 	},
 	"cancelled in doubt": {
-		changes: []change{endedAs(store.StatusCancelled, ""), inDoubt}, code: CauseCancelled,
+		changes: []change{endedAs(notifyqtype.StatusCancelled, ""), inDoubt}, code: CauseCancelled,
 		text: "An attempt may have sent the notification. The job was cancelled at {now}.",
 	},
 	"expired in doubt": {
 		changes: []change{hasExpired, inDoubt}, code: CauseFailed, text: "An attempt may have sent the notification. The job expired at {now}.", advice: searchFirst,
 	},
 	"parked, and not redrivable": {
-		changes: []change{endedAs(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous), inDoubt, func(s *jobState) { s.Job.Sensitive = true }}, code: CauseDeadLettered,
+		changes: []change{endedAs(notifyqtype.StatusDeadLettered, notifyqtype.ReasonAmbiguous), inDoubt, func(s *jobState) { s.Job.Sensitive = true }}, code: CauseDeadLettered,
 		text: "The job was dead-lettered at {now} to avoid a duplicate, because the provider may already have accepted it.", advice: searchFirst,
 	},
 	"withdrawn with its group": {
@@ -298,7 +298,7 @@ func TestOverdueFallbackShowsWhatHoldsIt(t *testing.T) {
 
 func TestDroppedDeadLetterIsNoLongerAmbiguous(t *testing.T) {
 	t.Parallel()
-	c := explainAfter(endedAs(store.StatusDeadLettered, notifyqtype.ReasonAmbiguous), func(s *jobState) { s.Job.DeliveryState = "dropped" })[0]
+	c := explainAfter(endedAs(notifyqtype.StatusDeadLettered, notifyqtype.ReasonAmbiguous), func(s *jobState) { s.Job.DeliveryState = "dropped" })[0]
 	require.Contains(t, c.Text, "A delivery report has since shown that it was not sent.")
 	require.Equal(t, "To retry the job, redrive it.", c.Do)
 }

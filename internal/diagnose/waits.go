@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Wait is the main reason why an unfinished job has not been sent.
@@ -42,7 +43,7 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait,
 	waits := make(map[uuid.UUID]Wait, len(situations))
 	for i := range situations {
 		state := &jobState{Situation: situations[i]}
-		if state.Job.Status > store.StatusProcessing {
+		if state.Job.Status.Terminal() {
 			continue
 		}
 
@@ -80,7 +81,7 @@ func (s *jobState) mainWait() Wait {
 type partitionKey struct {
 	tenant   string
 	channel  string
-	priority int16
+	priority notifyqtype.Priority
 }
 
 // waitLoader reads once what the jobs of a list share.
@@ -128,8 +129,8 @@ func (l *waitLoader) loadHolds(ctx context.Context, situations []store.Situation
 	for i := range situations {
 		job := &situations[i].Job
 		for scope := range breaker.TraitsOf(job.Tenant, job.Recipient).Scopes {
-			if !slices.Contains(byChannel[job.Channel], scope) {
-				byChannel[job.Channel] = append(byChannel[job.Channel], scope)
+			if !slices.Contains(byChannel[string(job.Channel)], scope) {
+				byChannel[string(job.Channel)] = append(byChannel[string(job.Channel)], scope)
 			}
 		}
 	}
@@ -174,7 +175,7 @@ func (l *waitLoader) fillDelays(ctx context.Context, state *jobState) error {
 	job := &state.Job
 	state.setStops(l.stops)
 
-	if job.Status != store.StatusPending {
+	if job.Status != notifyqtype.StatusPending {
 		return nil
 	}
 
@@ -186,15 +187,15 @@ func (l *waitLoader) fillDelays(ctx context.Context, state *jobState) error {
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	for i := range l.allHolds {
 		hold := &l.allHolds[i]
-		if hold.Channel == job.Channel && slices.Contains(scopes, hold.Scope) {
+		if hold.Channel == string(job.Channel) && slices.Contains(scopes, hold.Scope) {
 			state.Holds = append(state.Holds, *hold)
 		}
 	}
 
 	var err error
-	key := partitionKey{tenant: job.Tenant, channel: job.Channel}
+	key := partitionKey{tenant: job.Tenant, channel: string(job.Channel)}
 	if _, known := l.providers[key]; !known && slices.ContainsFunc(state.Holds, onSharedProvider) {
-		l.providers[key], err = l.providersOf(ctx, job.Tenant, job.Channel)
+		l.providers[key], err = l.providersOf(ctx, job.Tenant, string(job.Channel))
 		if err != nil {
 			return err
 		}
@@ -215,7 +216,7 @@ func (l *waitLoader) fillDelays(ctx context.Context, state *jobState) error {
 }
 
 func partitionOf(owner string, job *store.Job) partitionKey {
-	return partitionKey{tenant: owner, channel: job.Channel, priority: job.Priority}
+	return partitionKey{tenant: owner, channel: string(job.Channel), priority: job.Priority}
 }
 
 // cachedDelay reads an owner's usage once for each partition. Only a job that may have a reservation in a full quota needs its own read.
@@ -223,7 +224,7 @@ func (l *waitLoader) cachedDelay(ctx context.Context, owner string, limits *stor
 	key := partitionOf(owner, job)
 	d, known := l.delays[key]
 	if !known {
-		unreserved := store.Job{Channel: job.Channel, Priority: job.Priority}
+		unreserved := store.Job{Job: notifyqtype.Job{Channel: job.Channel, Priority: job.Priority}}
 
 		var err error
 		d, err = tenant.JobDelay(ctx, l.Store, l.Pool, limits, &unreserved, 0)

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -287,12 +288,12 @@ func (r Reader) fallbackWarning(ctx context.Context, target *Target) (string, er
 
 	isPrimary := map[uuid.UUID]bool{}
 	for i := range page.Jobs {
-		isPrimary[page.Jobs[i].ID] = store.Covers(target.Budget, page.Jobs[i].Channel)
+		isPrimary[page.Jobs[i].ID] = store.Covers(target.Budget, string(page.Jobs[i].Channel))
 	}
 
 	for i := range page.Jobs {
 		j := &page.Jobs[i]
-		if isPrimary[j.FallbackFor] && store.Covers("SMS", j.Channel) && !isBudgeted(j.Channel) {
+		if isPrimary[j.FallbackFor] && store.Covers("SMS", string(j.Channel)) && !isBudgeted(string(j.Channel)) {
 			return fmt.Sprintf("Recent %s jobs have fallbacks on %s, which has no budget. "+
 				"A fallback also starts while its primary waits for a budget.",
 				target.Budget, j.Channel), nil
@@ -634,11 +635,11 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 	fresh := false
 	for i := range jobs {
 		job := &jobs[i]
-		if job.Status != store.StatusPending {
+		if job.Status != notifyqtype.StatusPending {
 			continue
 		}
 
-		if !fresh && !list.isFreshFor(job.Channel) {
+		if !fresh && !list.isFreshFor(string(job.Channel)) {
 			names, err := s.ServedChannels(ctx, pool)
 			if err != nil {
 				return
@@ -649,7 +650,7 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 			c.latest.Store(list)
 		}
 
-		job.Warning = jobWarning(job.Channel, list.names)
+		job.Warning = jobWarning(string(job.Channel), list.names)
 	}
 }
 

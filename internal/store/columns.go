@@ -164,7 +164,7 @@ var (
 	lastTime  = farFuture.AddDate(0, 0, 1).Add(-1)
 )
 
-// timeScanner scans any timestamp, mapping NULL to the zero time.
+// timeScanner scans any timestamp in UTC, mapping NULL to the zero time.
 type timeScanner struct{ target *time.Time }
 
 // ScanTimestamptz implements pgtype.TimestamptzScanner.
@@ -177,7 +177,7 @@ func (m timeScanner) ScanTimestamptz(v pgtype.Timestamptz) error {
 	case v.InfinityModifier == pgtype.NegativeInfinity, !v.Time.After(time.Time{}):
 		*m.target = farPast
 	default:
-		*m.target = v.Time
+		*m.target = v.Time.UTC()
 	}
 
 	return nil

@@ -137,7 +137,7 @@ func (s *Store) Situation(
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
-			return row.Scan(sit.Job.targets()...)
+			return sit.Job.scan(row)
 		})
 
 		queueForEachRow(b, sql, args, sit.scanState)
@@ -201,7 +201,7 @@ func (sit *Situation) scanEvent(row pgx.CollectableRow) error {
 
 func (sit *Situation) setExpiry(e Expiry) {
 	j := &sit.Job
-	if !j.ExpiresAt.IsZero() || j.Status == StatusSent || j.Status == StatusCancelled {
+	if !j.ExpiresAt.IsZero() || j.Status == notifyqtype.StatusSent || j.Status == notifyqtype.StatusCancelled {
 		return
 	}
 
@@ -239,7 +239,7 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 
 		queueForEachRow(b, s.sql(jobsSQL), []any{uuids(ids), tenant}, func(row pgx.CollectableRow) error {
 			all = append(all, Situation{Workers: workers, ForTenant: tenant != nil})
-			return row.Scan(all[len(all)-1].Job.targets()...)
+			return all[len(all)-1].Job.scan(row)
 		})
 
 		queueForEachRow(b, s.sql(situationsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) error {
@@ -266,7 +266,7 @@ func (sit *Situation) Redrivable() bool {
 	j := &sit.Job
 	expired := j.Reason == "expired" || (!j.ExpiresAt.IsZero() && !j.ExpiresAt.After(sit.Now))
 	hasPayload := j.ErasedAt.IsZero() && !j.Sensitive
-	wanted := !j.Superseded() && j.Withdrawn == ""
+	wanted := !j.Options().Superseded() && j.Withdrawn == ""
 
 	return !expired && hasPayload && wanted && j.RedriveCount < MaxRedrives
 }

@@ -92,7 +92,7 @@ select o.actor, o.reason
 
 // GroupCanceller returns who cancelled the group of a finished job. ok is false if the entry is gone or too far from the job's end.
 func (s *Store) GroupCanceller(ctx context.Context, pool *pgxpool.Pool, job *Job) (by notifyqtype.Operation, ok bool, err error) {
-	args := []any{job.Tenant, job.Group, job.FinishedAt.UnixMicro() << operationTimeShift, AuditScan, job.Status != StatusCancelled}
+	args := []any{job.Tenant, job.Group, job.FinishedAt.UnixMicro() << operationTimeShift, AuditScan, job.Status != notifyqtype.StatusCancelled}
 	found, err := collectWithForcedPlan(ctx, s, pool, s.sql(groupCancellerSQL), args, pgx.RowToStructByPos[notifyqtype.Operation])
 	if err != nil {
 		return notifyqtype.Operation{}, false, err

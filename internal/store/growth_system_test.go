@@ -245,7 +245,7 @@ func (p *planTables) checkListUsesTheShorterIndex(t *testing.T) {
 
 			var keys []string
 			for _, job := range page.Jobs {
-				keys = append(keys, job.Key)
+				keys = append(keys, job.IdempotencyKey)
 			}
 			require.Equal(t, want, keys)
 			require.False(t, page.More)

@@ -13,40 +13,60 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Job is a job's current state, without its payload.
+// Job is a job's current state, with the fields that callers do not see. Pass it to them through package jobs, which masks
+// the key of an erased job and redacts it for tenants.
 type Job struct {
-	Options
-	WaitsFor        string // see Waiting
-	ID              uuid.UUID
-	Status          int16
-	Tenant          string
-	Key             string
-	Recipient       string
-	Channel         string
-	Priority        int16
-	AttemptCount    int16
-	MaxAttempts     int16
-	RedriveCount    int32
-	Granted         bool
-	PrivateReason   bool
-	LastError       string
-	Reason          string
-	ProviderID      string
-	LockedBy        string
-	ErrorCode       string
-	Provider        string
-	Warning         string
-	ScheduledAt     time.Time
-	NextAttemptAt   time.Time
-	ExpiresAt       time.Time
-	LeasedUntil     time.Time
-	DeliveryState   string
-	DeliveryStateAt time.Time
-	FinishedAt      time.Time
-	LastRedrivenAt  time.Time
-	ErasedAt        time.Time
-	Created         time.Time
-	Updated         time.Time
+	notifyqtype.Job
+	WaitsFor      string    // see Waiting
+	FinishedAt    time.Time // whichever terminal status the job has
+	PrivateReason bool      // tenants do not see Reason
+
+	// These are documented on Options.
+	Templated      bool
+	Transit        time.Duration
+	SharedFallback uuid.UUID
+	Withdrawn      string
+}
+
+// Options returns the job's options in the form that the engine uses.
+func (j *Job) Options() *Options {
+	return &Options{
+		Group:           j.Group,
+		Category:        j.Category,
+		TimeZone:        j.TimeZone,
+		Sensitive:       j.Sensitive,
+		User:            j.User,
+		Templated:       j.Templated,
+		Transit:         j.Transit,
+		DigestKey:       j.Digest.Key,
+		DigestWindow:    j.Digest.Window,
+		DigestID:        j.DigestID,
+		DigestSize:      j.DigestSize,
+		FallbackStarted: j.FallbackStarted,
+		FallbackID:      j.FallbackID,
+		FallbackFor:     j.FallbackFor,
+		SharedFallback:  j.SharedFallback,
+		Withdrawn:       j.Withdrawn,
+	}
+}
+
+func (j *Job) setOptions(o *Options) {
+	j.Group = o.Group
+	j.Category = o.Category
+	j.TimeZone = o.TimeZone
+	j.Sensitive = o.Sensitive
+	j.User = o.User
+	j.Templated = o.Templated
+	j.Transit = o.Transit
+	j.Digest.Key = o.DigestKey
+	j.Digest.Window = o.DigestWindow
+	j.DigestID = o.DigestID
+	j.DigestSize = o.DigestSize
+	j.FallbackStarted = o.FallbackStarted
+	j.FallbackID = o.FallbackID
+	j.FallbackFor = o.FallbackFor
+	j.SharedFallback = o.SharedFallback
+	j.Withdrawn = o.Withdrawn
 }
 
 // jobColumns reads a job from its three tables. Each transition is one statement, so a job is never seen halfway
@@ -150,25 +170,27 @@ func (s *Store) JobsByRecipient(ctx context.Context, q Querier, matches func(rec
 func collectJobs(ctx context.Context, q Querier, sql string, args ...any) ([]Job, error) {
 	return collect(ctx, q, sql, args, func(row pgx.CollectableRow) (Job, error) {
 		var j Job
-		err := row.Scan(j.targets()...)
+		err := j.scan(row)
 		return j, err
 	})
 }
 
-// targets returns the scan destinations for jobColumns.
-func (j *Job) targets() []any {
-	return []any{
+// scan reads jobColumns into a zero Job, and any further columns into extra.
+func (j *Job) scan(row pgx.Row, extra ...any) error {
+	var status int16
+	var options Options
+	targets := []any{
 		&j.ID,
-		&j.Status,
+		&status,
 		&j.Tenant,
-		&j.Key,
+		&j.IdempotencyKey,
 		&j.Recipient,
-		&j.Channel,
-		&j.Priority,
+		(*string)(&j.Channel),
+		(*int)(&j.Priority),
 		&j.AttemptCount,
 		&j.MaxAttempts,
 		&j.RedriveCount,
-		&j.Granted,
+		&j.ReconciliationGranted,
 		&j.LastError,
 		&j.Reason,
 		&j.ProviderID,
@@ -177,9 +199,9 @@ func (j *Job) targets() []any {
 		&j.Provider,
 		&j.Warning,
 		&j.PrivateReason,
-		optionsScanner{&j.Options},
+		optionsScanner{&options},
 		&j.WaitsFor,
-		&j.DeliveryState,
+		(*string)(&j.DeliveryState),
 		timeScanner{&j.DeliveryStateAt},
 		timeScanner{&j.ScheduledAt},
 		timeScanner{&j.NextAttemptAt},
@@ -188,29 +210,33 @@ func (j *Job) targets() []any {
 		timeScanner{&j.FinishedAt},
 		timeScanner{&j.LastRedrivenAt},
 		timeScanner{&j.ErasedAt},
-		timeScanner{&j.Created},
-		timeScanner{&j.Updated},
+		timeScanner{&j.CreatedAt},
+		timeScanner{&j.UpdatedAt},
 	}
-}
+	if err := row.Scan(append(targets, extra...)...); err != nil {
+		return err
+	}
 
-// Attempt is one recorded attempt. The last attempt of a sent job is derived from its outcome, unless a report settled it.
-type Attempt struct {
-	RedriveCount int32
-	Number       int16
-	StartedAt    time.Time
-	EndedAt      time.Time
-	Class        string
-	Error        string
-	Worker       string
-	ErrorCode    string
-	Provider     string
+	j.setOptions(&options)
+	j.Status = StatusOf(status)
+	switch status {
+	case StatusSent:
+		j.SentAt = j.FinishedAt
+	case StatusFailed:
+		j.FailedAt = j.FinishedAt
+	case StatusDeadLettered:
+		j.DeadLetteredAt = j.FinishedAt
+	case StatusCancelled:
+		j.CancelledAt = j.FinishedAt
+	}
+	return nil
 }
 
 const attemptColumnsSQL = `a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker,
        coalesce(a.error_code, ''), coalesce(a.provider, '')`
 
-// targets returns the scan destinations for attemptColumnsSQL.
-func (a *Attempt) targets() []any {
+// attemptTargets returns the scan destinations for attemptColumnsSQL.
+func attemptTargets(a *notifyqtype.Attempt) []any {
 	return []any{
 		&a.RedriveCount,
 		&a.Number,
@@ -232,11 +258,12 @@ select o.redrive_count, o.attempt_count, null, o.finished_at, 'sent', '', '', ''
   from @notification_outcomes o where o.id = $1 and o.status = {sent} and o.reason is distinct from 'reported'
  order by 1, 2`)
 
-// Attempts reads the attempts of a job, oldest first.
-func (s *Store) Attempts(ctx context.Context, q Querier, id uuid.UUID) ([]Attempt, error) {
-	return collect(ctx, q, s.sql(attemptsSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Attempt, error) {
-		var a Attempt
-		err := row.Scan(a.targets()...)
+// Attempts reads the attempts of a job, oldest first. The last attempt of a sent job is derived from its outcome, unless a
+// report settled it.
+func (s *Store) Attempts(ctx context.Context, q Querier, id uuid.UUID) ([]notifyqtype.Attempt, error) {
+	return collect(ctx, q, s.sql(attemptsSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (notifyqtype.Attempt, error) {
+		var a notifyqtype.Attempt
+		err := row.Scan(attemptTargets(&a)...)
 		return a, err
 	})
 }
@@ -280,7 +307,7 @@ func (s *Store) Operations(
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
-			return row.Scan(job.targets()...)
+			return job.scan(row)
 		})
 
 		queueForEachRow(b, s.sql(jobOperationsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
@@ -325,7 +352,7 @@ func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *
 		operations = append(operations, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
 	}
 
-	cancelled := job.Status == StatusCancelled && job.Reason != "erased"
+	cancelled := job.Status == notifyqtype.StatusCancelled && job.Reason != "erased"
 	listed := slices.ContainsFunc(operations, func(o Operation) bool { return o.What == "cancel" })
 	if cancelled && !listed && len(operations) < historyCap {
 		by, found, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
@@ -472,7 +499,7 @@ func (s *Store) JobWithPayload(ctx context.Context, q Querier, id uuid.UUID) ([]
 	var packed bool
 	found, err := collect(ctx, q, s.sql(revealSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Revealed, error) {
 		var r Revealed
-		err := row.Scan(append(r.Job.targets(), &r.Payload, &packed)...)
+		err := r.Job.scan(row, &r.Payload, &packed)
 		return r, err
 	})
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Filter selects jobs. A zero field matches all jobs.
@@ -50,10 +51,10 @@ type Filter struct {
 
 // matches checks all filters except the tenant and recipient.
 func (f Filter) matches(job *Job) bool {
-	if f.Status != nil && *f.Status != job.Status {
+	if f.Status != nil && StatusOf(*f.Status) != job.Status {
 		return false
 	}
-	if f.Channel != nil && *f.Channel != job.Channel {
+	if f.Channel != nil && *f.Channel != string(job.Channel) {
 		return false
 	}
 	if f.NoCategory && job.Category != "" {
@@ -67,15 +68,15 @@ func (f Filter) matches(job *Job) bool {
 	}
 
 	// An error filter matches the warnings of sent jobs only if that status was asked for.
-	if f.Error.isSet() && f.Status == nil && job.Status == StatusSent {
+	if f.Error.isSet() && f.Status == nil && job.Status == notifyqtype.StatusSent {
 		return false
 	}
 
 	return unsetOrEqual(f.Group, job.Group) &&
 		unsetOrEqual(f.User, job.User) &&
 		unsetOrEqual(f.Category, job.Category) &&
-		unsetOrEqual(f.DeliveryState, job.DeliveryState) &&
-		unsetOrEqual(f.Priority, job.Priority) &&
+		unsetOrEqual(f.DeliveryState, string(job.DeliveryState)) &&
+		unsetOrEqual(notifyqtype.Priority(f.Priority), job.Priority) &&
 		f.Created.contains(job.ID) &&
 		f.Error.matches(job.failure())
 }
@@ -158,9 +159,9 @@ func (f Filter) searchParts() []Filter {
 // failure returns the error or warning that filters match. For failed jobs it agrees with latestFailuresSQL.
 func (j *Job) failure() (text, code string) {
 	switch {
-	case j.Status == StatusSent:
+	case j.Status == notifyqtype.StatusSent:
 		return j.Warning, ""
-	case j.Status != StatusCancelled && (j.Reason == "expired" || j.LastError == ""):
+	case j.Status != notifyqtype.StatusCancelled && (j.Reason == "expired" || j.LastError == ""):
 		return j.Reason, j.ErrorCode
 	}
 	return j.LastError, j.ErrorCode
@@ -604,17 +605,12 @@ func collectPage(rows pgx.Rows) (Page, error) {
 	var page Page
 	var last pgtype.UUID // NULL if there are fewer entries, or if the page is full
 	for rows.Next() {
+		row := listRow{rows: rows, last: &last}
 		var j Job
-		targets := j.targets()
-		isPlaceholder := rows.RawValues()[1] == nil // the job's id
-		if isPlaceholder {
-			clear(targets) // pgx skips nil destinations
-		}
-
-		if err := rows.Scan(append([]any{&last}, targets...)...); err != nil {
+		if err := j.scan(row); err != nil {
 			return Page{}, err
 		}
-		if !isPlaceholder {
+		if !row.isPlaceholder() {
 			page.Jobs = append(page.Jobs, j)
 		}
 	}
@@ -622,6 +618,23 @@ func collectPage(rows pgx.Rows) (Page, error) {
 	page.Last = last.Bytes
 	page.More = last.Valid
 	return page, rows.Err()
+}
+
+// listRow is a row of listSQL, which has one column before the job's.
+type listRow struct {
+	rows pgx.Rows
+	last *pgtype.UUID
+}
+
+// isPlaceholder reports whether the row has no job, so that its ID is NULL.
+func (r listRow) isPlaceholder() bool { return r.rows.RawValues()[1] == nil }
+
+// Scan implements pgx.Row for the job's columns.
+func (r listRow) Scan(targets ...any) error {
+	if r.isPlaceholder() {
+		clear(targets) // pgx skips nil destinations
+	}
+	return r.rows.Scan(append([]any{r.last}, targets...)...)
 }
 
 func (s *Store) listText(filter Filter, scan indexScan) string {

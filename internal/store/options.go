@@ -52,7 +52,8 @@ type Options struct {
 }
 
 // jobOptions maps each field of Options to its column in notifications. The insert, optionsSQL and optionsScanner are
-// generated from it, so a new option needs only its field and an entry at the end. No value may contain a line break.
+// generated from it, so a new option needs its field, an entry at the end, and a line in Job.Options and Job.setOptions.
+// No value may contain a line break.
 var jobOptions = []jobOption{
 	textOption("group_name", func(o *Options) *string { return &o.Group }),
 	textOption("category", func(o *Options) *string { return &o.Category }),

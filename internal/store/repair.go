@@ -16,6 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // rowsMayBeHiddenSQL is true if row-level security restricts the session, which then cannot tell a hidden row from a deleted one.
@@ -242,7 +244,9 @@ on conflict (tenant, name) do update set sweep_after = excluded.sweep_after wher
 )
 
 // StateLost reports whether the job has neither a queue row nor an outcome. Such a job reads as pending, without a due time.
-func (j *Job) StateLost() bool { return j.Status == StatusPending && j.NextAttemptAt.IsZero() }
+func (j *Job) StateLost() bool {
+	return j.Status == notifyqtype.StatusPending && j.NextAttemptAt.IsZero()
+}
 
 // EndStateless gives an outcome to those of the jobs that have lost their state, because only a finished job can be erased.
 func (s *Store) EndStateless(ctx context.Context, tx Querier, jobs []uuid.UUID) error {

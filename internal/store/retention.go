@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Pruned is the result of one retention batch.
@@ -151,7 +152,7 @@ func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Durati
 type Archived struct {
 	Job      Job
 	Payload  []byte
-	Attempts []Attempt
+	Attempts []notifyqtype.Attempt
 	Reports  []Report
 	packed   bool
 }
@@ -277,7 +278,7 @@ func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) 
 func (s *Store) readArchived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]Archived, error) {
 	jobs, err := collect(ctx, q, s.sql(archivedSQL), []any{ids}, func(row pgx.CollectableRow) (Archived, error) {
 		var archived Archived
-		err := row.Scan(append(archived.Job.targets(), &archived.Payload, &archived.packed)...)
+		err := archived.Job.scan(row, &archived.Payload, &archived.packed)
 		return archived, err
 	})
 	if err != nil {
@@ -310,12 +311,12 @@ func (s *Store) readArchived(ctx context.Context, q Querier, ids []pgtype.UUID) 
 }
 
 // attemptsByJob reads the attempts of each job, the oldest first.
-func (s *Store) attemptsByJob(ctx context.Context, q Querier, ids []pgtype.UUID) (map[uuid.UUID][]Attempt, error) {
-	byJob := make(map[uuid.UUID][]Attempt, len(ids))
+func (s *Store) attemptsByJob(ctx context.Context, q Querier, ids []pgtype.UUID) (map[uuid.UUID][]notifyqtype.Attempt, error) {
+	byJob := make(map[uuid.UUID][]notifyqtype.Attempt, len(ids))
 	err := query(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(rows pgx.Rows) error {
 		var id uuid.UUID
-		var attempt Attempt
-		_, err := pgx.ForEachRow(rows, append(attempt.targets(), &id), func() error {
+		var attempt notifyqtype.Attempt
+		_, err := pgx.ForEachRow(rows, append(attemptTargets(&attempt), &id), func() error {
 			byJob[id] = append(byJob[id], attempt)
 			return nil
 		})
@@ -326,7 +327,7 @@ func (s *Store) attemptsByJob(ctx context.Context, q Querier, ids []pgtype.UUID)
 	}
 
 	for _, attempts := range byJob {
-		slices.SortFunc(attempts, func(a, b Attempt) int {
+		slices.SortFunc(attempts, func(a, b notifyqtype.Attempt) int {
 			return cmp.Or(cmp.Compare(a.RedriveCount, b.RedriveCount), cmp.Compare(a.Number, b.Number))
 		})
 	}

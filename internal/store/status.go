@@ -22,6 +22,7 @@ func StatusNumber(s notifyqtype.Status) (int16, bool) {
 	return 0, false
 }
 
+// StatusOf returns the status for a stored number, or "" if the number is unknown.
 func StatusOf(n int16) notifyqtype.Status {
 	if n < 0 || int(n) >= len(Statuses) {
 		return ""

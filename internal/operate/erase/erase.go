@@ -311,9 +311,9 @@ func countErasable(ctx context.Context, c *action.Client, filter store.Filter, p
 			}
 
 			switch page.Jobs[i].Status {
-			case store.StatusProcessing:
+			case notifyqtype.StatusProcessing:
 				total.counts.InFlight++
-			case store.StatusPending:
+			case notifyqtype.StatusPending:
 				total.counts.Cancelled++
 				total.counts.Erased++
 			default:

@@ -150,7 +150,7 @@ func Single(c *action.Client, rows []store.Job, err error) (notifyqtype.Job, err
 // Attempts implements notifyq.Client.Attempts.
 func Attempts(ctx context.Context, c *action.Client, id uuid.UUID) ([]notifyqtype.Attempt, error) {
 	var jobs []store.Job
-	var rows []store.Attempt
+	var rows []notifyqtype.Attempt
 	err := c.Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		jobs, err = c.Store.Jobs(ctx, from.Pool, c.Tenant, id)
 		if err != nil {

@@ -339,7 +339,7 @@ func (s *Spellings) isID(ctx context.Context, text string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return job != nil && job.Channel != string(notifyqtype.ChannelSMS), nil
+	return job != nil && job.Channel != notifyqtype.ChannelSMS, nil
 }
 
 // findInternationalNumbers returns number in international format. Unless the client's configuration converts a national number,

@@ -56,7 +56,7 @@ func refusedForms(c *action.Client) store.AddressesOf {
 
 func whyNotRedrivable(job *store.Job) string {
 	switch {
-	case job.Status != store.StatusFailed && job.Status != store.StatusDeadLettered:
+	case job.Status != notifyqtype.StatusFailed && job.Status != notifyqtype.StatusDeadLettered:
 		return "The job has not failed. It may already have been redriven."
 	case job.Withdrawn != "":
 		return "The job was cancelled or replaced after it failed."
@@ -64,7 +64,7 @@ func whyNotRedrivable(job *store.Job) string {
 		return "The job is sensitive, so its payload was erased when it ended."
 	case !job.ErasedAt.IsZero():
 		return "The job's recipient and payload were erased."
-	case job.Superseded():
+	case job.Options().Superseded():
 		return "A job can be redriven only until its fallback starts."
 	case job.RedriveCount >= store.MaxRedrives:
 		return fmt.Sprintf("A job can be redriven only %d times.", store.MaxRedrives)

@@ -89,7 +89,7 @@ func CountExpired(
 	for i := range jobs {
 		j := &jobs[i]
 		after := time.Duration(policies[keys[i]].ExpireAfterSeconds) * time.Second
-		waited := min(now.Sub(j.ScheduledAt), now.Sub(j.Created)) + j.Transit
+		waited := min(now.Sub(j.ScheduledAt), now.Sub(j.CreatedAt)) + j.Transit
 		if after > 0 && j.ExpiresAt.IsZero() && waited >= after {
 			n++
 		}

@@ -344,7 +344,7 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 		p := &primaries[i]
 
 		// A removed device's job is cancelled, but it still stands for the user's other devices.
-		cancelled := p.Status == store.StatusCancelled && p.SharedFallback == uuid.Nil
+		cancelled := p.Status == notifyqtype.StatusCancelled && p.SharedFallback == uuid.Nil
 		if p.User == "" || cancelled {
 			continue
 		}
@@ -352,11 +352,11 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 		primary := &store.Claimed{
 			ID:             p.ID,
 			Tenant:         p.Tenant,
-			Channel:        p.Channel,
+			Channel:        string(p.Channel),
 			Recipient:      p.Recipient,
-			IdempotencyKey: p.Key,
-			Priority:       p.Priority,
-			Options:        p.Options,
+			IdempotencyKey: p.IdempotencyKey,
+			Priority:       int16(p.Priority), //nolint:gosec // a CHECK bounds it
+			Options:        *p.Options(),
 		}
 		targets = append(targets, newTarget(primary, policyOf[p.ID]))
 	}

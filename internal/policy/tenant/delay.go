@@ -20,11 +20,11 @@ type Delay struct {
 func JobDelay(
 	ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits *store.TenantLimits, job *store.Job, ahead int,
 ) (Delay, error) {
-	if !Metered(limits, job.Channel) {
+	if !Metered(limits, string(job.Channel)) {
 		return Delay{}, nil
 	}
 
-	r := Request{Claimed: &store.Claimed{ID: job.ID, Tenant: limits.Tenant, Channel: job.Channel}, Limits: limits}
+	r := Request{Claimed: &store.Claimed{ID: job.ID, Tenant: limits.Tenant, Channel: string(job.Channel)}, Limits: limits}
 	state := StateFor(r)
 	if err := s.ReadTenantState(ctx, pool, state); err != nil {
 		return Delay{}, err

@@ -96,7 +96,7 @@ func TestFallbackInheritsTheUserAndHasItsOwnTemplate(t *testing.T) {
 		jobs, err := b.store.Jobs(t.Context(), b.Pool, nil, id)
 		require.NoError(t, err)
 		require.Equal(t, []any{c.user, c.templated}, []any{jobs[0].User, jobs[0].Templated})
-		require.Equal(t, jobs[0].Guarded(), b.queueFlags(id)&8 != 0)
+		require.Equal(t, jobs[0].Options().Guarded(), b.queueFlags(id)&8 != 0)
 	}
 }
 
