@@ -575,17 +575,12 @@ func FuzzReplaceLink(f *testing.F) {
 	})
 }
 
-func prepareOnly(context.Context, *Delivery) error { return nil }
-
 func TestOnlyTheApplicationsPrepareHookSeesEveryJob(t *testing.T) {
 	t.Parallel()
 	// attach does what users.Client.Attach does.
 	attach := func(cfg *WorkerConfig) {
-		users := &core.UserStages[Client, Target, Delivery]{NeedsPrepare: func(*store.Claimed) bool { return false }, PrepareOnly: prepareOnly}
+		users := &core.UserStages[Client, Target, Delivery]{NeedsPrepare: func(*store.Claimed) bool { return false }}
 		core.Of(cfg).Users = users
-		if cfg.Prepare == nil {
-			cfg.Prepare = prepareOnly
-		}
 	}
 	setHook := func(cfg *WorkerConfig) { cfg.Prepare = func(context.Context, *Delivery) error { return nil } }
 	seesEveryJob := func(steps ...func(*WorkerConfig)) bool {

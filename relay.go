@@ -130,7 +130,7 @@ type relayOptions = core.Hidden[core.RelayOptions]
 type Relay struct {
 	cfg                  RelayConfig
 	options              core.RelayOptions
-	topics               *topics.Filter // a pointer keeps Relay comparable
+	topics               topics.Filter
 	pool                 *pgxpool.Pool
 	store                *store.Store
 	peer                 *listen.Peer
@@ -176,7 +176,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	r := &Relay{
 		cfg:                  cfg,
 		options:              *core.Of(&cfg),
-		topics:               &filter,
+		topics:               filter,
 		pool:                 pool,
 		store:                s,
 		log:                  cfg.Logger.With("relayId", cfg.ID),
@@ -475,7 +475,7 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Retention:       r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,
 		MaxAttempts:     r.cfg.MaxAttempts,
-		Topics:          *r.topics,
+		Topics:          r.topics,
 		WakeOthers:      func(ctx context.Context) { r.wakeOthers(ctx, ownPool) },
 		Peer:            r.peer,
 		Publish:         r.publish,

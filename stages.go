@@ -7,10 +7,6 @@ package notifyq
 //	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.presendChecks
 //	before the call   skip if read (users), WorkerConfig.Prepare, render (users)
 //
-// A program may also call a configuration's hooks itself, and expect them to render and resolve. Attach therefore wraps them too.
-// Here, those wrappers only call the application's hook: a validator's payload is already rendered, and a worker's context says
-// that the stages have begun.
-//
 // The second half of the file implements core.Client, through which sibling packages use a client.
 
 import (
@@ -233,7 +229,7 @@ func (cfg *WorkerConfig) resolveTargets(ctx context.Context, targets []*Target) 
 		return nil
 	}
 
-	return cfg.Resolve(users.Begin(ctx), targets)
+	return cfg.Resolve(ctx, targets)
 }
 
 // prepareDelivery runs the stages before the call.
@@ -242,7 +238,7 @@ func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error
 	if users == nil {
 		return cfg.Prepare(ctx, d)
 	}
-	return users.Prepare(users.Begin(ctx), d, cfg.Prepare)
+	return users.Prepare(ctx, d, cfg.Prepare)
 }
 
 func (cfg *WorkerConfig) hasResolveHook() bool {
@@ -263,14 +259,8 @@ func (cfg *WorkerConfig) needsPrepare() func(*store.Claimed) bool {
 
 // applyUserDefaults prepares a configuration to which package users is attached.
 func (cfg *WorkerConfig) applyUserDefaults() {
-	users := cfg.stages().Users
-	if users == nil {
-		return
-	}
-
-	cfg.Client = cmp.Or(cfg.Client, users.Queue)
-	if !core.IsOwnHook(cfg.Prepare, users.PrepareOnly) {
-		cfg.Prepare = nil
+	if users := cfg.stages().Users; users != nil {
+		cfg.Client = cmp.Or(cfg.Client, users.Queue)
 	}
 }
 

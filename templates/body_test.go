@@ -48,7 +48,7 @@ func TestABodyThatCannotGetItsLayoutIsRefusedButAStoredJobIsSent(t *testing.T) {
 		set.Attach(&cfg)
 
 		p := payload("t", "", `{}`)
-		assert.ErrorContains(t, cfg.Validate(notifyq.Notification{Channel: "EMAIL", Payload: p}), want)
+		assert.ErrorContains(t, validate(&cfg, notifyq.Notification{Channel: "EMAIL", Payload: p}), want)
 		assert.JSONEq(t, `{"subject":"s","body":"Hi"}`, send(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: p}))
 	}
 }

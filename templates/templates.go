@@ -20,7 +20,6 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -176,46 +175,6 @@ func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	stages := core.Of(cfg)
 	stages.Render = s.renderValid
 	stages.Templates = coreTemplates{set: s}
-	s.wrapValidators(cfg)
-}
-
-// wrapValidators makes the validators in cfg render too, for programs that call them. A client gives them rendered payloads.
-func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
-	payloads := cfg.Payloads
-	validate := cfg.Validate
-	cfg.Payloads = maps.Clone(payloads)
-	for channel, check := range payloads {
-		cfg.Payloads[channel] = markedLike(check, func(payload json.RawMessage) error {
-			if check == nil || content.IsTemplate(payload) { // rendering needs the whole notification
-				return nil
-			}
-			return check(payload)
-		})
-	}
-
-	cfg.Validate = markedLike(validate, func(n notifyq.Notification) error {
-		if content.IsTemplate(n.Payload) {
-			rendered, err := s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User), nil)
-			if err != nil {
-				return err
-			}
-			n.Payload = rendered
-		}
-
-		if validate == nil {
-			return nil
-		}
-
-		return validate(n)
-	})
-}
-
-// markedLike returns wrapper, which counts as a provider's check if original does.
-func markedLike[T any](original, wrapper func(T) error) func(T) error {
-	if core.IsProviderCheck(original) {
-		return core.ProviderCheck(wrapper)
-	}
-	return wrapper
 }
 
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the

@@ -23,44 +23,32 @@ import (
 func TestHooksThatAreSetAfterAttachRunInOrder(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	for name, callsEarlier := range map[string]bool{"replaced": false, "wrapped": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			a := newApp(t, users.Via{Channel: email})
-			earlier := a.worker
-			var resolved, prepared []string
-			a.worker.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
-				for _, target := range targets {
-					resolved = append(resolved, target.Recipient)
-					target.TimeZone = "Asia/Tokyo"
-				}
-				if callsEarlier {
-					return earlier.Resolve(ctx, targets)
-				}
-				return nil
-			}
-			a.worker.Prepare = func(ctx context.Context, d *notifyq.Delivery) (err error) {
-				if callsEarlier {
-					err = earlier.Prepare(ctx, d)
-				}
-				prepared = append(prepared, d.TimeZone+string(d.Payload))
-				return err
-			}
-			ann := person("ann", "old@example.com")
-			ann.TimeZone = "Europe/Berlin"
-			a.put(ann, person("ben", "ben@example.com"))
-			a.notify(news("a", "ann", "ben"))
-			ann.Addresses[email] = "new@example.com"
-			a.put(ann)
-			a.prefer("ben", email, false)
-			require.Equal(t, []string{"new@example.com [a]"}, a.run(0))
-			require.Contains(t, resolved, "new@example.com")
-			require.NotContains(t, resolved, "old@example.com")
-			require.Len(t, prepared, 1)
-			require.Contains(t, prepared[0], "Asia/Tokyo", "the application has the last word")
-			require.NotContains(t, prepared[0], "subject", "rendering comes last")
-		})
+	a := newApp(t, users.Via{Channel: email})
+	var resolved, prepared []string
+	a.worker.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
+		for _, target := range targets {
+			resolved = append(resolved, target.Recipient)
+			target.TimeZone = "Asia/Tokyo"
+		}
+		return nil
 	}
+	a.worker.Prepare = func(ctx context.Context, d *notifyq.Delivery) error {
+		prepared = append(prepared, d.TimeZone+string(d.Payload))
+		return nil
+	}
+	ann := person("ann", "old@example.com")
+	ann.TimeZone = "Europe/Berlin"
+	a.put(ann, person("ben", "ben@example.com"))
+	a.notify(news("a", "ann", "ben"))
+	ann.Addresses[email] = "new@example.com"
+	a.put(ann)
+	a.prefer("ben", email, false)
+	require.Equal(t, []string{"new@example.com [a]"}, a.run(0))
+	require.Contains(t, resolved, "new@example.com")
+	require.NotContains(t, resolved, "old@example.com")
+	require.Len(t, prepared, 1)
+	require.Contains(t, prepared[0], "Asia/Tokyo", "the application has the last word")
+	require.NotContains(t, prepared[0], "subject", "rendering comes last")
 }
 
 func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
@@ -68,13 +56,7 @@ func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	stages := core.Of(&a.worker).Users
-	require.False(t, core.IsOwnHook(a.worker.Prepare, stages.PrepareOnly))
-	copied := notifyq.WorkerConfig{Prepare: a.worker.Prepare}
-	own := notifyq.WorkerConfig{Prepare: func(context.Context, *notifyq.Delivery) error { return nil }}
-	a.Attach(&copied)
-	a.Attach(&own)
-	require.False(t, core.IsOwnHook(copied.Prepare, stages.PrepareOnly))
-	require.True(t, core.IsOwnHook(own.Prepare, stages.PrepareOnly))
+	require.Nil(t, a.worker.Prepare)
 
 	needs := stages.NeedsPrepare
 	var job store.Claimed
@@ -82,49 +64,6 @@ func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
 	require.False(t, needs(&job))
 	job.Templated = true
 	require.True(t, needs(&job))
-}
-
-func TestAProgramCanCallTheHooksThatAttachSets(t *testing.T) {
-	level.Slow(t)
-	t.Parallel()
-	set, err := templates.New(templates.Config{FS: fstest.MapFS{
-		"news/email.tmpl": {Data: []byte(`{{define "subject"}}{{.Data.text}}{{end}}{{define "text"}}t{{end}}`)},
-	}})
-	require.NoError(t, err)
-	payload, err := templates.Payload("news", "", json.RawMessage(`{"text":"Hello"}`))
-	require.NoError(t, err)
-
-	var validated string
-	client := notifyq.ClientConfig{
-		Payloads: map[notifyq.Channel]func(json.RawMessage) error{email: smtp.Check},
-		Validate: func(n notifyq.Notification) error { validated = string(n.Payload); return nil },
-	}
-	set.Attach(&client)
-	require.NoError(t, client.Payloads[email](payload))
-	require.Error(t, client.Payloads[email]([]byte(`{}`)))
-	require.NoError(t, client.Validate(notifyq.Notification{Channel: email, Payload: payload}))
-	require.JSONEq(t, `{"subject":"Hello","text":"t"}`, validated)
-
-	a := newApp(t)
-	people, err := users.New(a.pool, a.queue, users.Config{Templates: set})
-	require.NoError(t, err)
-	var calls []string
-	worker := notifyq.WorkerConfig{
-		Resolve: func(_ context.Context, targets []*notifyq.Target) error {
-			calls = append(calls, targets[0].Unreachable)
-			return nil
-		},
-		Prepare: func(_ context.Context, d *notifyq.Delivery) error {
-			calls = append(calls, string(d.Payload))
-			return nil
-		},
-	}
-	people.Attach(&worker)
-	d := notifyq.Delivery{Channel: email, Payload: payload}
-	require.NoError(t, worker.Resolve(t.Context(), []*notifyq.Target{{User: "nobody", Channel: email, Recipient: "a@example.com"}}))
-	require.NoError(t, worker.Prepare(t.Context(), &d))
-	require.Equal(t, []string{"unknown_user", string(payload)}, calls)
-	require.JSONEq(t, `{"subject":"Hello","text":"t"}`, string(d.Payload))
 }
 
 func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {
@@ -202,7 +141,7 @@ func TestOptInAppliesAfterAnUnknownUser(t *testing.T) {
 	ann := notifyq.Target{User: "ann", Category: news("a").Category, Channel: email, Recipient: "ann@example.com"}
 	unknown := ann
 	unknown.User = "nobody"
-	require.NoError(t, a.worker.Resolve(t.Context(), []*notifyq.Target{&unknown, &ann}))
+	require.NoError(t, core.Of(&a.worker).Users.Resolve(t.Context(), []*notifyq.Target{&unknown, &ann}))
 	require.Equal(t, "unknown_user", unknown.Unreachable)
 	require.Equal(t, notifyq.UnreachablePreference, ann.Unreachable)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
@@ -63,7 +64,7 @@ func TestALockedJobDoesNotDelayTheUnreadCountsOfOthers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		d := notifyq.Delivery{Key: j.ID, User: j.User, Channel: email, Payload: []byte(`{"$notifyqTemplate":{"name":"news"}}`)}
-		assert.NoError(t, a.worker.Prepare(ctx, &d))
+		assert.NoError(t, core.Of(&a.worker).Users.Prepare(ctx, &d, nil))
 		assert.JSONEq(t, `{"subject":"s","text":"1"}`, string(d.Payload))
 	}
 	tx := a.begin()

@@ -39,71 +39,25 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 
 	h := &hooks{client: worker, inbox: newInboxReads(worker)}
 	h.cache.Store(new(cachedCategories))
-	h.stages = &userStages{
+
+	attached := core.Of(cfg)
+	attached.Users = &core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]{
 		Queue:            c.root,
 		Resolve:          h.resolve,
 		Prepare:          h.prepare,
 		NeedsPrepare:     h.needsPrepare,
-		PrepareOnly:      h.prepareOnly,
 		OffersQuietHours: h.offersQuietHours,
 		ApplyNotices:     worker.applyRequests,
 	}
-
-	attached := core.Of(cfg)
-	attached.Users = h.stages
 	attached.AttachCalls++
 	cfg.Client = cmp.Or(cfg.Client, c.root)
-
-	// A worker runs the stages itself. These hooks are for programs that call them.
-	cfg.Resolve = wrapHook(h.stages, h.resolveBefore, cfg.Resolve)
-	if core.IsOwnHook(cfg.Prepare, h.stages.PrepareOnly) {
-		cfg.Prepare = wrapHook(h.stages, h.prepare, cfg.Prepare)
-	} else {
-		cfg.Prepare = h.prepareOnly
-	}
 }
 
-type userStages = core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]
-
-func (h *hooks) prepareOnly(ctx context.Context, delivery *notifyq.Delivery) error {
-	return wrapHook(h.stages, h.prepare, nil)(ctx, delivery)
-}
-
-type (
-	hookOf[T any] = func(context.Context, T) error
-	prepareHook   = hookOf[*notifyq.Delivery]
-)
-
-// orNoop returns a hook that does nothing in place of nil.
-func orNoop[T any](hook hookOf[T]) hookOf[T] {
-	if hook == nil {
-		return func(context.Context, T) error { return nil }
-	}
-	return hook
-}
-
-// wrapHook returns a hook that runs a stage around own, which may be nil. If the stages have begun, it runs only own.
-func wrapHook[T any](stages *userStages, stage func(context.Context, T, hookOf[T]) error, own hookOf[T]) hookOf[T] {
-	own = orNoop(own)
-	return func(ctx context.Context, v T) error {
-		if stages.Began(ctx) {
-			return own(ctx, v)
-		}
-		return stage(stages.Begin(ctx), v, own)
-	}
-}
-
-func (h *hooks) resolveBefore(ctx context.Context, targets []*notifyq.Target, hook hookOf[[]*notifyq.Target]) error {
-	if err := h.resolve(ctx, targets); err != nil {
-		return err
-	}
-	return hook(ctx, targets)
-}
+type prepareHook = func(context.Context, *notifyq.Delivery) error
 
 // hooks is the state of one worker's hooks.
 type hooks struct {
 	client *Client
-	stages *userStages
 	inbox  *inboxReads
 	cache  atomic.Pointer[cachedCategories] // refreshed by resolve, which a user's job passes first
 }
@@ -170,7 +124,11 @@ func (h *hooks) prepare(ctx context.Context, delivery *notifyq.Delivery, hook pr
 	if err := h.skipRead(ctx, delivery); err != nil {
 		return err
 	}
-	if err := h.render(ctx, delivery, orNoop(hook)); err != nil {
+
+	if hook == nil {
+		hook = func(context.Context, *notifyq.Delivery) error { return nil }
+	}
+	if err := h.render(ctx, delivery, hook); err != nil {
 		return err
 	}
 

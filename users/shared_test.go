@@ -76,16 +76,6 @@ func TestANoticeIsRenderedAndStoredOnce(t *testing.T) {
 	require.Less(t, *renderings, 10, "a refusal is as quick")
 }
 
-func TestANoticeIsRenderedOnceWithCopiedValidators(t *testing.T) {
-	t.Parallel()
-	a := newApp(t, users.Via{Channel: email})
-	renderings := a.countRenderings(func(cfg *notifyq.ClientConfig) {
-		*cfg = notifyq.ClientConfig{Schema: cfg.Schema, Payloads: cfg.Payloads, Validate: cfg.Validate}
-	})
-	require.Len(t, a.notify(a.newsletter(12)).Jobs, 12)
-	require.LessOrEqual(t, *renderings, 3)
-}
-
 func TestAnApplicationsValidatorsSeeEveryJobOfANotice(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})

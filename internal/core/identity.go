@@ -9,7 +9,6 @@ package core
 // A function that is not recognized only costs time: it is treated as the application's own.
 
 import (
-	"context"
 	"encoding/json"
 	"reflect"
 )
@@ -38,12 +37,6 @@ func IsProviderCheck[T any](check func(T) error) bool {
 
 	code := codeOf(check)
 	return providerChecks[code] || code == codeOf(ProviderCheck(check))
-}
-
-// IsOwnHook reports whether a configuration's Prepare hook is the application's. prepareOnly is the field of any client's
-// [UserStages].
-func IsOwnHook[Delivery any](prepare, prepareOnly func(context.Context, *Delivery) error) bool {
-	return prepare != nil && codeOf(prepare) != codeOf(prepareOnly)
 }
 
 func codeOf(function any) uintptr { return reflect.ValueOf(function).Pointer() }

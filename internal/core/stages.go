@@ -76,9 +76,6 @@ type UserStages[Queue, Target, Delivery any] struct {
 
 	// ApplyNotices applies the requests of the SQL function notify_json until ctx ends.
 	ApplyNotices func(context.Context, NoticeWorker)
-
-	// PrepareOnly is the hook that Attach sets if the application has none. It is a method value, so that it can be recognized.
-	PrepareOnly func(context.Context, *Delivery) error
 }
 
 // NoticeWorker is what a worker gives to UserStages.ApplyNotices.
@@ -93,14 +90,4 @@ type NoticeWorker struct {
 	Unchecked <-chan struct{} // a poll has not looked for one
 
 	Taken func() // must be called for each request; it does not block
-}
-
-// Begin returns the context for the application's hook, in which the hooks that Attach has set run no stage again.
-func (s *UserStages[Queue, Target, Delivery]) Begin(ctx context.Context) context.Context {
-	return context.WithValue(ctx, s, true)
-}
-
-// Began reports whether ctx came from Begin.
-func (s *UserStages[Queue, Target, Delivery]) Began(ctx context.Context) bool {
-	return ctx.Value(s) != nil
 }

@@ -53,7 +53,7 @@ type Options struct {
 }
 
 // Slot is embedded in the configurations of a client, a worker and a relay. It exports no field or method, so it is
-// invisible to users. The pointer keeps RelayConfig comparable.
+// invisible to users. The pointer lets NewWorker compare a RelayConfig with its zero value.
 type Slot struct {
 	marginSlot
 	options *Options
