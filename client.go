@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/channelcase"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/operate/reporting"
@@ -188,7 +189,6 @@ type Client struct {
 	policiesFrom store.Querier
 
 	clientBase
-	corePort
 }
 
 type clientBase = core.Hidden[action.Client]
@@ -238,7 +238,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 
 	c := &Client{
 		cfg:            cfg,
-		stages:         *core.Of(&cfg),
+		stages:         core.Of(&cfg).ClientStages,
 		workers:        engine.NewLocalWorkers(),
 		packer:         new(content.Packer),
 		providerChecks: cfg.findProviderChecks(),
@@ -286,6 +286,7 @@ func (cfg *ClientConfig) newBase(pool *pgxpool.Pool) action.Client {
 		Servers:           replica.New(pool, cfg.Reads, cfg.Logger, margins.Timeout),
 		Background:        dbpool.NewBackground(pool, cfg.Logger),
 		Margins:           margins,
+		AlwaysShare:       testmode.Get(cfg).AlwaysShare,
 		KeyFunc:           cfg.RecipientKey,
 		Converters:        cfg.Recipients,
 		CustomChannels:    cfg.Channels,
@@ -338,13 +339,6 @@ func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
 	*scoped.base() = *c.base().ForTenant(tenant)
 	return &scoped
-}
-
-// with returns a copy of c that has these options.
-func (c *Client) with(options action.Options) *Client {
-	clone := *c
-	*clone.base() = *c.base().With(options)
-	return &clone
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a

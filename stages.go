@@ -6,36 +6,22 @@ package notifyq
 //	at scheduling     ClientConfig.ValidateRecipient, render (templates), Payloads, Validate, ValidateSender
 //	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.presendChecks
 //	before the call   skip if read (users), WorkerConfig.Prepare, render (users)
-//
-// The second half of the file implements core.Client, through which sibling packages use a client.
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"slices"
 
-	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/core"
-	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/operate/erase"
-	"github.com/notifyq/notifyq/internal/operate/jobs"
-	"github.com/notifyq/notifyq/internal/operate/policies"
-	"github.com/notifyq/notifyq/internal/operate/restore"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
-	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
-	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -266,101 +252,16 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 
 // The values that core.Of returns.
 type (
-	clientStages  = core.Hidden[core.ClientStages[Notification]]
+	clientStages  = core.Hidden[clientInternals]
 	deliveryFacts = core.Hidden[core.DeliveryFacts]
 	userFacts     = core.Hidden[presend.UserFacts]
 	workerStages  = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
 )
 
-type corePort = core.Port[coreClient]
-
-// coreClient implements core.Client, and the functions that are declared beside it.
-type coreClient struct{ client *Client }
-
-var _ core.Client = coreClient{}
-
-func (coreClient) Wrap(c *Client) core.Client { return coreClient{client: c} }
-
-func (cc coreClient) ForTenant(tenant string) core.Client {
-	return coreClient{client: cc.client.ForTenant(tenant)}
+// clientInternals is hidden in a ClientConfig.
+type clientInternals struct {
+	core.ClientStages[Notification]
 }
 
-func (cc coreClient) Tenant() *string         { return cc.client.base().Tenant }
-func (cc coreClient) Store() *store.Store     { return cc.client.base().Store }
-func (cc coreClient) Pool() *pgxpool.Pool     { return cc.client.base().Pool }
-func (cc coreClient) Log() *slog.Logger       { return cc.client.base().Log }
-func (cc coreClient) HasPoolHook() bool       { return cc.client.base().HasPoolHook }
-func (cc coreClient) ReportEvents() bool      { return cc.client.base().ReportEvents }
-func (cc coreClient) Margins() timing.Margins { return cc.client.base().Margins }
-func (cc coreClient) AlwaysShares() bool      { return testmode.Get(&cc.client.cfg).AlwaysShare }
-func (cc coreClient) Users() core.Users       { return cc.client.base().Users.Get() }
-func (cc coreClient) SetUsers(u core.Users)   { cc.client.base().Users.Set(u) }
-
-func (cc coreClient) SampleTemplates(category, user string) core.Templates {
-	if find := cc.client.base().SampleTemplates; find != nil {
-		return find(category, user)
-	}
-	return nil
-}
-
-func (cc coreClient) Wake(ctx context.Context) {
-	cc.client.base().JobWakers.Wake(ctx)
-	cc.client.base().RelayWakers.Wake(ctx)
-}
-
-func (cc coreClient) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
-	err := cc.client.base().Read(ctx, action.StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		return true, query(ctx, from.Pool)
-	})
-	return action.DatabaseError(what, err)
-}
-
-func (cc coreClient) Canonical(channel, recipient string) string {
-	return cc.client.base().SuppressionAddress(Channel(channel), recipient)
-}
-
-func (cc coreClient) Canonicals(recipient string) []string {
-	return cc.client.base().SuppressionAddresses(recipient)
-}
-
-func (cc coreClient) ServedChannels(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout+cc.client.base().Margins.Warning)
-	defer cancel()
-	return cc.client.base().Channels.Served(ctx, cc.client.base().Store, cc.client.base().Pool)
-}
-
-func (cc coreClient) KnownChannels(ctx context.Context) ([]string, error) {
-	c := cc.client
-	if c.base().ScopeErr != nil {
-		return nil, c.base().ScopeErr
-	}
-
-	// The configured channels are returned even if the query fails.
-	names, err := c.base().Store.ServedChannels(ctx, c.base().Pool)
-	for _, channel := range c.base().CustomChannels {
-		names = append(names, string(channel))
-	}
-	for channel := range c.base().Converters {
-		names = append(names, string(channel))
-	}
-
-	return names, action.DatabaseError("read channels", err)
-}
-
-func (cc coreClient) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
-	return erase.WarnOfCopies(ctx, cc.client.base(), tenant, user, recipients)
-}
-
-func (cc coreClient) ReplayRequest(ctx context.Context, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
-	return restore.ReplayRequest(ctx, cc.client.base(), tx, events, jobs)
-}
-
-func (coreClient) DatabaseError(what string, err error) error { return action.DatabaseError(what, err) }
-
-func (coreClient) With(c *Client, options action.Options) *Client { return c.with(options) }
-
-func (coreClient) Check(n Notification) error { return n.checkWithoutClient() }
-
-func (coreClient) Jobs(rows []store.Job) []Job { return action.FromRows(rows, jobs.Unredacted) }
-
-func (coreClient) Rules(p *Policy) (category.Rules, error) { return policies.RulesOf(p) }
+// Check returns an error if no client would accept n. Package forward calls it where there is no client.
+func (*clientInternals) Check(n Notification) error { return n.checkWithoutClient() }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -50,8 +50,8 @@ func (req *request) parseStamp(text string) (stamp, error) {
 }
 
 func (req *request) newStamp() (stamp, error) {
-	now, err := req.core.Store().Cutoff(req.ctx(), req.core.Pool(), time.Time{})
-	return stamp{now}, req.core.DatabaseError("read the clock", err)
+	now, err := req.base.Store.Cutoff(req.ctx(), req.base.Pool, time.Time{})
+	return stamp{now}, action.DatabaseError("read the clock", err)
 }
 
 // postedStamp returns the stamp of the parsed form. A form without one applies to the current state.
@@ -74,7 +74,7 @@ func (req *request) confirmation() (notifyq.Operation, stamp, error) {
 }
 
 func (req *request) clientAsOf(asOf stamp) *notifyq.Client {
-	return core.With(req.client, action.Options{AsOf: asOf.Time})
+	return sibling.With(req.client, action.Options{AsOf: asOf.Time})
 }
 
 // messages are the possible results of a confirmed action.

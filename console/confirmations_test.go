@@ -133,7 +133,7 @@ func TestRedriveTakesTheCountedJobsAtTheFormsRate(t *testing.T) {
 	require.InDelta(t, 500, started[0].PerSecond, 0)
 
 	noAddresses := func(*store.Claimed) []string { return nil }
-	_, err := core.InterfaceOf(b.client).Store().StepRedrive(t.Context(), b.db.Pool, started[0].ID, 100, noAddresses)
+	_, err := core.Of(b.client).Store.StepRedrive(t.Context(), b.db.Pool, started[0].ID, 100, noAddresses)
 	require.NoError(t, err)
 	b.requireStatus(notifyq.StatusPending, counted...)
 	b.requireStatus(notifyq.StatusDeadLettered, later...)

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/person"
 )
@@ -111,12 +112,12 @@ func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool 
 	// These trials must not add their warnings to the page.
 	ctx, _ := req.client.WithWarnings(req.ctx())
 
-	own, err := core.With(tenant, options).Erase(ctx, params)
+	own, err := erase.Person(ctx, core.Of(tenant).With(options), params)
 	if err != nil {
 		return false
 	}
 
-	all, err := core.With(req.client, options).Erase(ctx, params)
+	all, err := erase.Person(ctx, core.Of(req.client).With(options), params)
 	if err != nil {
 		return false
 	}
@@ -159,7 +160,7 @@ func (req *request) previewErasure(client *notifyq.Client, params notifyq.EraseP
 	}
 
 	options := action.Options{MaskUser: maskUser, AllTenants: req.viewer.Tenant == nil}
-	counted, err := core.With(client, options).Erase(req.ctx(), params)
+	counted, err := erase.Person(req.ctx(), core.Of(client).With(options), params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)
@@ -190,7 +191,7 @@ func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseP
 	ctx, _ = req.client.WithWarnings(ctx)
 
 	params.Operation = op
-	erased, err := core.With(client, action.Options{AllTenants: req.viewer.Tenant == nil}).Erase(ctx, params)
+	erased, err := erase.Person(ctx, core.Of(client).With(action.Options{AllTenants: req.viewer.Tenant == nil}), params)
 	moved := errors.Is(err, notifyq.ErrTenantMoved)
 	if err != nil && !moved {
 		return err

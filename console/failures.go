@@ -71,7 +71,7 @@ func (s *site) serveFailures(req *request) error {
 	kinds := make([]failureKind, len(shown))
 	for i, kind := range shown {
 		kinds[i] = failureKind{FailureKind: kind, Cause: causeOf(kind.Error)}
-		kinds[i].findRedrive(unfinished.Value, req.core.Tenant())
+		kinds[i].findRedrive(unfinished.Value, req.base.Tenant)
 	}
 
 	page := failuresPage{

@@ -11,8 +11,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -66,7 +66,7 @@ func (req *request) selectedGroup(options action.Options) (notifyq.Group, *group
 		page.Tenant = *own
 	}
 
-	group := core.With(req.client, options).Group(page.Name)
+	group := sibling.With(req.client, options).Group(page.Name)
 	switch {
 	case page.AllTenants && page.Tenant != "":
 		return group, nil, &pageError{
@@ -112,8 +112,8 @@ func (s *site) serveGroup(req *request) error {
 	}
 	if page.Warning != "" && page.Pending > 0 { // the warning names the pauses, but the badge needs them too
 		page.Pauses = loadOne(req.ctx(), req.parts, func(ctx context.Context) (store.GroupPauses, error) {
-			pauses, err := req.core.Store().GroupPauses(ctx, req.core.Pool(), page.key())
-			return pauses, req.core.DatabaseError("group pauses", err)
+			pauses, err := req.base.Store.GroupPauses(ctx, req.base.Pool, page.key())
+			return pauses, action.DatabaseError("group pauses", err)
 		})
 	}
 
@@ -131,15 +131,15 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 	}
 
 	return loadOne(req.ctx(), req.parts, func(ctx context.Context) (store.Cancellations, error) {
-		counts, err := req.core.Store().GroupCancellations(ctx, req.core.Pool(), page.key())
-		return counts, req.core.DatabaseError("group cancellations", err)
+		counts, err := req.base.Store.GroupCancellations(ctx, req.base.Pool, page.key())
+		return counts, action.DatabaseError("group cancellations", err)
 	})
 }
 
 func (req *request) groupRedrivable(page *groupPage) part[int] {
 	return loadOne(req.ctx(), req.parts, func(ctx context.Context) (int, error) {
-		jobs, err := req.core.Store().GroupRedrivable(ctx, req.core.Pool(), page.key())
-		return jobs, req.core.DatabaseError("group failures", err)
+		jobs, err := req.base.Store.GroupRedrivable(ctx, req.base.Pool, page.key())
+		return jobs, action.DatabaseError("group failures", err)
 	})
 }
 
@@ -241,8 +241,8 @@ func (s *site) cancelGroup(req *request) error {
 	}
 
 	failures := req.groupRedrivable(page)
-	reader := diagnose.Reader{Store: req.core.Store(), Pool: req.core.Pool()}
-	requests := reader.CountRequests(req.ctx(), store.RequestFilter{GroupKey: page.key()}, req.core.Margins().Warning)
+	reader := diagnose.Reader{Store: req.base.Store, Pool: req.base.Pool}
+	requests := reader.CountRequests(req.ctx(), store.RequestFilter{GroupKey: page.key()}, req.base.Margins.Warning)
 
 	done, err := group.Cancel(req.ctx(), op)
 	if errors.Is(err, store.ErrNoEffect) {

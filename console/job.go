@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/inspect"
 	"github.com/notifyq/notifyq/internal/server/mailpreview"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -259,7 +260,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		return err
 	}
 
-	explanation, err := core.With(req.client, action.Options{WithGroupCanceller: true}).Explain(req.ctx(), id)
+	explanation, err := inspect.Explain(req.ctx(), core.Of(req.client).With(action.Options{WithGroupCanceller: true}), id)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -82,14 +83,14 @@ func (req *request) typedChannel(text string) (notifyq.Channel, error) {
 		return notifyq.Channel(name), nil
 	}
 
-	configured, err := req.core.KnownChannels(req.ctx())
+	configured, err := req.base.KnownChannels(req.ctx())
 	if err != nil {
 		return "", err
 	}
 
-	use, err := req.core.Store().ChannelUse(req.ctx(), req.core.Pool())
+	use, err := req.base.Store.ChannelUse(req.ctx(), req.base.Pool)
 	if err != nil {
-		return "", req.core.DatabaseError("read channels", err)
+		return "", action.DatabaseError("read channels", err)
 	}
 
 	return notifyq.Channel(respell(name, slices.Concat(configured, use.SentOn, builtIn))), nil

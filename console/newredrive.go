@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -181,9 +182,9 @@ func (req *request) addRedriveCount(page *newRedrivePage, params notifyq.StartRe
 
 // unfinishedRedrives returns the viewer's redrives that can still requeue jobs.
 func (req *request) unfinishedRedrives(ctx context.Context) ([]store.Redrive, error) {
-	all, err := req.core.Store().Redrives(ctx, req.core.Pool(), req.core.Tenant())
+	all, err := req.base.Store.Redrives(ctx, req.base.Pool, req.base.Tenant)
 	ended := func(r store.Redrive) bool { return !r.EndedAt.IsZero() }
-	return slices.DeleteFunc(all, ended), req.core.DatabaseError("list redrives", err)
+	return slices.DeleteFunc(all, ended), action.DatabaseError("list redrives", err)
 }
 
 // coveringRedrives counts how many of a dry run's jobs each unfinished redrive selects too.
@@ -196,7 +197,7 @@ func (req *request) coveringRedrives(ctx context.Context, counted *notifyq.Redri
 	}
 
 	choice := store.Choice{
-		Bulk:        store.Bulk{Status: failedStatusNumber(counted.Status), Tenant: req.core.Tenant(), Since: counted.Since},
+		Bulk:        store.Bulk{Status: failedStatusNumber(counted.Status), Tenant: req.base.Tenant, Since: counted.Since},
 		Channel:     string(counted.Channel),
 		Before:      counted.Until,
 		Created:     store.Period{Since: counted.CreatedSince, Until: counted.CreatedUntil},
@@ -214,9 +215,9 @@ func (req *request) coveringRedrives(ctx context.Context, counted *notifyq.Redri
 			continue
 		}
 
-		count, _, err := req.core.Store().CountChosen(ctx, req.core.Pool(), &both, countTime)
+		count, _, err := req.base.Store.CountChosen(ctx, req.base.Pool, &both, countTime)
 		if err != nil {
-			return nil, req.core.DatabaseError("count a redrive", err)
+			return nil, action.DatabaseError("count a redrive", err)
 		}
 		if count.Jobs > 0 {
 			covering = append(covering, coveringRedrive{ID: other.ID, State: other.State, Jobs: count.Jobs})

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -63,7 +62,7 @@ func (req *request) overview() *overview {
 
 // cache returns the data that operators share. If the pool's hook may select what a request sees, each request loads its own.
 func (req *request) cache() *sharedCache {
-	if req.core.HasPoolHook() {
+	if req.base.HasPoolHook {
 		return newSharedCache(req.backend)
 	}
 	return req.shared

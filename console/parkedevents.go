@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/events"
 )
 
 const (
@@ -31,7 +32,7 @@ type parkedEvent struct{ notifyq.ParkedEvent }
 
 // listParked returns events whose idempotency keys are masked like those of jobs.
 func (req *request) listParked(ctx context.Context, params notifyq.ParkedParams) (notifyq.ParkedPage, error) {
-	return core.With(req.client, action.Options{MaskKeys: true}).ListParked(ctx, params)
+	return events.ListParked(ctx, core.Of(req.client).With(action.Options{MaskKeys: true}), params)
 }
 
 // serveParkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.

@@ -42,7 +42,7 @@ func (req *request) directory() person.Directory {
 		return nil
 	}
 
-	directory, _ := req.core.Users().Directory.(person.Directory)
+	directory, _ := req.base.Users.Get().Directory.(person.Directory)
 	return directory
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -59,13 +60,13 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 	if len(unfinished) > 0 {
 		waits = loadOne(req.ctx(), req.parts, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
 			reader := diagnose.Reader{
-				Store:  req.core.Store(),
-				Pool:   req.core.Pool(),
-				Tenant: req.core.Tenant(),
-				Logger: req.core.Log(),
+				Store:  req.base.Store,
+				Pool:   req.base.Pool,
+				Tenant: req.base.Tenant,
+				Logger: req.base.Log,
 			}
 			waits, err := reader.Waits(ctx, unfinished)
-			return waits, req.core.DatabaseError("waits", err)
+			return waits, action.DatabaseError("waits", err)
 		})
 	}
 

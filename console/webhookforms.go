@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/server/form"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -61,7 +61,7 @@ func noCheck(context.Context, store.Querier, *store.TenantEndpoint) error { retu
 // once returns a check that fails with repeated if the audit log has op after asOf.
 func (req *request) once(op store.EndpointOperation, asOf stamp, repeated error) endpointCheck {
 	return func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
-		done, err := req.core.Store().HasEndpointOperation(ctx, tx, e, op, asOf.Time)
+		done, err := req.base.Store.HasEndpointOperation(ctx, tx, e, op, asOf.Time)
 		if done {
 			return repeated
 		}
@@ -79,7 +79,7 @@ func (s *site) createWebhook(req *request) error {
 	tenant := fields.text("Tenant")
 	name := fields.text("Name")
 	creation := store.EndpointOperation{What: "create_webhook", Actor: op.Actor}
-	endpoints := core.With(req.clientOf(tenant), action.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
+	endpoints := sibling.With(req.clientOf(tenant), action.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
 
 	settings := notifyq.WebhookSettings{URL: fields.text("URL"), Events: splitTopics(fields.Get("Events"))}
 	_, secret, err := endpoints.Create(req.ctx(), name, settings, op)
@@ -179,7 +179,7 @@ func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
 		return check(ctx, tx, e)
 	}
 
-	return core.With(w.clientOf(w.hook.Tenant), action.Options{PrepareEndpoint: prepare, AuditID: w.auditID}).WebhookEndpoints()
+	return sibling.With(w.clientOf(w.hook.Tenant), action.Options{PrepareEndpoint: prepare, AuditID: w.auditID}).WebhookEndpoints()
 }
 
 // finish returns to the endpoint's page, which shows the message.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -66,8 +67,8 @@ func (req *request) clientOf(tenant string) *notifyq.Client {
 // failingWebhooks returns endpoints of all tenants that keep failing, or that a relay has disabled.
 func (b backend) failingWebhooks(ctx context.Context, limit int) ([]webhook, error) {
 	var rows []store.TenantEndpoint
-	err := b.core.ReadStats(ctx, "failing endpoints", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
-		rows, err = b.core.Store().FailingTenantEndpoints(ctx, pool, failuresInARow, limit)
+	err := b.base.ReadStats(ctx, "failing endpoints", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
+		rows, err = b.base.Store.FailingTenantEndpoints(ctx, pool, failuresInARow, limit)
 		return err
 	})
 	if err != nil {
@@ -201,9 +202,9 @@ func (req *request) showWebhook(fields formData) error {
 		return replaceNotFound(err, errNoWebhook)
 	}
 
-	stored, err := req.core.Store().TenantEndpoint(req.ctx(), req.core.Pool(), hook.Tenant, hook.ID, false)
+	stored, err := req.base.Store.TenantEndpoint(req.ctx(), req.base.Pool, hook.Tenant, hook.ID, false)
 	if err != nil {
-		return req.core.DatabaseError("get webhook endpoint", err)
+		return action.DatabaseError("get webhook endpoint", err)
 	}
 	if stored == nil {
 		return errNoWebhook

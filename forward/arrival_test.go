@@ -372,7 +372,7 @@ func TestGroupKeepsItsCancellationWhileRequestsCanArrive(t *testing.T) {
 	d := newDestination(t)
 	pruneAfter := func(days int) {
 		d.advance(time.Duration(days) * day)
-		_, err := core.InterfaceOf(d.client).Store().PruneGroups(t.Context(), d.db.Pool, 10)
+		_, err := core.Of(d.client).Store.PruneGroups(t.Context(), d.db.Pool, 10)
 		require.NoError(t, err)
 	}
 
@@ -499,7 +499,7 @@ func TestRestoredDigestListsRequestsInTheOrderOfWriting(t *testing.T) {
 	bucket := store.DigestBucket{Tenant: "acme", Channel: "EMAIL", Recipient: address, RecipientKey: address}
 	require.NoError(t, pgx.BeginFunc(t.Context(), d.db.Pool, func(tx pgx.Tx) error {
 		lost := digest.Lost{ID: uuid.Must(uuid.NewV7()), Bucket: bucket, Items: ids}
-		return digest.Restore(t.Context(), core.InterfaceOf(d.client).Store(), tx, []digest.Lost{lost})
+		return digest.Restore(t.Context(), core.Of(d.client).Store, tx, []digest.Lost{lost})
 	}))
 	require.Equal(t, []string{"older", "newer"}, d.digest())
 }
@@ -514,7 +514,7 @@ func TestDigestIsNotBuiltWithAnItemThatASweepHasYetToCancel(t *testing.T) {
 	built.Job.Tenant = "acme"
 	built.Job.Group = "sale"
 	require.NoError(t, pgx.BeginFunc(t.Context(), d.db.Pool, func(tx pgx.Tx) error {
-		return core.InterfaceOf(d.client).Store().InsertDigests(t.Context(), tx, []*store.NewDigest{built})
+		return core.Of(d.client).Store.InsertDigests(t.Context(), tx, []*store.NewDigest{built})
 	}))
 	require.Zero(t, built.ID)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
@@ -45,7 +46,7 @@ func (r *Receiver) knownChannels(ctx context.Context, batch []received) ([]notif
 		return known, nil
 	}
 
-	names, err := r.core.KnownChannels(ctx)
+	names, err := r.base.KnownChannels(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -66,9 +67,9 @@ func (r *Receiver) sentChannels(ctx context.Context) ([]notifyq.Channel, error) 
 		return last.names, nil
 	}
 
-	names, err := r.core.Store().SentChannels(ctx, r.core.Pool())
+	names, err := r.base.Store.SentChannels(ctx, r.base.Pool)
 	if err != nil {
-		return nil, r.core.DatabaseError("read channels", err)
+		return nil, action.DatabaseError("read channels", err)
 	}
 
 	sent := appendChannels(nil, names)

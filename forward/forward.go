@@ -53,7 +53,7 @@ func Event(database string, n notifyq.Notification) (notifyq.Event, error) {
 	if err := checkForwardable(&n); err != nil {
 		return notifyq.Event{}, err
 	}
-	if err := core.Check[*notifyq.Client](n); err != nil {
+	if err := core.Of(new(notifyq.ClientConfig)).Check(n); err != nil {
 		return notifyq.Event{}, err
 	}
 

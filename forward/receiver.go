@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
@@ -37,7 +38,7 @@ type Config struct {
 // Receiver turns requests into jobs of one database. It is safe for concurrent use, and any number can share a database.
 type Receiver struct {
 	client    *notifyq.Client
-	core      core.Client
+	base      *action.Client
 	cfg       Config
 	retention retention
 
@@ -56,7 +57,7 @@ func NewReceiver(client *notifyq.Client, cfg Config) (*Receiver, error) {
 	}
 
 	cfg.Channels = slices.Clone(cfg.Channels)
-	return &Receiver{client: client, core: core.InterfaceOf(client), cfg: cfg}, nil
+	return &Receiver{client: client, base: core.Of(client), cfg: cfg}, nil
 }
 
 // Limits of one transaction.
@@ -117,7 +118,7 @@ func (r *Receiver) read(event *notifyq.Event) (received, error) {
 	if err != nil {
 		return received{}, err
 	}
-	if tenant := r.core.Tenant(); tenant != nil && req.Tenant == "" {
+	if tenant := r.base.Tenant; tenant != nil && req.Tenant == "" {
 		req.Tenant = *tenant
 	}
 
@@ -138,7 +139,7 @@ func (r *Receiver) storeBatch(ctx context.Context, batch []received) {
 		part := parts[0]
 		parts = parts[1:]
 
-		err := guard.Call(r.core.Log(), "Schedule", func() error { return r.schedule(ctx, part) })
+		err := guard.Call(r.base.Log, "Schedule", func() error { return r.schedule(ctx, part) })
 		if err == nil {
 			continue
 		}
@@ -166,7 +167,7 @@ func (r *Receiver) storeBatch(ctx context.Context, batch []received) {
 func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 	details, states, err := r.checkArrival(ctx, batch)
 	if err != nil {
-		return r.core.DatabaseError("check requests", err)
+		return action.DatabaseError("check requests", err)
 	}
 
 	known, err := r.knownChannels(ctx, batch)
@@ -182,7 +183,7 @@ func (r *Receiver) schedule(ctx context.Context, batch []received) error {
 		}
 	}
 
-	scheduled, err := core.With(r.client, action.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
+	scheduled, err := sibling.With(r.client, action.Options{Forwarded: details}).ScheduleMany(ctx, notifications)
 	if err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func (r *Receiver) newBatcher() *batcher {
 	return &batcher{
 		Run:    r.storeCalls,
 		Size:   func(e notifyq.Event) int { return len(e.Body) },
-		Logger: r.core.Log(),
+		Logger: r.base.Log,
 		Name:   "Schedule",
 	}
 }

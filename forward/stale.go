@@ -40,7 +40,7 @@ func (r *Receiver) checkArrival(ctx context.Context, batch []received) ([]action
 		}
 	}
 
-	states, err := r.core.Store().ForwardedStates(ctx, r.core.Pool(), keys)
+	states, err := r.base.Store.ForwardedStates(ctx, r.base.Pool, keys)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -100,7 +100,7 @@ func (r *Receiver) keepRepeated(ctx context.Context, batch []received, states []
 	var repetitions []store.Repetition
 	missed := make(map[uuid.UUID]bool)
 	for i, state := range states {
-		otherTenant := r.core.Tenant() != nil && *r.core.Tenant() != batch[i].Tenant
+		otherTenant := r.base.Tenant != nil && *r.base.Tenant != batch[i].Tenant
 		if otherTenant || state.KeptSince.IsZero() {
 			continue
 		}
@@ -114,7 +114,7 @@ func (r *Receiver) keepRepeated(ctx context.Context, batch []received, states []
 		}
 	}
 
-	kept, err := r.core.Store().RecordRepetitions(ctx, r.core.Pool(), repetitions)
+	kept, err := r.base.Store.RecordRepetitions(ctx, r.base.Pool, repetitions)
 	if err != nil {
 		return nil, err
 	}
@@ -137,12 +137,12 @@ const workersCacheTime = 10 * time.Second
 func (r *Receiver) maxAge(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
 	if last := r.retention.readAt.Load(); last == nil || now.Sub(*last) > workersCacheTime {
-		shortest, known, err := r.core.Store().ShortestRetention(ctx, r.core.Pool())
+		shortest, known, err := r.base.Store.ShortestRetention(ctx, r.base.Pool)
 		if err != nil {
 			return 0, err
 		}
 
-		if err := r.core.Store().KeepCancellations(ctx, r.core.Pool(), r.cfg.MaxAge); err != nil {
+		if err := r.base.Store.KeepCancellations(ctx, r.base.Pool, r.cfg.MaxAge); err != nil {
 			return 0, err
 		}
 

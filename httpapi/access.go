@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
@@ -224,30 +225,30 @@ func takesReason(rt *route.Route) bool {
 	if slices.Contains(parameterNames(rt.Query), "reason") {
 		return true
 	}
-	return rt.Body != nil && rt.Body.Type != nil && slices.Contains(modelOf(rt.Body.Type).names, "reason")
+	return rt.Body != nil && rt.Body.Type != nil && slices.Contains(decode.Names(rt.Body.Type), "reason")
 }
 
 // requireReason rejects an action without a reason. A reason of the wrong type is left to the decoder.
 func requireReason(reason string, body []byte) error {
 	if len(body) > 0 {
-		if !isObject(body) {
+		if !decode.IsObject(body) {
 			return nil
 		}
 
 		for name, value := range strictjson.Members(body) {
-			if isNull(value) { // the same as absent
+			if decode.IsNull(value) { // the same as absent
 				continue
 			}
 
-			var d decoder
+			var d decode.Decoder
 			switch name {
 			case "dryRun":
 				if string(value) == "true" { // a dry run changes nothing
 					return nil
 				}
 			case "reason":
-				reason = d.decodeString("reason", value)
-				if d.err() != nil {
+				reason = d.String("reason", value)
+				if d.Errors != nil {
 					return nil
 				}
 			}

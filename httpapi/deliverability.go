@@ -73,7 +73,7 @@ func (a *apiHandler) getDeliverability(ctx context.Context, call *route.Call) (r
 
 	page, err := call.Client.Deliverability(ctx, notifyq.DeliverabilityParams{
 		Tenant:     call.Query.Get("tenant"),
-		Channel:    a.normalizeChannel(call.Query.Get("channel")),
+		Channel:    a.channels().Normalize(call.Query.Get("channel")),
 		Group:      call.Query.Get("group"),
 		Category:   call.Query.Get("category"),
 		Since:      since,

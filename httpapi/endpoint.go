@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/route"
 )
@@ -97,14 +98,14 @@ func (a *apiHandler) newCall(rt *route.Route, r *http.Request) *route.Call {
 			panic("httpapi: " + rt.Op.OperationID + " decodes another type than it declares")
 		}
 
-		d := decoder{
-			api:         a,
-			channels:    slices.Concat(rt.Channels, channels),
-			response:    rt.Body.Response,
-			unknownLast: rt.UnknownLast,
+		d := decode.Decoder{
+			Served:      a.channels(),
+			Extra:       slices.Concat(rt.Channels, channels),
+			Response:    rt.Body.Response,
+			UnknownLast: rt.UnknownLast,
 		}
 
-		return d.decode(call.Body, into)
+		return fieldsError(d.Body(call.Body, into))
 	}
 
 	return call

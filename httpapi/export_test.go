@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
 
 const (
 	MaxBatchBytes = maxBatchBytes
 	MaxEnabled    = maxRedrivenOnEnable
-	TimeRule      = timeRule
+	TimeRule      = spelling.TimeRule
 )
 
 // OperatorAction describes a route that changes state on an operator's behalf.

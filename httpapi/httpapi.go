@@ -15,6 +15,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -31,8 +32,6 @@ const (
 // Config configures the handler. Client and Authenticate are required. A zero limit selects the default, and a negative
 // limit is an error.
 type Config struct {
-	corePort
-
 	// Client accesses the queue. The handler restricts it to the caller's tenant for each request.
 	Client *notifyq.Client
 
@@ -78,7 +77,7 @@ type apiHandler struct {
 	http.Handler // mux, wrapped in middleware
 
 	cfg         Config
-	core        core.Client
+	base        *action.Client
 	mux         *http.ServeMux
 	huma        huma.API
 	patterns    []string // registered in mux
@@ -107,17 +106,17 @@ func New(cfg Config) (http.Handler, error) {
 }
 
 func newAPI(cfg Config) *apiHandler {
-	internals := core.InterfaceOf(cfg.Client)
+	internals := core.Of(cfg.Client)
 
 	cfg.Channels = slices.Clone(cfg.Channels)
-	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout+internals.Margins().Timeout)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout+internals.Margins.Timeout)
 	cfg.MaxMemoryBytes = cmp.Or(cfg.MaxMemoryBytes, defaultMaxMemoryBytes)
 	cfg.MaxRequests = cmp.Or(cfg.MaxRequests, defaultMaxRequests)
 	cfg.PoolSize = cmp.Or(cfg.PoolSize, defaultPoolSize)
 
 	a := &apiHandler{
 		cfg:    cfg,
-		core:   internals,
+		base:   internals,
 		mux:    http.NewServeMux(),
 		quotas: newQuotas(&cfg),
 	}

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -62,17 +62,17 @@ var priorities = map[string]notifyq.Priority{
 // decodeNotification decodes one notification, which errors refer to as field. The payload aliases value.
 func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Notification, error) {
 	var req api.Notification
-	d := decoder{api: a}
-	given := d.decodeObject(field, "", value, reflect.ValueOf(&req).Elem())
+	d := decode.Decoder{Served: a.channels()}
+	given := d.Object(field, "", value, reflect.ValueOf(&req).Elem())
 
 	notification := notifyq.Notification{
 		IdempotencyKey: req.IdempotencyKey,
 		Recipient:      req.Recipient,
-		Channel:        a.normalizeChannel(req.Channel),
+		Channel:        a.channels().Normalize(req.Channel),
 		Payload:        req.Payload.RawMessage,
 		Priority:       priorities[req.Priority],
 		SendAt:         timeOf(req.SendAt),
-		Delay:          seconds(req.DelaySeconds),
+		Delay:          api.Duration(req.DelaySeconds),
 		ExpiresAt:      timeOf(req.ExpiresAt),
 		MaxAttempts:    req.MaxAttempts,
 		OnAmbiguous:    normalize(req.OnAmbiguous, ambiguousPolicies),
@@ -87,54 +87,36 @@ func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Not
 	if slices.Contains(given, "fallback") {
 		f := &req.Fallback
 		notification.Fallback = &notifyq.Fallback{
-			After:     seconds(f.AfterSeconds),
+			After:     api.Duration(f.AfterSeconds),
 			Recipient: f.Recipient,
-			Channel:   a.normalizeChannel(f.Channel),
+			Channel:   a.channels().Normalize(f.Channel),
 			Payload:   f.Payload.RawMessage,
 			ExpiresAt: timeOf(f.ExpiresAt),
 		}
 	}
 
 	if slices.Contains(given, "digest") {
-		notification.Digest = &notifyq.Digest{Key: req.Digest.Key, Window: seconds(req.Digest.WindowSeconds)}
+		notification.Digest = &notifyq.Digest{Key: req.Digest.Key, Window: api.Duration(req.Digest.WindowSeconds)}
 	}
 
 	if slices.Contains(given, "sendAt") && slices.Contains(given, "delaySeconds") {
-		d.addError("delaySeconds", "must not be combined with sendAt")
+		d.AddError("delaySeconds", "must not be combined with sendAt")
 	}
-	if err := d.err(); err != nil {
+	if err := fieldsError(d.Errors); err != nil {
 		return notification, err
 	}
 
-	if !a.servesChannel(notification.Channel) {
-		return notification, invalidRequest("channel", "must be one of "+a.channelNames())
+	if !a.channels().Has(notification.Channel) {
+		return notification, invalidRequest("channel", "must be one of "+a.channels().Names())
 	}
-	if notification.Fallback != nil && !a.servesChannel(notification.Fallback.Channel) {
-		return notification, invalidRequest("fallback.channel", "must be one of "+a.channelNames())
+	if notification.Fallback != nil && !a.channels().Has(notification.Fallback.Channel) {
+		return notification, invalidRequest("fallback.channel", "must be one of "+a.channels().Names())
 	}
 
 	return notification, nil
 }
 
 var ambiguousPolicies = []notifyq.AmbiguousPolicy{notifyq.AmbiguousRetry, notifyq.AmbiguousPark}
-
-// normalizeChannel returns the configured channel that name refers to.
-func (a *apiHandler) normalizeChannel(name string) notifyq.Channel {
-	return normalize(name, a.cfg.Channels)
-}
-
-// servesChannel reports whether notifications may name a channel.
-func (a *apiHandler) servesChannel(channel notifyq.Channel) bool {
-	return len(a.cfg.Channels) == 0 || slices.Contains(a.cfg.Channels, channel)
-}
-
-func (a *apiHandler) channelNames() string {
-	names := make([]string, len(a.cfg.Channels))
-	for i, channel := range a.cfg.Channels {
-		names[i] = string(channel)
-	}
-	return strings.Join(names, ", ")
-}
 
 type batchBody struct {
 	Notifications []api.Notification `json:"notifications" nullable:"false" maxItems:"1000"`
@@ -146,12 +128,12 @@ const maxBatch = 1000
 // splitBatch returns a batch's undecoded notifications. It cannot use the decoder, which needs strict JSON; see checkJSON.
 func splitBatch(body []byte) ([][]byte, error) {
 	const field = "notifications"
-	if !isObject(body) {
+	if !decode.IsObject(body) {
 		return nil, invalidRequest("body", "must be an object")
 	}
 
 	var (
-		d               decoder
+		d               decode.Decoder
 		items           [][]byte
 		found           bool
 		reportedUnknown bool
@@ -159,7 +141,7 @@ func splitBatch(body []byte) ([][]byte, error) {
 	for name, value := range strictjson.Members(body) {
 		if name != field {
 			if !reportedUnknown {
-				d.addError("body", unknownRule("field", name, []string{field}))
+				d.AddError("body", decode.UnknownRule("field", name, []string{field}))
 				reportedUnknown = true
 			}
 			continue
@@ -170,10 +152,10 @@ func splitBatch(body []byte) ([][]byte, error) {
 		}
 		found = true
 
-		d.expect(isArray(value), field, value, "must be an array")
+		d.Expect(decode.IsArray(value), field, value, "must be an array")
 		for i, item := range strictjson.Elements(value) {
 			if i == maxBatch {
-				d.addError(field, fmt.Sprintf("must be at most %d", maxBatch))
+				d.AddError(field, fmt.Sprintf("must be at most %d", maxBatch))
 				break
 			}
 			items = append(items, item)
@@ -181,10 +163,10 @@ func splitBatch(body []byte) ([][]byte, error) {
 	}
 
 	if !found {
-		d.addError(field, "is required")
+		d.AddError(field, "is required")
 	}
 
-	return items, d.err()
+	return items, fieldsError(d.Errors)
 }
 
 // resultBody is the response to one notification of a batch: id and replayed, or error.

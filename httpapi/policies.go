@@ -6,15 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"reflect"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -143,7 +141,7 @@ func listPolicies(ctx context.Context, call *route.Call) (route.Reply, error) {
 
 	body := api.Policies{Items: make([]api.StoredPolicy, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
-		body.Items[i] = encodePolicy(&page[i])
+		body.Items[i] = api.NewStoredPolicy(&page[i])
 	}
 	return route.Reply{Body: body}, nil
 }
@@ -154,7 +152,7 @@ func getPolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
 		return route.Reply{}, err
 	}
 
-	return route.Reply{Body: encodePolicy(&p)}, nil
+	return route.Reply{Body: api.NewStoredPolicy(&p)}, nil
 }
 
 func setPolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
@@ -176,7 +174,7 @@ func setPolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
 		return route.Reply{}, policyError(call, err)
 	}
 
-	return route.Reply{Body: encodePolicy(&stored)}, nil
+	return route.Reply{Body: api.NewStoredPolicy(&stored)}, nil
 }
 
 func updatePolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
@@ -195,7 +193,7 @@ func updatePolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
 		return route.Reply{}, policyError(call, err)
 	}
 
-	stored := encodePolicy(&p)
+	stored := api.NewStoredPolicy(&p)
 	return route.Reply{Body: stored, Warning: ignoredNulls(call.Body, &stored)}, nil
 }
 
@@ -205,7 +203,7 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 	var ignored []string
 	for name, value := range strictjson.Members(body) {
 		for stored := range strictjson.Members(text) {
-			if isNull(value) && name == stored {
+			if decode.IsNull(value) && name == stored {
 				ignored = append(ignored, name)
 			}
 		}
@@ -309,47 +307,6 @@ func deletePolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
 	return route.Reply{Body: api.DeletedPolicy{Category: category}}, nil
 }
 
-// dayNames is indexed by time.Weekday, modulo 7.
-var dayNames = []string{
-	"sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sun", "mon", "tue", "wed", "thu", "fri", "sat",
-}
-
-func encodePolicy(policy *notifyq.StoredPolicy) api.StoredPolicy {
-	body := api.StoredPolicy{
-		Category:                     policy.Category,
-		Essential:                    policy.Essential,
-		Unsubscribe:                  policy.Unsubscribe,
-		TimeZone:                     api.Text(policy.TimeZone),
-		UpdatedAt:                    api.At(policy.UpdatedAt),
-		Limits:                       make([]api.CategoryLimit, len(policy.Limits)),
-		QuietHours:                   make([]api.QuietHours, len(policy.QuietHours)),
-		FallbackOnUndeliveredSeconds: int(policy.FallbackOnUndelivered / time.Second),
-		ExpireAfterSeconds:           int(policy.ExpireAfter / time.Second),
-		InheritedExpireAfterSeconds:  int(policy.InheritedExpireAfter / time.Second),
-	}
-
-	if policy.Override {
-		body.Tenant = &policy.Tenant
-	}
-
-	for i, l := range policy.Limits {
-		body.Limits[i] = api.CategoryLimit{
-			Max:           l.Max,
-			WindowSeconds: int(l.Window / time.Second),
-			Channel:       string(l.Channel),
-			Drop:          l.Drop,
-		}
-	}
-
-	for i, q := range policy.QuietHours {
-		body.QuietHours[i] = api.QuietHours{From: q.From, Until: q.Until, Channel: string(q.Channel)}
-		for _, day := range q.Days {
-			body.QuietHours[i].Days = append(body.QuietHours[i].Days, dayNames[day])
-		}
-	}
-	return body
-}
-
 // checkPolicyIdentity accepts a null tenant anywhere, so that a default policy can be the start of an override.
 func checkPolicyIdentity(call *route.Call) error {
 	tenant := cmp.Or(call.Query.Get("tenant"), call.Tenant)
@@ -378,80 +335,12 @@ func policyChannels(p *notifyq.Policy) []notifyq.Channel {
 // decodePolicy overwrites the fields of policy that the body contains. The body may name the stored channels.
 func decodePolicy(call *route.Call, policy *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
 	// Decode over the current values, so that omitted members stay unchanged.
-	current := encodePolicy(&notifyq.StoredPolicy{Policy: *policy})
+	current := api.NewStoredPolicy(&notifyq.StoredPolicy{Policy: *policy})
 	req := current.Policy()
 	if err := call.Decode(&req, stored...); err != nil {
 		return "", err
 	}
 
-	applyPolicy(&req, policy)
+	req.Apply(policy)
 	return req.Reason, nil
-}
-
-// applyPolicy overwrites policy with a request that the decoder has checked.
-func applyPolicy(req *api.Policy, policy *notifyq.Policy) {
-	policy.Essential = req.Essential
-	policy.Unsubscribe = req.Unsubscribe
-	policy.TimeZone = req.TimeZone
-	policy.FallbackOnUndelivered = seconds(req.FallbackOnUndeliveredSeconds)
-	policy.ExpireAfter = seconds(req.ExpireAfterSeconds)
-
-	policy.Limits = nil
-	for _, l := range req.Limits {
-		policy.Limits = append(policy.Limits, notifyq.CategoryLimit{
-			Max:     l.Max,
-			Window:  seconds(l.WindowSeconds),
-			Channel: notifyq.Channel(l.Channel),
-			Drop:    l.Drop,
-		})
-	}
-
-	policy.QuietHours = nil
-	for _, q := range req.QuietHours {
-		hours := notifyq.QuietHours{From: q.From, Until: q.Until, Channel: notifyq.Channel(q.Channel)}
-		for _, day := range q.Days {
-			hours.Days = append(hours.Days, time.Weekday(slices.Index(dayNames, day)%7))
-		}
-		policy.QuietHours = append(policy.QuietHours, hours)
-	}
-}
-
-// ruleChannel reports whether a policy or limit may name a channel, because a misspelled one would silently disable its rule.
-func (d *decoder) ruleChannel(name string) (channel notifyq.Channel, known bool) {
-	if slices.Contains(d.channels, notifyq.Channel(name)) {
-		return notifyq.Channel(name), true
-	}
-	return d.api.ruleChannel(name)
-}
-
-func (d *decoder) decodeCategoryLimit(field string, object []byte, l *api.CategoryLimit) {
-	const maxWindowSeconds = 31 * 24 * 60 * 60
-	errorsBefore := len(d.fieldErrors)
-	d.decodeObject(field, field+".", object, reflect.ValueOf(l).Elem())
-	windowOutOfRange := l.WindowSeconds <= 0 || l.WindowSeconds > maxWindowSeconds
-	if len(d.fieldErrors) == errorsBefore && windowOutOfRange {
-		d.addError(field+".windowSeconds", "must be between 1 and 2,678,400 (31 days)")
-	}
-}
-
-// decodeDays returns elements of dayNames. It refuses an empty array, which the library would take as every day.
-func (d *decoder) decodeDays(field string, array []byte, spec *member) []string {
-	if !d.checkMaxItems(field, array, spec) {
-		return nil
-	}
-
-	var days []string
-	for _, value := range strictjson.Elements(array) {
-		var day string
-		if isString(value) {
-			day = normalize(string(strictjson.Unquote(value)), dayNames)
-		}
-		days = append(days, day)
-	}
-
-	unknown := func(day string) bool { return !slices.Contains(dayNames, day) }
-	if len(days) == 0 || slices.ContainsFunc(days, unknown) {
-		d.addError(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
-	}
-	return days
 }

@@ -11,8 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
 
 // Limits of bodies.
@@ -170,7 +172,7 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 		if !slices.ContainsFunc(known, func(p route.Parameter) bool { return p.Name == name }) {
 			fieldErrors = append(fieldErrors, httpserver.FieldError{
 				Field: "query",
-				Rule:  unknownRule("parameter", name, parameterNames(known)),
+				Rule:  decode.UnknownRule("parameter", name, parameterNames(known)),
 			})
 			break
 		}
@@ -216,7 +218,7 @@ func readLimit(query url.Values) (int, error) {
 		return 0, nil
 	}
 
-	number, whole := wholeNumber(query.Get("limit"))
+	number, whole := spelling.WholeNumber(query.Get("limit"))
 	if !whole || number < 1 || number > maxLimit {
 		return 0, invalidRequest("limit", "must be a whole number between 1 and 1,000")
 	}

@@ -14,11 +14,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/suppressions"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/suppressioncsv"
 )
@@ -162,7 +162,7 @@ func (a *apiHandler) listSuppressions(ctx context.Context, call *route.Call) (ro
 		return route.Reply{}, err
 	}
 
-	filter := notifyq.SuppressionFilter{Tenant: call.Query.Get("tenant"), Channel: a.normalizeChannel(call.Query.Get("channel"))}
+	filter := notifyq.SuppressionFilter{Tenant: call.Query.Get("tenant"), Channel: a.channels().Normalize(call.Query.Get("channel"))}
 	return suppressionPage(ctx, call, filter, limit, call.Query.Get("cursor"))
 }
 
@@ -180,7 +180,7 @@ func (a *apiHandler) suppressionFilter(f *api.SuppressionFilter) notifyq.Suppres
 	return notifyq.SuppressionFilter{
 		Address:  f.Address,
 		Tenant:   f.Tenant,
-		Channel:  a.normalizeChannel(f.Channel),
+		Channel:  a.channels().Normalize(f.Channel),
 		Category: f.Category,
 		Reason:   notifyq.SuppressionReason(f.Type),
 		Since:    timeOf(f.Since),
@@ -215,10 +215,10 @@ func (a *apiHandler) addSuppression(ctx context.Context, call *route.Call) (rout
 		return route.Reply{}, err
 	}
 
-	channel := a.normalizeChannel(req.Channel)
+	channel := a.channels().Normalize(req.Channel)
 
 	// A misspelled channel would silently suppress nothing.
-	if !a.servesChannel(channel) {
+	if !a.channels().Has(channel) {
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
@@ -335,7 +335,7 @@ func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 
 func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (route.Reply, error) {
 	opts := suppressioncsv.Options{
-		Channel:   a.normalizeChannel(call.Query.Get("channel")),
+		Channel:   a.channels().Normalize(call.Query.Get("channel")),
 		Channels:  a.cfg.Channels,
 		Category:  call.Query.Get("category"),
 		Country:   call.Query.Get("country"),
@@ -367,7 +367,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (
 		return route.Reply{}, err
 	}
 
-	if opts.Channel != "" && !a.servesChannel(opts.Channel) {
+	if opts.Channel != "" && !a.channels().Has(opts.Channel) {
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
@@ -376,7 +376,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (
 		client = client.ForTenant(call.Query.Get("tenant"))
 	}
 	if call.AllTenants {
-		client = core.With(client, action.Options{WithoutSuppressionCap: true})
+		client = sibling.With(client, action.Options{WithoutSuppressionCap: true})
 	}
 
 	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(call.Body), opts)
@@ -411,7 +411,7 @@ func (a *apiHandler) exportSuppressions(ctx context.Context, call *route.Call) (
 	file := &httpserver.Download{To: call.Response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
 	exportErr := suppressioncsv.Export(ctx, call.Client, file, notifyq.SuppressionFilter{
 		Tenant:   call.Query.Get("tenant"),
-		Channel:  a.normalizeChannel(call.Query.Get("channel")),
+		Channel:  a.channels().Normalize(call.Query.Get("channel")),
 		Category: call.Query.Get("category"),
 		Reason:   reason,
 		Since:    since,

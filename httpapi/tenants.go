@@ -5,9 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -17,7 +15,6 @@ import (
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
-	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000}}, "backlog": 100000}`
@@ -290,7 +287,7 @@ func decodeLimits(call *route.Call, limits *notifyq.TenantLimits, stored ...noti
 	limits.RatePerSecond = req.RatePerSecond
 	limits.Backlog = req.Backlog
 	limits.BacklogReserve = req.BacklogReserve
-	limits.Horizon = seconds(req.HorizonSeconds)
+	limits.Horizon = api.Duration(req.HorizonSeconds)
 	limits.Weight = req.Weight
 	limits.Paused = req.Paused
 	limits.CountCopies = req.CountCopies
@@ -313,66 +310,6 @@ func decodeLimits(call *route.Call, limits *notifyq.TenantLimits, stored ...noti
 	return req.Reason, nil
 }
 
-// decodeExemptions decodes names such as quotas.EMAIL.daily, and normalizes the channel in them. An unknown channel is allowed,
-// because an exemption can be set before its default limit.
-func (d *decoder) decodeExemptions(field string, array []byte, spec *member) []string {
-	const rule = "must be an array of strings"
-	if !d.expect(isArray(array), field, array, rule) || !d.checkMaxItems(field, array, spec) {
-		return nil
-	}
-
-	var names []string
-	for _, value := range strictjson.Elements(array) {
-		if !d.expect(isString(value), field, value, rule) {
-			return nil
-		}
-
-		name := string(strictjson.Unquote(value))
-		if quota, ok := strings.CutPrefix(name, "quotas."); ok && strings.Contains(quota, ".") {
-			period := strings.LastIndexByte(quota, '.')
-			channel, _ := d.ruleChannel(quota[:period])
-			name = "quotas." + string(channel) + quota[period:]
-		}
-
-		names = append(names, name)
-	}
-
-	return names
-}
-
-// decodeQuotas overwrites the values that the object contains, and keeps the others.
-func (d *decoder) decodeQuotas(object []byte, into *map[string]api.Quota) {
-	if !d.expect(isObject(object), "quotas", object, "must be an object with a member for each channel") {
-		return
-	}
-
-	if *into == nil {
-		*into = map[string]api.Quota{}
-	}
-
-	quotas := *into
-	seen := map[notifyq.Channel]bool{}
-	errorsBefore := len(d.fieldErrors)
-	for name, value := range strictjson.Members(object) {
-		channel, known := d.ruleChannel(name)
-		if !known || seen[channel] {
-			d.addError("quotas", "must name only this server's channels, each at most once")
-			return
-		}
-
-		seen[channel] = true
-		if !isNull(value) {
-			q := quotas[string(channel)]
-			d.decodeValue("quotas."+string(channel), value, &member{}, reflect.ValueOf(&q).Elem())
-			quotas[string(channel)] = q
-		}
-
-		if len(d.fieldErrors) > errorsBefore {
-			return // reporting every channel would let a request cause a larger response
-		}
-	}
-}
-
 func (a *apiHandler) listUsage(ctx context.Context, call *route.Call) (route.Reply, error) {
 	from, err := readDate(call.Query, "from")
 	if err != nil {
@@ -391,7 +328,7 @@ func (a *apiHandler) listUsage(ctx context.Context, call *route.Call) (route.Rep
 
 	page, err := call.Client.Usage(ctx, notifyq.UsageParams{
 		Tenant:  call.Query.Get("tenant"),
-		Channel: a.normalizeChannel(call.Query.Get("channel")),
+		Channel: a.channels().Normalize(call.Query.Get("channel")),
 		From:    from,
 		To:      to,
 		Limit:   limit,

@@ -12,7 +12,7 @@ import (
 )
 
 func (a *apiHandler) databaseResponds(ctx context.Context) bool {
-	return a.probe.Responds(ctx, a.core.Store(), a.core.Pool(), min(probe.Timeout, a.cfg.Timeout))
+	return a.probe.Responds(ctx, a.base.Store, a.base.Pool, min(probe.Timeout, a.cfg.Timeout))
 }
 
 // timeoutError returns err, unless the request ran out of time although the database responds.

@@ -8,8 +8,9 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/operate/jobs"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -34,5 +35,5 @@ func Jobs(ctx context.Context, db poolOrTx, schema, recipient string) ([]notifyq
 	}
 
 	slices.SortFunc(rows, func(a, b store.Job) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	return core.Jobs[*notifyq.Client](rows), nil
+	return action.FromRows(rows, jobs.Unredacted), nil
 }

@@ -156,7 +156,7 @@ func defaultSchema(cfg *notifyq.WorkerConfig) string {
 	if client == nil {
 		return notifyq.DefaultSchema
 	}
-	return core.InterfaceOf(client).Store().Schema()
+	return core.Of(client).Store.Schema()
 }
 
 // skipBackoff retries immediately, but decides as if each attempt had waited for its backoff.

@@ -74,11 +74,11 @@ func (h *handler) otherChannels(ctx context.Context, provider string, home notif
 // knownChannels returns the configured channels and those that the client knows. After an error, the list is incomplete.
 func (h *handler) knownChannels(ctx context.Context) ([]notifyq.Channel, error) {
 	channels := slices.Clone(h.channels)
-	if h.core == nil {
+	if h.base == nil {
 		return channels, nil
 	}
 
-	known, err := h.core.KnownChannels(ctx)
+	known, err := h.base.KnownChannels(ctx)
 	for _, name := range known {
 		channels = append(channels, notifyq.Channel(name))
 	}

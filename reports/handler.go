@@ -17,7 +17,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
@@ -63,7 +62,7 @@ type result struct {
 
 type handler struct {
 	client  Recorder
-	core    core.Client // nil with a custom Recorder
+	base    *action.Client // nil with a custom Recorder
 	sources map[string]source
 	auth    authLog
 	probe   probe.Shared
@@ -238,9 +237,9 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 
 // databaseResponds probes the database. It returns false for a custom Recorder.
 func (h *handler) databaseResponds(ctx context.Context) bool {
-	if h.core == nil {
+	if h.base == nil {
 		return false
 	}
 
-	return h.probe.Responds(ctx, h.core.Store(), h.core.Pool(), probe.Timeout)
+	return h.probe.Responds(ctx, h.base.Store, h.base.Pool, probe.Timeout)
 }

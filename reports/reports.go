@@ -121,7 +121,7 @@ func New(cfg Config) (http.Handler, error) {
 		auth:    authLog{providers: map[string]authState{}},
 	}
 	if isClient {
-		h.core = core.InterfaceOf(client)
+		h.base = core.Of(client)
 	}
 
 	for _, provider := range cfg.providers() {

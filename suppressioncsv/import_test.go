@@ -77,12 +77,12 @@ func TestAStoredDomainCanBeListedAndRemovedButNotImported(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrInvalid)
 
 	// An earlier release stored such entries.
-	inner := core.InterfaceOf(client)
-	secret, err := inner.Store().Secret(t.Context(), inner.Pool())
+	inner := core.Of(client)
+	secret, err := inner.Store.Secret(t.Context(), inner.Pool)
 	require.NoError(t, err)
 	old := store.Suppression{Channel: "EMAIL", Address: entry.Address, Hash: secret.Hash(entry.Address), Reason: "manual"}
-	require.NoError(t, store.InTx(t.Context(), inner.Pool(), func(q store.Querier) error {
-		_, err := inner.Store().AddSuppressions(t.Context(), q, []store.Suppression{old})
+	require.NoError(t, store.InTx(t.Context(), inner.Pool, func(q store.Querier) error {
+		_, err := inner.Store.AddSuppressions(t.Context(), q, []store.Suppression{old})
 		return err
 	}))
 

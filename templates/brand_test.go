@@ -119,7 +119,7 @@ func TestOnlySendingAndRevealingCallTheBrandFunction(t *testing.T) {
 		}
 
 		require.Empty(t, findingsOf(set))
-		_, previewed, err := core.InterfaceOf(set).Preview("t/sms.tmpl", false)
+		_, previewed, err := core.Of(set).Preview("t/sms.tmpl", false)
 		require.NoError(t, err)
 		require.JSONEq(t, `{"text":"From App"}`, string(previewed))
 
@@ -127,7 +127,7 @@ func TestOnlySendingAndRevealingCallTheBrandFunction(t *testing.T) {
 		require.Empty(t, asked)
 
 		job := &core.TemplateJob{Tenant: "acme", Channel: "SMS", Payload: p}
-		revealed, _, err := core.InterfaceOf(set).Display(t.Context(), job)
+		revealed, _, err := core.Of(set).Display(t.Context(), job)
 		require.NoError(t, err)
 		require.JSONEq(t, `{"text":"From Own"}`, string(revealed))
 		require.Equal(t, []string{"acme"}, asked)

@@ -159,7 +159,7 @@ func TestRenderAndRevealShowWhatEachChatGets(t *testing.T) {
 	data := variables{"v": "@all >"}
 	for _, hook := range []string{toSlack, toMattermost, toGoogle} { // a cached result must not serve the next chat
 		sent := scheduleAndDeliver(t, set, "CHAT", data, hook)
-		revealed, _, err := core.InterfaceOf(set).Display(t.Context(), &core.TemplateJob{Channel: "CHAT", Payload: payloadOf(t, data, hook)})
+		revealed, _, err := core.Of(set).Display(t.Context(), &core.TemplateJob{Channel: "CHAT", Payload: payloadOf(t, data, hook)})
 		require.NoError(t, err)
 		assert.JSONEq(t, string(sent.payload), string(revealed))
 	}
@@ -168,7 +168,7 @@ func TestRenderAndRevealShowWhatEachChatGets(t *testing.T) {
 func TestThePreviewTakesTheChatFromTheFileName(t *testing.T) {
 	t.Parallel()
 	set := load(t, "t/teams.tmpl", chatText("«markup:markdown»§"), "t/sample.json", `{"v":"v2.1"}`)
-	_, shown, err := core.InterfaceOf(set).Preview("t/teams.tmpl", false)
+	_, shown, err := core.Of(set).Preview("t/teams.tmpl", false)
 	require.NoError(t, err)
 	assert.JSONEq(t, `{"text":"v2.1"}`, string(shown))
 }

@@ -7,14 +7,12 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 )
 
-type corePort = core.Port[coreTemplates]
+type hiddenTemplates = core.Hidden[coreTemplates]
 
-// coreTemplates implements core.Templates.
+// coreTemplates implements core.Templates. It is what core.Of returns for a Set.
 type coreTemplates struct{ set *Set }
 
 var _ core.Templates = coreTemplates{}
-
-func (coreTemplates) Wrap(s *Set) core.Templates { return coreTemplates{set: s} }
 
 // Unwrap is not part of the interface, because package core cannot import this one.
 func (t coreTemplates) Unwrap() *Set { return t.set }

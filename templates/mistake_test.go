@@ -246,7 +246,7 @@ func TestAnItemIsAcceptedWhileOnlyItsDigestIsBroken(t *testing.T) {
 		assert.NoError(t, err)
 
 		// Otherwise, a user who has chosen a digest would get the item at once.
-		_, err = core.InterfaceOf(set).RenderItem(&core.TemplateItem{Channel: "EMAIL", Payload: item, InDigest: true, Chosen: true})
+		_, err = core.Of(set).RenderItem(&core.TemplateItem{Channel: "EMAIL", Payload: item, InDigest: true, Chosen: true})
 		assert.NoError(t, err)
 
 		assert.ErrorIs(t, set.Prepare(t.Context(), digest("EMAIL", item, item)), content.ErrUnrendered)

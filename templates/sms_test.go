@@ -54,7 +54,7 @@ func TestOnlyATemplatesSMSIsStraightened(t *testing.T) {
 	own := load(t, "t/sms.tmpl", "It’s {{.Data.v}}", "digest/sms.tmpl", "{{range .Items}}• {{.Text}} {{end}}")
 	assert.Equal(t, "* It's a * It's a", deliver(t, own, digest("SMS", p, p)).Text)
 
-	revealed, _, err := core.InterfaceOf(set).Display(t.Context(), &core.TemplateJob{Channel: "SMS", Payload: p})
+	revealed, _, err := core.Of(set).Display(t.Context(), &core.TemplateJob{Channel: "SMS", Payload: p})
 	require.NoError(t, err)
 	assert.JSONEq(t, `{"text":"It's a"}`, string(revealed))
 	findings := load(t, "t/sms.tmpl", "It’s "+strings.Repeat("x", 139)).Check()

@@ -74,7 +74,7 @@ type hiddenOptions = core.Hidden[core.TemplateOptions]
 type Set struct {
 	words  // for the unsubscribe and preference pages
 	brands // likewise
-	corePort
+	hiddenTemplates
 
 	cfg        Config
 	shared     sharedPayloads
@@ -108,6 +108,7 @@ func New(cfg Config) (*Set, error) {
 	}
 
 	s := &Set{cfg: cfg, brandCache: newBrandCache(cfg)}
+	core.Of(s).set = s
 	s.words = locale.NewSource(s.currentCatalogue)
 	s.brands = brand.NewSource(s.pageBrand)
 

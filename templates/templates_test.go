@@ -484,5 +484,5 @@ func TestUnreadIsCountedOnlyIfATemplateReadsIt(t *testing.T) {
 func TestFilesListsTheChannelsInTheDefaultLanguage(t *testing.T) {
 	t.Parallel()
 	set := load(t, "a/sms.tmpl", "t", "a/sms.de.tmpl", "t", "a/push.ios.tmpl", "t", "a/email.de.tmpl", "t", "b/sms.de.tmpl", "t", "layout.tmpl", "")
-	require.Equal(t, map[string][]string{"a": {"push.ios", "sms"}, "b": nil}, core.InterfaceOf(set).Files())
+	require.Equal(t, map[string][]string{"a": {"push.ios", "sms"}, "b": nil}, core.Of(set).Files())
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/test/formtest"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
@@ -73,7 +73,7 @@ func TestUndoKeepsAnOptOutThatArrivesAfterItsCheck(t *testing.T) {
 	s := open(t)
 	link := s.send(mail{})[0].UnsubscribeURL
 	s.request("POST", link, oneClick, 200)
-	checked := core.With(s.client, action.Options{SeenOptOut: s.entries()[0].CreatedAt})
+	checked := sibling.With(s.client, action.Options{SeenOptOut: s.entries()[0].CreatedAt})
 
 	s.request("POST", link, oneClick, 200)
 	_, err := checked.Suppressions().Resubscribe(t.Context(), path.Base(link))

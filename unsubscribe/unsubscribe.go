@@ -30,6 +30,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/linkpage"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -71,7 +72,6 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	return &handler{
 		client:      client,
-		core:        core.InterfaceOf(client),
 		options:     o,
 		senders:     linkpage.Senders{Name: o.SenderName, Templates: o.Templates},
 		connections: semaphore.NewWeighted(maxConnections),
@@ -80,7 +80,6 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 
 type handler struct {
 	client      *notifyq.Client
-	core        core.Client
 	options     Options
 	senders     linkpage.Senders
 	connections *semaphore.Weighted
@@ -185,7 +184,7 @@ func (h *handler) undoShown(ctx context.Context, token string, submitted linkpag
 
 	// The removal checks again, because an opt-out may arrive meanwhile.
 	seen := cmp.Or(link.OptedOutAt, time.Unix(0, 0))
-	p, err := h.undo(ctx, core.With(h.client, action.Options{SeenOptOut: seen}), token, submitted)
+	p, err := h.undo(ctx, sibling.With(h.client, action.Options{SeenOptOut: seen}), token, submitted)
 	if err != nil {
 		return page{}, err
 	}

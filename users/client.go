@@ -42,6 +42,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -84,13 +85,12 @@ type Config struct {
 // Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound]. A user exists in the
 // client's tenant once [Client.Put] has stored her, or a request of the SQL function notify_json has committed with her in newUsers.
 type Client struct {
-	corePort
-	callerAccess
+	hiddenInternals
 
 	pool         *pgxpool.Pool
 	root         *notifyq.Client // for all tenants
 	queue        *notifyq.Client // scoped to tenant
-	core         core.Client
+	base         *action.Client
 	store        *store.Store
 	log          *slog.Logger
 	templates    core.Templates // nil without Config.Templates
@@ -115,8 +115,6 @@ type Client struct {
 	replayedAt time.Time // from forReplay
 	auditID    uuid.UUID // of a running Erase
 }
-
-type callerAccess = core.Hidden[core.Access]
 
 const (
 	day = 24 * time.Hour
@@ -149,8 +147,8 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		return nil, invalid("TokenKeys", err.Error())
 	}
 
-	internals := core.InterfaceOf(queue)
-	if internals.Tenant() != nil {
+	internals := core.Of(queue)
+	if internals.Tenant != nil {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
 
@@ -164,27 +162,27 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		PlainTemplates:    plainTemplates,
 	}
 	if cfg.Templates != nil {
-		c.templates = core.InterfaceOf(cfg.Templates)
+		c.templates = core.Of(cfg.Templates)
 		added.Templates = c.templates
 		added.MissingFiles = c.missingFiles
 	}
 
-	internals.SetUsers(added)
+	internals.Users.Set(added)
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
 }
 
 // newClient returns a client without a Config, and adds nothing to queue.
 func newClient(pool *pgxpool.Pool, queue *notifyq.Client) *Client {
-	internals := core.InterfaceOf(queue)
+	internals := core.Of(queue)
 	return &Client{
 		pool:         pool,
 		root:         queue,
 		queue:        queue.ForTenant(""),
-		core:         internals,
-		store:        internals.Store(),
-		log:          internals.Log(),
-		schemaPrefix: schema.Quote(internals.Store().Schema()) + ".",
+		base:         internals,
+		store:        internals.Store,
+		log:          internals.Log,
+		schemaPrefix: schema.Quote(internals.Store.Schema()) + ".",
 		sweptAt:      new(atomic.Pointer[time.Time]),
 		logged:       new(loggedWarnings),
 		streams:      newHub(),
@@ -197,17 +195,25 @@ func (c *Client) queueWith(options action.Options) *notifyq.Client {
 	options.ReplayedAt = c.replayedAt
 	options.AuditID = c.auditID
 	options.AllTenants = !c.scoped || core.Of(c).AllTenants
-	return core.With(c.queue, options)
+	return sibling.With(c.queue, options)
 }
 
 // templatesFor returns Config.Templates, except for the samples of -dev. It returns nil if there are none.
 func (c *Client) templatesFor(category, user string) core.Templates {
-	return cmp.Or(c.core.SampleTemplates(category, user), c.templates)
+	return cmp.Or(c.samplesFor(category, user), c.templates)
+}
+
+// samplesFor returns the templates of -dev's samples, or nil.
+func (c *Client) samplesFor(category, user string) core.Templates {
+	if c.base.SampleTemplates == nil {
+		return nil
+	}
+	return c.base.SampleTemplates(category, user)
 }
 
 // setFor is like templatesFor, for the set's public methods.
 func (c *Client) setFor(category, user string) *templates.Set {
-	if samples, ok := c.core.SampleTemplates(category, user).(interface{ Unwrap() *templates.Set }); ok {
+	if samples, ok := c.samplesFor(category, user).(interface{ Unwrap() *templates.Set }); ok {
 		return samples.Unwrap()
 	}
 	return c.cfg.Templates
@@ -333,7 +339,7 @@ func (c *Client) mapError(what string, err error) error {
 	if errors.Is(err, notifyq.ErrBacklogFull) {
 		return err
 	}
-	return c.core.DatabaseError(what, err)
+	return action.DatabaseError(what, err)
 }
 
 // query runs a statement with forced plans. For each row, it scans into targets and calls each, which may be nil.

@@ -389,7 +389,7 @@ func (a *app) finishPurge(tenant string) {
 	a.run(time.Minute)
 	for advanced := true; advanced; {
 		var err error
-		advanced, err = core.InterfaceOf(a.queue).Store().ContinuePurge(a.t.Context(), a.pool, tenant)
+		advanced, err = core.Of(a.queue).Store.ContinuePurge(a.t.Context(), a.pool, tenant)
 		require.NoError(a.t, err)
 	}
 }

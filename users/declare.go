@@ -8,9 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/policies"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -84,7 +83,7 @@ func (c *Client) declareOne(
 	name string,
 	declaration Declaration,
 ) ([]string, error) {
-	rules, err := core.Rules[*notifyq.Client](declaration.Policy)
+	rules, err := policies.RulesOf(declaration.Policy)
 	if err != nil {
 		return nil, err
 	}

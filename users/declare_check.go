@@ -2,7 +2,6 @@ package users
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,22 +9,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/policies"
 )
-
-type corePort = core.Port[coreDeclarer]
-
-// coreDeclarer implements core.Declarer.
-type coreDeclarer struct{}
-
-var _ core.Declarer[*notifyq.Client, Declaration, notifyq.Channel] = coreDeclarer{}
-
-func (coreDeclarer) Check(name string, declaration Declaration, channels []notifyq.Channel, d core.Deployment) []error {
-	return declarationCheck{Deployment: d, channels: channels}.errors(name, declaration)
-}
-
-func (coreDeclarer) Declare(ctx context.Context, queue *notifyq.Client, all map[string]Declaration) error {
-	return newClient(core.InterfaceOf(queue).Pool(), queue).declare(ctx, all)
-}
 
 // setupTerms names the fields of a Setup.
 var setupTerms = core.Terms{
@@ -140,7 +125,7 @@ func (c declarationCheck) policyErrors(p *notifyq.Policy) []error {
 
 // checkRules returns the first mistake in p. Its first entry has the given index in the declaration.
 func checkRules(p *notifyq.Policy, index int) error {
-	_, err := core.Rules[*notifyq.Client](p)
+	_, err := policies.RulesOf(p)
 	broken, ok := errors.AsType[*notifyq.InvalidError](err)
 	if !ok {
 		return err

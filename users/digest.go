@@ -26,7 +26,7 @@ import (
 // plainTemplates returns a set with only the built-in formats of a digest.
 var plainTemplates = sync.OnceValue(func() core.Templates {
 	set, _ := templates.New(templates.Config{FS: embed.FS{}, Reload: true}) // with Reload, an empty directory is no error
-	return core.InterfaceOf(set)
+	return core.Of(set)
 })
 
 // markChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. It returns

@@ -171,9 +171,9 @@ func (c *Client) storeSearched(ctx context.Context, p ListParams) error {
 
 // searchForms returns the canonical addresses that a term finds. Without a converter, a phone number is stored as it was given.
 func (c *Client) searchForms(term string) []string {
-	forms := c.core.Canonicals(term)
+	forms := c.base.SuppressionAddresses(term)
 	number := address.Number(term)
-	if address.IsNational(term) && c.core.Canonical("SMS", term) == address.Canonical("SMS", term) {
+	if address.IsNational(term) && c.base.SuppressionAddress("SMS", term) == address.Canonical("SMS", term) {
 		return append(forms, address.Internationals(number)...)
 	}
 	return append(forms, address.Nationals("SMS", number)...)

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/warn"
+	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
@@ -253,7 +254,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	}
 
 	if c.replayedAt.IsZero() {
-		total.Warning = strings.TrimSpace(total.Warning + " " + c.core.WarnOfCopies(ctx, &c.tenant, id, addresses))
+		total.Warning = strings.TrimSpace(total.Warning + " " + erase.WarnOfCopies(ctx, c.base, &c.tenant, id, addresses))
 	}
 	return nil
 }
@@ -338,7 +339,7 @@ func (c *Client) addErased(ctx context.Context, total *notifyq.Erased, erased no
 func (c *Client) isShared(ctx context.Context, id, address string) (bool, error) {
 	var shared bool
 	err := c.read(ctx, "erase user", func(q store.Querier) error {
-		return c.queryRow(ctx, q, addressInUseSQL, c.tenant, c.core.Canonicals(address)).Scan(&shared)
+		return c.queryRow(ctx, q, addressInUseSQL, c.tenant, c.base.SuppressionAddresses(address)).Scan(&shared)
 	})
 	if err != nil {
 		return true, err
@@ -376,9 +377,9 @@ type requestedUse struct {
 }
 
 func (c *Client) findRequested(ctx context.Context, id, address string) (use requestedUse, err error) {
-	forms := c.core.Canonicals(address)
+	forms := c.base.SuppressionAddresses(address)
 	matches := func(text string) bool {
-		return slices.ContainsFunc(c.core.Canonicals(text), func(form string) bool { return slices.Contains(forms, form) })
+		return slices.ContainsFunc(c.base.SuppressionAddresses(text), func(form string) bool { return slices.Contains(forms, form) })
 	}
 
 	var found []store.RequestedAddress

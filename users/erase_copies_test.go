@@ -296,7 +296,7 @@ func TestErasureFindsEverySpellingOfACopy(t *testing.T) {
 func TestADigestThatWaitsForAnErasureGetsTheNewPayload(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
-	s := core.InterfaceOf(a.queue).Store()
+	s := core.Of(a.queue).Store
 	item := mailTo("item", `"text":"t",`+annAndCy)
 	item.Digest = &notifyq.Digest{Window: time.Hour}
 	jobs := []uuid.UUID{a.schedule(item)}
@@ -330,7 +330,7 @@ func TestALargeSensitiveMailLoadsAfterAnErasure(t *testing.T) {
 	_, err := a.queue.EraseRecipient(t.Context(), "ann@example.com")
 	require.NoError(t, err)
 
-	payload, err := core.InterfaceOf(a.queue).Store().LoadSensitive(t.Context(), a.pool, claimed, len(n.Payload))
+	payload, err := core.Of(a.queue).Store.LoadSensitive(t.Context(), a.pool, claimed, len(n.Payload))
 	require.NoError(t, err)
 	requireCopyToCy(t, notifyq.Delivery{Payload: payload})
 }

@@ -261,7 +261,7 @@ func removedBefore(contact *Contact, at time.Time) bool {
 // writeJobsTo writes a contact's jobs that name no user. A search also matches keys, and other people's IDs on other channels.
 func (e *export) writeJobsTo(ctx context.Context, contact *Contact, written map[uuid.UUID]bool) error {
 	search := notifyq.ListParams{Search: contact.Address}
-	canonical := e.client.core.Canonical(string(contact.Channel), contact.Address)
+	canonical := e.client.base.SuppressionAddress(contact.Channel, contact.Address)
 	base, _, _ := strings.Cut(string(contact.Channel), ".")
 	anyChannel := address.Mailbox(canonical) != "" || strings.HasPrefix(contact.Address, "+")
 
@@ -282,7 +282,7 @@ func (e *export) writeJobsTo(ctx context.Context, contact *Contact, written map[
 
 	return e.eachJob(ctx, search, func(job *notifyq.Job) error {
 		onChannel := covers(notifyq.Channel(base), job.Channel)
-		sameAddress := (onChannel || anyChannel) && e.client.core.Canonical(string(job.Channel), job.Recipient) == canonical
+		sameAddress := (onChannel || anyChannel) && e.client.base.SuppressionAddress(job.Channel, job.Recipient) == canonical
 		sameNumber := onChannel && unambiguousNumber && address.Same(job.Recipient, contact.Address)
 		if !sameAddress && !sameNumber {
 			return nil

@@ -141,7 +141,7 @@ func (f *fanOut) scheduleJobs(ctx context.Context) error {
 		waiting = append(waiting, user.jobs...)
 	}
 
-	worthSharing := len(f.toNotify) >= minSharers || f.client.core.AlwaysShares()
+	worthSharing := len(f.toNotify) >= minSharers || f.client.base.AlwaysShare
 	if worthSharing && !f.notice.Sensitive && !f.avoidsCap(store.CapContentBytes) {
 		f.payloads.share = f.contentSharer(ctx)
 	}

@@ -218,8 +218,8 @@ func TestSystemProxyRepeatsLateReportsAtTheNewDatabase(t *testing.T) {
 	require.Empty(t, m.to.run(0))
 
 	// A search of recent jobs no longer finds this one.
-	queue := core.InterfaceOf(m.to.queue)
-	_, err = queue.Store().PruneJobs(t.Context(), queue.Pool(), uuid.Nil, -time.Second, 100)
+	queue := core.Of(m.to.queue)
+	_, err = queue.Store.PruneJobs(t.Context(), queue.Pool, uuid.Nil, -time.Second, 100)
 	require.NoError(t, err)
 
 	bounce := `{"kind":"bounced","channel":"EMAIL","providerId":"a-unique-message-of-bolt","address":"gone@example.com"}`

@@ -152,7 +152,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	}
 
 	if !c.inCallerTx() && len(f.jobIDs) > 0 {
-		c.core.Wake(ctx)
+		c.base.Wake(ctx)
 	}
 	return c.resultOf(ctx, f), nil
 }

@@ -212,7 +212,7 @@ func (c *Client) updateSuppressions(
 				Reason:    store.SuppressUnsubscribe,
 				CreatedAt: time.Now(),
 				Automatic: true,
-				Event:     c.core.ReportEvents(),
+				Event:     c.base.ReportEvents,
 			}
 			if pref.Enabled {
 				removed = append(removed, event)
@@ -267,7 +267,7 @@ func (c *Client) updateContactSuppressions(
 		_, err := c.store.RemoveSuppressions(ctx, q, store.Removal{
 			SuppressionFilter: store.SuppressionFilter{ID: entry.ID},
 			Seen:              entry.ChosenAt(), // an open transaction may be repeating the opt-out
-			Event:             c.core.ReportEvents(),
+			Event:             c.base.ReportEvents,
 			Silent:            shared || !sameCategory || announce,
 		})
 		if err != nil {

@@ -48,13 +48,13 @@ func newInboxReads(c *Client) *inboxReads {
 	r.obsolete.Run = c.findObsolete
 	r.obsolete.Name = "check for read items"
 	r.obsolete.Logger = c.log
-	r.obsolete.Unshared = c.core.HasPoolHook()
+	r.obsolete.Unshared = c.base.HasPoolHook
 	r.obsolete.Size = func(jobs []userJob) int { return len(jobs) * bytesPerJob }
 
 	r.unread.Run = c.countUnread
 	r.unread.Name = "count unread items"
 	r.unread.Logger = c.log
-	r.unread.Unshared = c.core.HasPoolHook()
+	r.unread.Unshared = c.base.HasPoolHook
 	r.unread.Alone = c.countUnreadAlone
 	return r
 }

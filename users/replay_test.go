@@ -35,8 +35,8 @@ func newRestorable(t *testing.T) (a *app, root *notifyq.Client) {
 func newRestorableTenants(t *testing.T, via ...users.Via) (shop, rival *app, root *notifyq.Client) {
 	t.Helper()
 	a := newApp(t, via...)
-	core.InterfaceOf(a.queue).Store().RestoreEvents, a.worker.RequestEvents = true, true
-	require.NoError(t, core.InterfaceOf(a.queue).Store().SetRecordEvents(t.Context(), a.pool, true))
+	core.Of(a.queue).Store.RestoreEvents, a.worker.RequestEvents = true, true
+	require.NoError(t, core.Of(a.queue).Store.SetRecordEvents(t.Context(), a.pool, true))
 	return a.tenant("shop"), a.tenant("rival"), a.queue
 }
 
@@ -62,7 +62,7 @@ func (a *app) backUp() (restore func()) {
 // received returns the bodies of new events as a receiver might have them: twice, and in the wrong order.
 func (a *app) received() string {
 	by := store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}
-	events, err := core.InterfaceOf(a.queue).Store().ClaimEvents(a.t.Context(), a.pool, by, store.Cursor{}, 1000, 1<<20)
+	events, err := core.Of(a.queue).Store.ClaimEvents(a.t.Context(), a.pool, by, store.Cursor{}, 1000, 1<<20)
 	require.NoError(a.t, err)
 	var text strings.Builder
 	for _, e := range slices.Backward(append(events, events...)) {
@@ -246,7 +246,7 @@ func TestReplayKeepsTheLatestChoice(t *testing.T) {
 	t.Parallel()
 	for _, restoreEvents := range []bool{true, false} {
 		a, root := newRestorable(t)
-		core.InterfaceOf(root).Store().RestoreEvents = restoreEvents
+		core.Of(root).Store.RestoreEvents = restoreEvents
 		a.put(person("out", "out@x.test"), person("in", "in@x.test"), person("back", "back@x.test"), person("all", "all@x.test"))
 		a.prefer("in", email, false)
 		restore := a.backUp()
@@ -530,7 +530,7 @@ func TestAUsersRetractionIsOneOfNotifyqsOwnEvents(t *testing.T) {
 	a.retractFor("ann", users.Retraction{Key: "comment"})
 
 	by := store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}
-	events, err := core.InterfaceOf(a.queue).Store().ClaimEvents(t.Context(), a.pool, by, store.Cursor{}, 10, 1<<20)
+	events, err := core.Of(a.queue).Store.ClaimEvents(t.Context(), a.pool, by, store.Cursor{}, 10, 1<<20)
 	require.NoError(t, err)
 	require.Len(t, events, 1)
 	require.Equal(t, topics.Topic{Name: "notice.withdrawn_for_user", Own: true}, events[0].Source())

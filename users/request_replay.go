@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/operate/restore"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -253,5 +254,5 @@ func (f *fanOut) endReplayedJobs(ctx context.Context) error {
 	if f.replayed == nil || f.jobIDs == nil {
 		return nil
 	}
-	return f.client.core.ReplayRequest(ctx, f.unit, f.replayed, slices.Concat(f.jobIDs, f.fallbackIDs))
+	return restore.ReplayRequest(ctx, f.client.base, f.unit, f.replayed, slices.Concat(f.jobIDs, f.fallbackIDs))
 }

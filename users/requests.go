@@ -163,7 +163,7 @@ func (l *requestLoop) drain(ctx context.Context) {
 
 // applyNext reports whether it has found a request. A request's own error is stored with it, and is not returned.
 func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
-	limit := requestTimeLimit + l.client.core.Margins().Timeout
+	limit := requestTimeLimit + l.client.base.Margins.Timeout
 	applyCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
@@ -344,7 +344,7 @@ func refusalText(r *store.NoticeRequest, refusal *notifyq.InvalidError) string {
 func (l *requestLoop) report(ctx context.Context, applied *application, result store.NoticeResult) {
 	leftToOthers := errors.Is(applied.err, errNoTemplate) && result.Retry == 0
 	if applied.hasJobs || leftToOthers {
-		l.client.core.Wake(ctx)
+		l.client.base.Wake(ctx)
 	}
 
 	r := applied.request

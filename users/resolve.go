@@ -351,7 +351,7 @@ func (h *hooks) readResolutions(
 			asked[target.Category] = true
 		}
 
-		canonical := h.client.core.Canonical(string(target.Channel), target.Recipient)
+		canonical := h.client.base.SuppressionAddress(target.Channel, target.Recipient)
 		rows.add(target.Tenant, target.User, strings.ToLower(target.Category), string(target.Channel), canonical, declared)
 	}
 

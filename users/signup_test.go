@@ -651,7 +651,7 @@ func (a *app) removeOptOuts(address string) {
 	a.t.Helper()
 	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{Addresses: []string{address}}}
 	require.NoError(a.t, pgx.BeginFunc(a.t.Context(), a.pool, func(tx pgx.Tx) error {
-		return second(core.InterfaceOf(a.queue).Store().RemoveUserOptOuts(a.t.Context(), tx, removal))
+		return second(core.Of(a.queue).Store.RemoveUserOptOuts(a.t.Context(), tx, removal))
 	}))
 }
 

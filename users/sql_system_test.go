@@ -139,7 +139,7 @@ func TestSystemUsersWorkInEveryQueryModeWithTheGrants(t *testing.T) {
 					cfg.RuntimeParams["DateStyle"], cfg.RuntimeParams["TimeZone"] = "SQL, DMY", "Asia/Kolkata"
 				}
 			}))
-			core.InterfaceOf(a.queue).Store().RestoreEvents = true
+			core.Of(a.queue).Store.RestoreEvents = true
 			tx := a.begin()
 			a.write(a.In(tx))
 			require.NoError(t, tx.Rollback(t.Context()))
@@ -168,7 +168,7 @@ func TestSystemUsersWorkWithLibPQ(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	a := newApp(t)
-	core.InterfaceOf(a.queue).Store().RestoreEvents = true
+	core.Of(a.queue).Store.RestoreEvents = true
 	address := a.db.URL
 	if !strings.Contains(address, "?") {
 		address += "?sslmode=disable"

@@ -289,7 +289,7 @@ func (c *Client) setTiming(ctx context.Context, id string, change Timing, was *Q
 	}
 
 	if !c.inCallerTx() {
-		c.core.Wake(ctx)
+		c.base.Wake(ctx)
 	}
 	return after.Timing, nil
 }

@@ -117,7 +117,7 @@ func (c *Client) contactOf(channel notifyq.Channel, recipient string) (contact, 
 	if err != nil {
 		return contact{}, err
 	}
-	return contact{channel: channel, address: address, canonical: c.core.Canonical(string(channel), address)}, nil
+	return contact{channel: channel, address: address, canonical: c.base.SuppressionAddress(channel, address)}, nil
 }
 
 const insertUsersSQL = `

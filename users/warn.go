@@ -83,7 +83,7 @@ func (c *Client) warnOfWaits(ctx context.Context, action string, names ...string
 	}
 	if !c.inCallerTx() { // a timeout would end the caller's transaction
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timing.WarningTimeout+c.core.Margins().Warning)
+		ctx, cancel = context.WithTimeout(ctx, timing.WarningTimeout+c.base.Margins.Warning)
 		defer cancel()
 	}
 
@@ -117,7 +117,7 @@ func (c *Client) warnOfChannels(ctx context.Context, action, field string, chann
 
 	// Skip the query in a caller's transaction, which may hold the pool's last connection.
 	if !c.inCallerTx() {
-		for _, name := range c.core.ServedChannels(ctx) {
+		for _, name := range c.base.ServedChannels(ctx) {
 			known = append(known, notifyq.Channel(name))
 		}
 	}

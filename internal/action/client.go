@@ -32,7 +32,10 @@ type Client struct {
 	Servers    *replica.Reads     // routes reads to the replica or the primary
 	Background *dbpool.Background // for work on Pool that no caller waits for
 	Producer   *producer.Producer
-	Margins    timing.Margins // zero except in tests
+
+	// These are zero except in tests.
+	Margins     timing.Margins
+	AlwaysShare bool // see testmode.Options
 
 	// These are set by ForTenant and With.
 	Tenant   *string // nil means all tenants

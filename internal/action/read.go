@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 )
@@ -96,4 +98,12 @@ func (c *Client) Read(
 
 	RecordReadAge(ctx, server)
 	return nil
+}
+
+// ReadStats runs a query on the read replica if possible, and maps its error with [DatabaseError].
+func (c *Client) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
+	err := c.Read(ctx, StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		return true, query(ctx, from.Pool)
+	})
+	return DatabaseError(what, err)
 }

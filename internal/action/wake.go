@@ -82,3 +82,9 @@ func (w *Wakers) WakeHere() {
 		f()
 	}
 }
+
+// Wake is like notifyq.Client.Wake, but has a context for the pool's hooks.
+func (c *Client) Wake(ctx context.Context) {
+	c.JobWakers.Wake(ctx)
+	c.RelayWakers.Wake(ctx)
+}

@@ -1,34 +1,17 @@
-// Package core is the interface between the root package and its siblings, such as users and the console. It adds nothing to the
-// public API.
+// Package core lets the root package and its siblings, such as users and the console, share what is not public API.
 //
-// A sibling obtains a [Client] once, in its constructor:
+// [Of] returns the internal part of a public struct. For a notifyq.Client, that is the argument of the functions in
+// internal/operate:
 //
-//	r.core = core.InterfaceOf(client)
-//
-// It passes [Options] to change what a public method does:
-//
-//	core.With(client, action.Options{SkipCopies: true}).Erase(ctx, params)
+//	link, err := suppressions.Link(ctx, core.Of(client), token)
 //
 // In the other direction, a sibling adds stages to a configuration, and the root package runs them:
 //
 //	core.Of(&workerConfig).Users = stages
 //
-// The root package imports this one, so its types appear here as type parameters. Its side of the interface is in stages.go.
-// Avoid methods on generic types, because every importer of the root package compiles them again.
+// The root package imports this one, so its types appear here as type parameters. Avoid methods on generic types, because
+// every importer of the root package compiles them again.
 package core
-
-// Port gives a public type an internal interface, which the adapter A implements. The type embeds it under an unexported alias.
-type Port[A any] struct{}
-
-func (*Port[A]) adapter(A) {} //nolint:unused // it only lets the compiler infer A
-
-type hasPort[A any] interface{ adapter(A) }
-
-// InterfaceOf returns the [Client] of a *notifyq.Client, or the [Templates] of a *templates.Set.
-func InterfaceOf[V hasPort[A], A interface{ Wrap(V) I }, I any](v V) I {
-	var adapter A
-	return adapter.Wrap(v)
-}
 
 // Hidden gives a public struct internal fields, such as [ClientStages]. The struct embeds it under an unexported alias.
 type Hidden[T any] struct{ value T }

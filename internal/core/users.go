@@ -29,25 +29,20 @@ type Users struct {
 	PlainTemplates func() Templates
 }
 
-// Access is hidden in a users.Client.
-type Access struct {
-	AllTenants bool // see action.Options.AllTenants
-}
-
 // SharedUsers holds the [Users] of a client and its copies. It is safe for concurrent use.
 type SharedUsers struct {
 	mu    sync.Mutex
 	users Users
 }
 
-// Get implements Client.Users.
+// Get returns what package users has added, or else the zero value.
 func (s *SharedUsers) Get() Users {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.users
 }
 
-// Set implements Client.SetUsers.
+// Set replaces that. If u has no templates, it keeps those of an earlier call.
 func (s *SharedUsers) Set(u Users) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,4 +65,20 @@ type Restorer interface {
 	ReplayUserWithdrawal(ctx context.Context, id string, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
 	// ReplayRemoval removes a contact unless it was registered after at.
 	ReplayRemoval(ctx context.Context, k store.Contact, at time.Time) (bool, error)
+}
+
+// Deployment is what a users.Declaration is checked against, besides the channels.
+type Deployment struct {
+	Templates Templates // nil without templates
+	HasURL    bool      // links have an address to lead to
+	Terms     Terms
+}
+
+// Terms names settings in errors, as their reader knows them.
+type Terms struct {
+	URL           string // such as "Config.URL"
+	Templates     string
+	NoticeField   string // the field of a notice that selects its template
+	ExpireAfter   string
+	NotInChannels string // follows "which is"
 }

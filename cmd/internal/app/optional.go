@@ -73,7 +73,7 @@ func (n *Node) TemplateMistakes() []string {
 	if n.templates == nil {
 		return nil
 	}
-	return core.InterfaceOf(n.templates).Mistakes()
+	return core.Of(n.templates).Mistakes()
 }
 
 func isDir(path string) bool {

@@ -94,7 +94,7 @@ func (d *directory) check(cfg templates.Config) error {
 		return err
 	}
 
-	d.set = core.InterfaceOf(set)
+	d.set = core.Of(set)
 	d.unused = d.set.Unused()
 	for _, f := range set.Check() {
 		d.files[f.File] = append(d.files[f.File], f)

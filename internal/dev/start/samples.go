@@ -65,7 +65,7 @@ func UsesOwn(set *templates.Set) bool {
 	if set == nil {
 		return false
 	}
-	if core.InterfaceOf(set).IsBroken("mention") {
+	if core.Of(set).IsBroken("mention") {
 		return true
 	}
 

@@ -78,7 +78,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := view{Page: p, Nonce: rand.Text(), NeedsKey: r.Header.Get("Authorization") != ""}
 	inbox.SetHeaders(w.Header(), v.Nonce)
 	if p.Templates != nil {
-		v.Mistakes = core.InterfaceOf(p.Templates).Mistakes()
+		v.Mistakes = core.Of(p.Templates).Mistakes()
 	}
 
 	if p.NoSamples == "" {

@@ -430,7 +430,7 @@ func (r *replay) noteKept(event *journal.Event, added bool) {
 	}
 }
 
-// ReplayRequest implements core.Client.ReplayRequest.
+// ReplayRequest ends the new jobs of a request of notify_json as the events that the request has kept say.
 func ReplayRequest(ctx context.Context, c *action.Client, tx store.Querier, events journal.RequestEvents, jobs []uuid.UUID) error {
 	r := &replay{
 		client:    c,

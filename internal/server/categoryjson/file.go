@@ -7,13 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -47,7 +48,7 @@ func (s Server) deployment() core.Deployment {
 		},
 	}
 	if s.Templates != nil {
-		d.Templates = core.InterfaceOf(s.Templates)
+		d.Templates = core.Of(s.Templates)
 	}
 	return d
 }
@@ -71,7 +72,8 @@ func (e *entry) declaration() users.Declaration {
 		Templates:   e.Templates,
 	}
 	if e.Policy != nil {
-		declaration.Policy = core.PolicyOf[*httpapi.Config](e.Policy)
+		declaration.Policy = new(notifyq.Policy)
+		e.Policy.Apply(declaration.Policy)
 	}
 	return declaration
 }
@@ -190,16 +192,17 @@ func newSource(path string, data []byte) (*source, error) {
 // parseEntry adds the entry's mistakes to found.
 func parseEntry(at *node, server Server, found *mistakes) users.Declaration {
 	var e entry
-	decodeErrs := core.Decode(&httpapi.Config{Channels: server.Channels}, at.value, &e, users.Inbox)
+	d := decode.Decoder{Served: server.Channels, Extra: []notifyq.Channel{users.Inbox}, Exhaustive: true}
+	d.Object("", "", at.value, reflect.ValueOf(&e).Elem())
 
 	var undecoded []*node
-	for _, err := range route.Refusals(errors.Join(decodeErrs...)) {
-		undecoded = append(undecoded, found.addError(at, err))
+	for _, broken := range d.Errors {
+		undecoded = append(undecoded, found.addError(at, &notifyq.InvalidError{Field: broken.Field, Rule: broken.Rule}))
 	}
 
 	declaration := e.declaration()
 	errs := e.errors(at.name, server)
-	errs = append(errs, core.CheckDeclaration[*users.Client](at.name, declaration, server.Channels, server.deployment())...)
+	errs = append(errs, core.Of(new(users.Client)).CheckDeclaration(at.name, declaration, server.Channels, server.deployment())...)
 
 	for _, err := range route.Refusals(errors.Join(errs...)) {
 		if err.Field == "Name" { // the entry's own
@@ -220,7 +223,7 @@ func parseEntry(at *node, server Server, found *mistakes) users.Declaration {
 // Store stores the entries by the rules of users.Open, all or none. If an entry conflicts with the stored categories, the error
 // is a [*ConflictError].
 func (f *File) Store(ctx context.Context, queue *notifyq.Client) error {
-	err := core.Declare[*users.Client](ctx, queue, f.Declarations)
+	err := core.Of(new(users.Client)).Declare(ctx, queue, f.Declarations)
 
 	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
 	if !ok {

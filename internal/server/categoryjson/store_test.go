@@ -73,7 +73,7 @@ func TestAPolicyAloneNeitherEnablesUsersNorChangesItsCategory(t *testing.T) {
 	entries := auditLog(t, db)
 	require.Len(t, entries, 3)
 	require.Contains(t, entries[2], "users.Open set_policy a declaration")
-	require.Nil(t, core.InterfaceOf(queue).Users().Directory)
+	require.Nil(t, core.Of(queue).Users.Get().Directory)
 }
 
 func TestAConflictStoresNothing(t *testing.T) {

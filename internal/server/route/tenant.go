@@ -78,7 +78,7 @@ func (c *Call) mayHaveTenants(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 
-	client := core.InterfaceOf(c.Client)
-	found, err := client.Store().MayHaveTenants(ctx, client.Pool())
-	return found, client.DatabaseError("find tenants", err)
+	client := core.Of(c.Client)
+	found, err := client.Store.MayHaveTenants(ctx, client.Pool)
+	return found, action.DatabaseError("find tenants", err)
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -417,6 +417,6 @@ func (h *handler) failurePage(err error) page {
 		return unavailablePage
 	}
 
-	m := errormap.Of(core.InterfaceOf(h.cfg.Client).DatabaseError("sign in", err))
+	m := errormap.Of(action.DatabaseError("sign in", err))
 	return page{Status: m.Status, Title: m.Title, Text: "Your access could not be verified. " + m.Detail}
 }

@@ -18,7 +18,6 @@ import (
 var (
 	tagNotifications string
 	pathID           func(*route.Call) (uuid.UUID, error)
-	seconds          func(int64) time.Duration
 	snoozeJob        func(context.Context, *notifyq.Client, uuid.UUID, time.Duration, notifyq.Operation) (notifyq.Job, error)
 )
 
@@ -55,7 +54,7 @@ func snooze(ctx context.Context, c *route.Call) (route.Reply, error) {
 		return route.Reply{}, err
 	}
 
-	job, err := snoozeJob(ctx, c.Client, id, seconds(b.DelaySeconds), c.Operation(b.Reason)) // your call of the library
+	job, err := snoozeJob(ctx, c.Client, id, api.Duration(b.DelaySeconds), c.Operation(b.Reason)) // your call of the library
 	if err != nil {
 		return route.Reply{}, err
 	}

@@ -114,7 +114,7 @@ func TestLongRedriveRemovesItsRefusalsInOneEntry(t *testing.T) {
 	require.NoError(t, err)
 	addresses := func(job *store.Claimed) []string { return []string{job.Recipient} }
 	for range 2 {
-		_, err := core.InterfaceOf(f.client).Store().StepRedrive(t.Context(), f.pool, redrive.ID, 2, addresses)
+		_, err := core.Of(f.client).Store.StepRedrive(t.Context(), f.pool, redrive.ID, 2, addresses)
 		require.NoError(t, err)
 	}
 

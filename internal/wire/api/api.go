@@ -2,7 +2,7 @@
 // requests that the CLI sends. Requests that only the server needs are declared in httpapi.
 //
 // A type's name is its schema name in the OpenAPI document, and its tags document its members. Generated clients use
-// those names, so a type must not be renamed. The tags of a request also tell httpapi's decoder what to check.
+// those names, so a type must not be renamed. The tags of a request also tell package decode what to check.
 //
 // The root package and the CLI import this package, so it imports neither the root package nor huma.
 package api
@@ -10,6 +10,7 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"math"
 	"time"
 
 	"github.com/google/uuid"
@@ -60,3 +61,10 @@ type TimeText string
 
 // Payload is the message in a request.
 type Payload struct{ json.RawMessage }
+
+// Duration converts seconds, and clamps them to the range of a Duration. The library enforces a much lower limit.
+func Duration[N int | int64](n N) time.Duration {
+	const maxSeconds = int64(math.MaxInt64 / time.Second)
+	clamped := max(-maxSeconds, min(int64(n), maxSeconds))
+	return time.Duration(clamped) * time.Second
+}

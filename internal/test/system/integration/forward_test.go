@@ -376,8 +376,8 @@ func (b *bundle) pruneAfter(d time.Duration) int {
 	b.exec(shift, 24*time.Hour-d)
 	defer b.exec(shift, -24*time.Hour)
 
-	c := core.InterfaceOf(b.client)
-	pruned, err := c.Store().PruneJobs(b.t.Context(), c.Pool(), uuid.Nil, -time.Second, 100)
+	c := core.Of(b.client)
+	pruned, err := c.Store.PruneJobs(b.t.Context(), c.Pool, uuid.Nil, -time.Second, 100)
 	require.NoError(b.t, err)
 	return pruned.Deleted
 }
@@ -389,8 +389,8 @@ func TestRepeatedKeyIsRetriedIfRetentionDeletesItsJobFirst(t *testing.T) {
 	require.NoError(t, b.storeRequests(b.requestOfAge(0, n))[0])
 	b.runDue(b.config(accepting()))
 
-	c := core.InterfaceOf(b.client)
-	_, err := c.Store().ArchiveJobs(t.Context(), c.Pool(), uuid.Nil, -time.Second, 100, func(pgx.Tx, []store.Archived) error {
+	c := core.Of(b.client)
+	_, err := c.Store.ArchiveJobs(t.Context(), c.Pool, uuid.Nil, -time.Second, 100, func(pgx.Tx, []store.Archived) error {
 		results := b.storeRequests(b.requestsTo("north", n, email("other"))...)
 		require.Error(t, results[0], "a later replay would send it")
 		require.False(t, notifyq.IsPermanent(results[0]))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/sibling"
 )
 
 // The empty tenant has no index, so its pages may scan other tenants' jobs. Cursors then reveal only an approximate
@@ -98,7 +98,7 @@ func TestSystemErasureReadsEachJobAFewTimes(t *testing.T) {
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["application_name"] = b.Schema })
 	client := b.newClient(pool, notifyq.ClientConfig{})
 	options := action.Options{SkipCopies: true} // that search has its own bound, which does not grow with the erasure
-	erased, err := core.With(client, options).EraseRecipient(t.Context(), "u@example.test")
+	erased, err := sibling.With(client, options).EraseRecipient(t.Context(), "u@example.test")
 	require.NoError(t, err)
 	require.Equal(t, notifyq.Erased{Erased: jobs}, erased)
 	pool.Close() // a session flushes its statistics when it ends

@@ -10,8 +10,8 @@ import (
 
 func (b *bundle) mayHaveTenants() bool {
 	b.t.Helper()
-	client := core.InterfaceOf(b.client)
-	found, err := client.Store().MayHaveTenants(b.t.Context(), client.Pool())
+	client := core.Of(b.client)
+	found, err := client.Store.MayHaveTenants(b.t.Context(), client.Pool)
 	require.NoError(b.t, err)
 	return found
 }

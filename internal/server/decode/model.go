@@ -1,4 +1,5 @@
-package httpapi
+// Package decode fills structs from JSON by the rules in their tags. The HTTP API and CATEGORIES_FILE share it.
+package decode
 
 import (
 	"encoding/json"
@@ -12,23 +13,23 @@ import (
 	"sync"
 	"time"
 
-	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// decoder fills the struct that documents a body, so that the two cannot disagree. It collects field errors, and callers
-// must check err before they use the struct. See route.Call.Decode for the rules.
-type decoder struct {
-	api *apiHandler
+// Decoder fills the struct that documents a body, so that the two cannot disagree. It collects field errors, and callers
+// must check Errors before they use the struct. See route.Call.Decode for the rules.
+type Decoder struct {
+	Served      Channels
+	Extra       []notifyqtype.Channel // the body may name these too
+	Response    reflect.Type          // if set, the resource's GET response, whose other members are ignored
+	UnknownLast bool                  // an unknown member is reported after the invalid ones, instead of in its place
+	Exhaustive  bool                  // every unknown member and invalid element is reported, for input that an operator has written
 
-	// channels lists the channels that the body may name, in addition to the server's.
-	channels    []notifyq.Channel
-	response    reflect.Type // if set, the resource's GET response, whose other members are ignored
-	unknownLast bool         // an unknown member is reported after the invalid ones, instead of in its place
-	exhaustive  bool         // every unknown member and invalid element is reported, for input that an operator has written
-	fieldErrors []httpserver.FieldError
+	Errors []httpserver.FieldError
 }
 
 // model describes a struct's JSON members.
@@ -43,7 +44,7 @@ type model struct {
 //	library       leaves it to the library to refuse a missing member, or a word that enum lacks
 //	requiredLast  reports a missing member only if the rest of its object is valid
 //
-// Any other word is a format; see decoder.decodeFormatted and decoder.checkText.
+// Any other word is a format; see Decoder.decodeFormatted and Decoder.checkText.
 type member struct {
 	index            []int
 	tag              reflect.StructTag
@@ -77,6 +78,15 @@ func modelOf(t reflect.Type) *model {
 	return m
 }
 
+// Names returns the names of a struct's JSON members. The result must not be modified.
+func Names(t reflect.Type) []string { return modelOf(t).names }
+
+// Field returns the field of the struct's member with the name.
+func Field(t reflect.Type, name string) reflect.StructField {
+	m := modelOf(t)
+	return t.FieldByIndex(m.members[slices.Index(m.names, name)].index)
+}
+
 func newMember(f *reflect.StructField, optional bool) member {
 	spec := member{
 		index:    f.Index,
@@ -106,17 +116,17 @@ func newMember(f *reflect.StructField, optional bool) member {
 	return spec
 }
 
-// decode fills a pointer to a struct from a request's body, which may be empty.
-func (d *decoder) decode(body []byte, into any) error {
+// Body fills a pointer to a struct from a request's body, which may be empty.
+func (d *Decoder) Body(body []byte, into any) []httpserver.FieldError {
 	if len(body) > 0 {
-		d.decodeObject("body", "", body, reflect.ValueOf(into).Elem())
+		d.Object("body", "", body, reflect.ValueOf(into).Elem())
 	}
-	return d.err()
+	return d.Errors
 }
 
-// decodeQuery fills a pointer to a body's struct from the parameters that are named like its strings.
-func decodeQuery(query url.Values, into any) error {
-	var d decoder
+// Query fills a pointer to a body's struct from the parameters that are named like its strings.
+func Query(query url.Values, into any) []httpserver.FieldError {
+	var d Decoder
 	target := reflect.ValueOf(into).Elem()
 	known := modelOf(target.Type())
 	for i, name := range known.names {
@@ -125,23 +135,23 @@ func decodeQuery(query url.Values, into any) error {
 			field.SetString(d.checkText(name, query.Get(name), spec))
 		}
 	}
-	return d.err()
+	return d.Errors
 }
 
 // maxMembers is more than any body type has, so a larger object has unknown members.
 const maxMembers = 100
 
-// decodeObject decodes into a struct, and returns the names of the members that it was given. Errors refer to the object as
+// Object decodes into a struct, and returns the names of the members that it was given. Errors refer to the object as
 // field, and put prefix before the names of its members.
-func (d *decoder) decodeObject(field, prefix string, object []byte, into reflect.Value) []string {
-	if !isObject(object) {
-		d.addError(field, "must be an object")
+func (d *Decoder) Object(field, prefix string, object []byte, into reflect.Value) []string {
+	if !IsObject(object) {
+		d.AddError(field, "must be an object")
 		return nil
 	}
 
 	known := modelOf(into.Type())
 	given := make([]string, 0, 8)
-	errorsBefore := len(d.fieldErrors)
+	errorsBefore := len(d.Errors)
 
 	// Only the first unknown member is reported, so that a small request cannot cause a large response.
 	var unknown string
@@ -153,15 +163,15 @@ func (d *decoder) decodeObject(field, prefix string, object []byte, into reflect
 		}
 
 		i := slices.Index(known.names, name)
-		if i < 0 && d.exhaustive {
-			d.addError(prefix+name, "is unknown"+didYouMean(name, known.names))
+		if i < 0 && d.Exhaustive {
+			d.AddError(prefix+name, "is unknown"+didYouMean(name, known.names))
 			continue
 		}
 		if i < 0 {
 			if unknown == "" && !d.ignores(prefix+name) {
-				unknown = unknownRule("field", name, known.names)
-				if !d.unknownLast {
-					d.addError(field, unknown)
+				unknown = UnknownRule("field", name, known.names)
+				if !d.UnknownLast {
+					d.AddError(field, unknown)
 				}
 			}
 			continue
@@ -170,7 +180,7 @@ func (d *decoder) decodeObject(field, prefix string, object []byte, into reflect
 		spec := &known.members[i]
 
 		// An optional member that is null counts as absent.
-		if spec.readOnly || (!spec.required && isNull(value)) {
+		if spec.readOnly || (!spec.required && IsNull(value)) {
 			continue
 		}
 
@@ -178,34 +188,34 @@ func (d *decoder) decodeObject(field, prefix string, object []byte, into reflect
 		d.decodeValue(prefix+name, value, spec, into.FieldByIndex(spec.index))
 	}
 
-	if unknown != "" && d.unknownLast {
-		d.addError(field, unknown)
+	if unknown != "" && d.UnknownLast {
+		d.AddError(field, unknown)
 	}
 
-	othersValid := len(d.fieldErrors) == errorsBefore
+	othersValid := len(d.Errors) == errorsBefore
 	d.reportMissing(prefix, known, given, othersValid)
 	return given
 }
 
 // reportMissing records the required members that an object lacks.
-func (d *decoder) reportMissing(prefix string, known *model, given []string, othersValid bool) {
+func (d *Decoder) reportMissing(prefix string, known *model, given []string, othersValid bool) {
 	for i, name := range known.names {
 		spec := &known.members[i]
 		if !spec.required || slices.Contains(given, name) {
 			continue
 		}
 		if othersValid || !spec.requiredLast {
-			d.addError(prefix+name, "is required")
+			d.AddError(prefix+name, "is required")
 		}
 	}
 }
 
 // ignores reports whether a field belongs to the response. Any response can have a warning, so generated types have that member.
-func (d *decoder) ignores(field string) bool {
-	return d.response != nil && (field == "warning" || slices.Contains(modelOf(d.response).names, field))
+func (d *Decoder) ignores(field string) bool {
+	return d.Response != nil && (field == "warning" || slices.Contains(modelOf(d.Response).names, field))
 }
 
-func (d *decoder) decodeValue(field string, value []byte, spec *member, into reflect.Value) {
+func (d *Decoder) decodeValue(field string, value []byte, spec *member, into reflect.Value) {
 	if spec.format != "" && d.decodeFormatted(field, value, spec, into) {
 		return
 	}
@@ -223,12 +233,12 @@ func (d *decoder) decodeValue(field string, value []byte, spec *member, into ref
 		if !d.decodeTime(field, value).IsZero() {
 			*target = api.TimeText(strictjson.Unquote(value))
 		}
-	case *notifyq.Channel:
-		name := d.decodeString(field, value)
+	case *notifyqtype.Channel:
+		name := d.String(field, value)
 
 		// The wildcard is not a real channel, so it is not checked. A member without that tag has "" as its wildcard.
 		if name == spec.tag.Get("wildcard") {
-			*target = notifyq.Channel(name)
+			*target = notifyqtype.Channel(name)
 		} else if name != "" {
 			*target = d.checkChannel(field, name)
 		}
@@ -237,13 +247,13 @@ func (d *decoder) decodeValue(field string, value []byte, spec *member, into ref
 	}
 }
 
-func (d *decoder) decodeByKind(field string, value []byte, spec *member, into reflect.Value) {
+func (d *Decoder) decodeByKind(field string, value []byte, spec *member, into reflect.Value) {
 	switch into.Kind() {
 	case reflect.Pointer:
 		into.Set(reflect.New(into.Type().Elem()))
 		d.decodeValue(field, value, spec, into.Elem())
 	case reflect.Struct:
-		d.decodeObject(field, field+".", value, into)
+		d.Object(field, field+".", value, into)
 	case reflect.Slice:
 		d.decodeArray(field, value, spec, into)
 	case reflect.Map:
@@ -258,15 +268,15 @@ func (d *decoder) decodeByKind(field string, value []byte, spec *member, into re
 	case reflect.Float64:
 		into.SetFloat(d.decodeNumber(field, value))
 	default:
-		text := d.decodeString(field, value)
-		if isString(value) {
+		text := d.String(field, value)
+		if IsString(value) {
 			into.SetString(d.checkText(field, text, spec))
 		}
 	}
 }
 
 // decodeFormatted decodes a value whose format replaces the rules of its type, and reports whether it has such a format.
-func (d *decoder) decodeFormatted(field string, value []byte, spec *member, into reflect.Value) bool {
+func (d *Decoder) decodeFormatted(field string, value []byte, spec *member, into reflect.Value) bool {
 	switch spec.format {
 	case "count":
 		limit, _ := strconv.Atoi(spec.tag.Get("maximum"))
@@ -303,20 +313,20 @@ func (d *decoder) decodeFormatted(field string, value []byte, spec *member, into
 }
 
 // checkText applies a member's rules to a string, and returns its canonical spelling.
-func (d *decoder) checkText(field, text string, spec *member) string {
+func (d *Decoder) checkText(field, text string, spec *member) string {
 	switch {
 	case text == "" && spec.nonempty:
-		d.addError(field, "must not be empty")
+		d.AddError(field, "must not be empty")
 	case spec.format == "time", spec.isTime:
-		if _, ok := parseTime(text); !ok {
-			d.addError(field, timeRule)
+		if _, ok := spelling.Time(text); !ok {
+			d.AddError(field, spelling.TimeRule)
 		}
 	case spec.format == "eventID":
 		d.checkEventID(field, text)
 	case spec.format == "ruleChannel":
 		channel, known := d.ruleChannel(text)
 		if !known {
-			d.addError(field, "must be one of this server's channels")
+			d.AddError(field, "must be one of this server's channels")
 		}
 		return string(channel)
 	case spec.enum != nil && !spec.checkedByLibrary:
@@ -327,66 +337,66 @@ func (d *decoder) checkText(field, text string, spec *member) string {
 }
 
 // checkEnum returns the word of the member's enum that text spells. The format "either" only words the error differently.
-func (d *decoder) checkEnum(field, text string, spec *member) string {
-	word := normalize(text, spec.enum)
+func (d *Decoder) checkEnum(field, text string, spec *member) string {
+	word := spelling.Word(text, spec.enum)
 	if slices.Contains(spec.enum, word) {
 		return word
 	}
 
 	if spec.format == "either" {
 		last := len(spec.enum) - 1
-		d.addError(field, "must be "+strings.Join(spec.enum[:last], ", ")+" or "+spec.enum[last])
+		d.AddError(field, "must be "+strings.Join(spec.enum[:last], ", ")+" or "+spec.enum[last])
 	} else {
-		d.addError(field, "must be one of "+strings.Join(spec.enum, ", "))
+		d.AddError(field, "must be one of "+strings.Join(spec.enum, ", "))
 	}
 	return word
 }
 
 // checkChannel also accepts the part of a channel's name before a dot. It rejects other names, because a misspelled channel would
 // silently reach nobody.
-func (d *decoder) checkChannel(field, name string) notifyq.Channel {
-	all := slices.Concat(d.api.cfg.Channels, d.channels)
-	channel := normalize(name, all)
-	covered := func(known notifyq.Channel) bool { return strings.HasPrefix(string(known)+".", string(channel)+".") }
-	if !d.api.servesChannel(channel) && !slices.ContainsFunc(all, covered) {
-		d.addError(field, "must name only this server's channels: "+d.api.channelNames())
+func (d *Decoder) checkChannel(field, name string) notifyqtype.Channel {
+	all := slices.Concat(d.Served, d.Extra)
+	channel := spelling.Word(name, all)
+	covered := func(known notifyqtype.Channel) bool { return strings.HasPrefix(string(known)+".", string(channel)+".") }
+	if !d.Served.Has(channel) && !slices.ContainsFunc(all, covered) {
+		d.AddError(field, "must name only this server's channels: "+d.Served.Names())
 	}
 	return channel
 }
 
 // decodeArray stops at the first invalid element, so that a request cannot cause a larger response.
-func (d *decoder) decodeArray(field string, array []byte, spec *member, into reflect.Value) {
-	if !d.expect(isArray(array), field, array, "must be an array") || !d.checkMaxItems(field, array, spec) {
+func (d *Decoder) decodeArray(field string, array []byte, spec *member, into reflect.Value) {
+	if !d.Expect(IsArray(array), field, array, "must be an array") || !d.checkMaxItems(field, array, spec) {
 		return
 	}
 
 	into.Set(reflect.MakeSlice(into.Type(), 0, 0))
-	errorsBefore := len(d.fieldErrors)
+	errorsBefore := len(d.Errors)
 	for i, value := range strictjson.Elements(array) {
 		into.Set(reflect.Append(into, reflect.Zero(into.Type().Elem())))
 		d.decodeValue(fmt.Sprintf("%s[%d]", field, i), value, spec, into.Index(i))
-		if len(d.fieldErrors) > errorsBefore && !d.exhaustive {
+		if len(d.Errors) > errorsBefore && !d.Exhaustive {
 			return
 		}
 	}
 }
 
 // decodeAudience decodes users' IDs as notify_json does. Null stands for nobody, both as the array and as an element.
-func (d *decoder) decodeAudience(field string, array []byte, spec *member) []string {
-	if isNull(array) {
+func (d *Decoder) decodeAudience(field string, array []byte, spec *member) []string {
+	if IsNull(array) {
 		return nil
 	}
-	if !d.expect(isArray(array), field, array, "must be an array") || !d.checkMaxItems(field, array, spec) {
+	if !d.Expect(IsArray(array), field, array, "must be an array") || !d.checkMaxItems(field, array, spec) {
 		return nil
 	}
 
 	var ids []string
 	for i, value := range strictjson.Elements(array) {
 		switch {
-		case isString(value):
+		case IsString(value):
 			ids = append(ids, string(strictjson.Unquote(value)))
-		case !isNull(value):
-			d.addError(fmt.Sprintf("%s[%d]", field, i), "must be a string")
+		case !IsNull(value):
+			d.AddError(fmt.Sprintf("%s[%d]", field, i), "must be a string")
 			return nil
 		}
 	}
@@ -394,33 +404,33 @@ func (d *decoder) decodeAudience(field string, array []byte, spec *member) []str
 }
 
 // checkMaxItems checks an array against the member's maxItems. Call it before allocating the elements.
-func (d *decoder) checkMaxItems(field string, array []byte, spec *member) bool {
+func (d *Decoder) checkMaxItems(field string, array []byte, spec *member) bool {
 	maxItems, err := strconv.Atoi(spec.tag.Get("maxItems"))
 	if err != nil {
 		return true // the member has no limit
 	}
 
 	if strictjson.LongerThan(array, maxItems) {
-		d.addError(field, "must have at most "+strconv.Itoa(maxItems)+" entries")
+		d.AddError(field, "must have at most "+strconv.Itoa(maxItems)+" entries")
 		return false
 	}
 	return true
 }
 
 // decodeChannelMap decodes an object whose names are channels. A null value is the same as none.
-func (d *decoder) decodeChannelMap(field string, object []byte, spec *member, into reflect.Value) {
-	if !d.expect(isObject(object), field, object, "must be an object") {
+func (d *Decoder) decodeChannelMap(field string, object []byte, spec *member, into reflect.Value) {
+	if !d.Expect(IsObject(object), field, object, "must be an object") {
 		return
 	}
 
 	into.Set(reflect.MakeMap(into.Type()))
-	errorsBefore := len(d.fieldErrors)
+	errorsBefore := len(d.Errors)
 	for name, value := range strictjson.Members(object) {
 		channel := d.checkChannel(field, name)
-		if len(d.fieldErrors) > errorsBefore {
+		if len(d.Errors) > errorsBefore {
 			return
 		}
-		if isNull(value) {
+		if IsNull(value) {
 			continue
 		}
 
@@ -433,7 +443,7 @@ func (d *decoder) decodeChannelMap(field string, object []byte, spec *member, in
 
 		key := reflect.ValueOf(channel)
 		if into.MapIndex(key).IsValid() {
-			d.addError(entry, "must not be repeated in another spelling")
+			d.AddError(entry, "must not be repeated in another spelling")
 			return
 		}
 		if !d.checkRoom(field, into.Len(), spec.tag.Get("maxProperties")) {
@@ -443,16 +453,16 @@ func (d *decoder) decodeChannelMap(field string, object []byte, spec *member, in
 		element := reflect.New(into.Type().Elem()).Elem()
 		d.decodeValue(entry, value, &member{}, element)
 		into.SetMapIndex(key, element)
-		if len(d.fieldErrors) > errorsBefore {
+		if len(d.Errors) > errorsBefore {
 			return
 		}
 	}
 }
 
 // checkRoom reports whether a collection that has n entries may take another.
-func (d *decoder) checkRoom(field string, n int, limit string) bool {
+func (d *Decoder) checkRoom(field string, n int, limit string) bool {
 	if strconv.Itoa(n) == limit {
-		d.addError(field, "must have at most "+limit+" entries")
+		d.AddError(field, "must have at most "+limit+" entries")
 		return false
 	}
 	return true
