@@ -828,7 +828,7 @@ func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string
 		Tenant:      job.Tenant,
 		Channel:     job.Channel,
 		Address:     address.Canonical(job.Channel, refused),
-		Reason:      string(reason),
+		Reason:      reason,
 		Provider:    job.Provider(),
 		Code:        result.ErrorCode,
 		JobID:       job.ID,

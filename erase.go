@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
@@ -112,12 +113,12 @@ func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archi
 		archived[i] = ArchivedJob{
 			Job:      jobs.Unredacted(&found[i].Job),
 			Payload:  found[i].Payload,
-			Attempts: append([]Attempt{}, found[i].Attempts...),
+			Attempts: action.NonNil(found[i].Attempts),
 		}
 
 		j := &archived[i].Job
 		if len(found[i].Reports) > 0 {
-			archived[i].Reports = reporting.FromRows(j, found[i].Reports)
+			archived[i].Reports = reporting.Visible(j, found[i].Reports)
 		}
 
 		if j.Status == StatusSent && j.Reason != ReasonReported {

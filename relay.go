@@ -565,7 +565,7 @@ func eventOf(e *relay.Event) Event {
 	}
 
 	if e.JobID != uuid.Nil {
-		out.Topic = events.TopicOf(e.Status)
+		out.Topic = store.OutcomeTopic(e.Status)
 		out.Key = e.JobID.String()
 	}
 	return out

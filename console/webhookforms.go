@@ -219,7 +219,7 @@ func updateWebhook(w *webhookRequest) error {
 // checkEdit compares the changed settings with the stored ones.
 func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndpoint) error {
 	newURL := changed.URL != "" && changed.URL != e.URL
-	newEvents := changed.Events != nil && !slices.Equal(changed.Events, e.Topics)
+	newEvents := changed.Events != nil && !slices.Equal(changed.Events, e.Events)
 	if !newURL && !newEvents {
 		return noChange("Nothing was saved, because the form changes no setting.")
 	}
@@ -228,7 +228,7 @@ func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndp
 		f.recordOtherEdit("URL", e.URL)
 	}
 	if newEvents {
-		f.recordOtherEdit("Events", strings.Join(e.Topics, ", "))
+		f.recordOtherEdit("Events", strings.Join(e.Events, ", "))
 	}
 
 	if len(f.Errors) > 0 {

@@ -79,7 +79,7 @@ func (b backend) failingWebhooks(ctx context.Context, limit int) ([]webhook, err
 	for i := range rows {
 		row := &rows[i]
 		list[i].Tenant = row.Tenant
-		list[i].WebhookSettings = notifyq.WebhookSettings{URL: row.URL, Events: row.Topics}
+		list[i].WebhookSettings = row.WebhookSettings
 		list[i].EndpointStatus = notifyq.EndpointStatus{
 			Name:         row.Name,
 			Failures:     row.Failures,

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const exampleEvent = `{"eventId":"019b7ca9-8c88-8000-8000-0123456789ab","jobId":"019b7ca9-8c88-7abc-8000-0123456789ab","status":"SENT",` +
@@ -101,7 +102,7 @@ func authorizeReplay(call *route.Call) error {
 			return forbidden(codeMissingScope, "Events about stored users require the users scope.")
 		}
 
-		changesTenant := e.Type == journal.TenantPurged || (e.AboutUsers() && e.Tenant != "")
+		changesTenant := e.Type == notifyqtype.TopicTenantPurged || (e.AboutUsers() && e.Tenant != "")
 		if changesTenant && !call.ActsForTenants {
 			return forbidden(codeMissingScope, "Purges, and events about a tenant's stored users, require the tenants scope.")
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -322,13 +323,13 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 	}
 
 	for _, entry := range entries[device.canonical] {
-		outdated := entry.Reason == store.SuppressUnsubscribe || entry.Reason == store.SuppressInvalid
+		outdated := entry.Reason == notifyqtype.SuppressionUnsubscribe || entry.Reason == notifyqtype.SuppressionInvalid
 		if !outdated || !c.isOfToken(&entry, device.channel) {
 			continue
 		}
 
 		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: entry.ID}}
-		if entry.Reason == store.SuppressUnsubscribe && !changesOwner {
+		if entry.Reason == notifyqtype.SuppressionUnsubscribe && !changesOwner {
 			removal.Source = erasedOwner // any other unsubscribe may be this user's own
 		}
 
@@ -384,7 +385,7 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 	var ids []string
 	for i, token := range tokens {
 		for _, entry := range entries[token] {
-			if entry.Reason == store.SuppressUnsubscribe && c.isOfToken(&entry, notifyq.Channel(channels[i])) {
+			if entry.Reason == notifyqtype.SuppressionUnsubscribe && c.isOfToken(&entry, notifyq.Channel(channels[i])) {
 				ids = append(ids, entry.ID.String())
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -182,7 +183,7 @@ func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (
 	}
 
 	err := c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
-		return []journal.Event{c.restoreEvent(secret, journal.RecipientErased, id, ref)}
+		return []journal.Event{c.restoreEvent(secret, notifyqtype.TopicRecipientErased, id, ref)}
 	})
 	if err != nil {
 		return "", err

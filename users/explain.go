@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // ExplainParams selects a page of notices for [Client.Explain].
@@ -336,7 +337,7 @@ func (c *Client) decidingChoice(pref *Preference, chosen choices, contacts []con
 		job.Category = pref.Category
 
 		for _, entry := range contact.entries {
-			if entry.Reason == store.SuppressUnsubscribe && suppression.Blocks(&entry, &job, false) {
+			if entry.Reason == notifyqtype.SuppressionUnsubscribe && suppression.Blocks(&entry, &job, false) {
 				return choice{
 					subject:  subject{category: entry.Category, channel: contact.channel},
 					source:   fromAddress,

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // checkImports is checkChanges for an import. declared is the result of defaultPreferences.
@@ -117,7 +118,7 @@ func (c *Client) writeBackdatedEvent(ctx context.Context, q store.Querier, id, r
 	const margin = time.Minute // the opt-in's own event is a little older than its row
 
 	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
-		event := c.restoreEvent(secret, journal.PreferenceChanged, id, ref)
+		event := c.restoreEvent(secret, notifyqtype.TopicPreferenceChanged, id, ref)
 		event.Category = strings.ToLower(optOut.Category)
 		event.Channel = string(optOut.Channel)
 		event.At = optIn.Add(-margin).UTC()

@@ -74,7 +74,7 @@ func (c *Client) removedByOptIn(entry *store.Suppression, name string, channel n
 	if !covers(channel, notifyq.Channel(entry.Channel)) {
 		return false
 	}
-	if entry.Reason != store.SuppressUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
+	if entry.Reason != notifyqtype.SuppressionUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
 		return false
 	}
 	if entry.Category == "" {
@@ -104,14 +104,14 @@ func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressi
 			}
 
 			reachable = false
-			if entry.Reason == store.SuppressUnsubscribe {
+			if entry.Reason == notifyqtype.SuppressionUnsubscribe {
 				result.Enabled = false
 			}
 			if c.removedByOptIn(&entry, "", pref.Channel) {
 				result.ChannelOff = true
 			}
 			if !c.removedByOptIn(&entry, pref.Category, pref.Channel) {
-				result.Blocked = notifyq.SuppressionReason(entry.Reason)
+				result.Blocked = entry.Reason
 			}
 		}
 
@@ -209,7 +209,7 @@ func (c *Client) updateSuppressions(
 				Address:   contact.canonical,
 				Spelling:  address.Bare(contact.address),
 				Category:  pref.Category,
-				Reason:    store.SuppressUnsubscribe,
+				Reason:    notifyqtype.SuppressionUnsubscribe,
 				CreatedAt: time.Now(),
 				Automatic: true,
 				Event:     c.base.ReportEvents,
@@ -247,7 +247,7 @@ func (c *Client) updateContactSuppressions(
 	}
 
 	for _, entry := range contact.entries {
-		if !entry.CoversChannel(string(contact.channel)) || entry.Reason != store.SuppressUnsubscribe {
+		if !entry.CoversChannel(string(contact.channel)) || entry.Reason != notifyqtype.SuppressionUnsubscribe {
 			continue
 		}
 

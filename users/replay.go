@@ -40,7 +40,7 @@ func (c *Client) writePreferenceEvents(
 	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for i, pref := range wanted {
-			event := c.restoreEvent(secret, journal.PreferenceChanged, id, ref.String())
+			event := c.restoreEvent(secret, notifyqtype.TopicPreferenceChanged, id, ref.String())
 			event.Category = strings.ToLower(pref.Category)
 			event.Channel = string(pref.Channel)
 			event.Enabled = pref.Enabled
@@ -97,7 +97,7 @@ func (d directory) forReplay(tenant string, at time.Time) *Client {
 // ReplayPreference implements core.Restorer.
 func (d directory) ReplayPreference(ctx context.Context, id string, event *journal.Event) (changed bool, err error) {
 	c := d.forReplay(event.Tenant, event.At)
-	if event.Type == journal.TimingChanged {
+	if event.Type == notifyqtype.TopicTimingChanged {
 		return c.replayTiming(ctx, id, event)
 	}
 
@@ -153,7 +153,7 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 		var events []journal.Event
 		for _, change := range changes {
 			event := journal.Event{
-				Type:          journal.ContactChanged,
+				Type:          notifyqtype.TopicContactChanged,
 				Tenant:        c.tenant,
 				Channel:       string(change.channel),
 				Device:        change.device,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // These find all entries of the users who have an opt-out, oldest first, because another entry may have the address.
@@ -178,7 +179,7 @@ func (c *Client) optOutsOf(contacts []contact, imports []Preference) []store.Sup
 				Tenant:   c.tenant,
 				Channel:  string(k.channel),
 				Category: strings.ToLower(pref.Category),
-				Reason:   store.SuppressUnsubscribe,
+				Reason:   notifyqtype.SuppressionUnsubscribe,
 				Provider: store.FromPreference,
 			})
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Timing is when a user wants to be notified. It applies only to the channels that offer it; see Via.OfferDigestAt and
@@ -589,7 +590,7 @@ func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id stri
 	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for _, ch := range changes {
-			event := c.restoreEvent(secret, journal.TimingChanged, id, ref.String())
+			event := c.restoreEvent(secret, notifyqtype.TopicTimingChanged, id, ref.String())
 			event.Category = ch.category
 			event.Channel = string(ch.channel)
 			event.Frequency = string(ch.frequency)

@@ -94,3 +94,11 @@ func UTC(t time.Time) time.Time {
 	}
 	return t.UTC()
 }
+
+// NonNil returns list, or an empty list if it is nil. Callers encode lists as JSON, where nil would be null.
+func NonNil[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

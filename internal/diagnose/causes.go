@@ -291,7 +291,7 @@ func describeGroupPaused(state *jobState) Cause {
 }
 
 func describeTenantPaused(state *jobState) Cause {
-	if state.purge.Running() {
+	if store.IsPurging(state.purge) {
 		return Cause{Text: "A purge of the tenant started at " + formatTime(state.purge.StartedAt) +
 			". The job will be deleted without being sent."}
 	}

@@ -46,7 +46,7 @@ type jobState struct {
 	limits   store.TenantLimits
 	delay    tenant.Delay
 	position queuePosition
-	purge    store.Purge // read only if the tenant is paused
+	purge    notifyqtype.Purge // read only if the tenant is paused
 }
 
 // Explain returns a job and the causes of its state, most important first. The job is nil if it does not exist or belongs

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func healthyQueue() *snapshot {
@@ -119,11 +120,11 @@ var problemCases = map[ProblemCode]struct {
 		LevelWarning, withAdvice, "A redrive stopped at a job that could not be requeued.", "notifyq redrives resume {related}",
 	},
 	ProblemEndpointDisabled: {
-		func(s *snapshot) { s.webhooks = []store.TenantEndpoint{{Name: "crm", DisabledAt: now}} },
+		func(s *snapshot) { s.webhooks = webhooksWith(notifyqtype.EndpointStatus{Name: "crm", DisabledAt: now}) },
 		LevelWarning, withAdvice, "Webhook endpoint crm is disabled. Its events are parked.", "notifyq webhooks enable crm",
 	},
 	ProblemEventsFailing: {
-		func(s *snapshot) { s.webhooks = []store.TenantEndpoint{{Name: "crm", Failures: 3}} },
+		func(s *snapshot) { s.webhooks = webhooksWith(notifyqtype.EndpointStatus{Name: "crm", Failures: 3}) },
 		LevelWarning, withAdvice, "Webhook endpoint crm has failed 3 times in a row.", "",
 	},
 	ProblemWorkersOffline: {
@@ -330,4 +331,8 @@ func TestFailingEndpointNamesTheSettingForPrivateAddresses(t *testing.T) {
 	problems := s.endpointProblems()
 	require.Len(t, problems, 1)
 	require.Contains(t, problems[0].Do, "WEBHOOK_ALLOW_CIDRS")
+}
+
+func webhooksWith(status notifyqtype.EndpointStatus) []store.TenantEndpoint {
+	return []store.TenantEndpoint{{WebhookEndpoint: notifyqtype.WebhookEndpoint{EndpointStatus: status}}}
 }

@@ -25,19 +25,6 @@ const (
 	isInFlightSQL = `(e.claim_token is not null and e.next_attempt_at > statement_timestamp())`
 )
 
-// BlockingEvent is an ordered event that has failed, is parked or is an untaken head.
-type BlockingEvent struct {
-	ID        uuid.UUID
-	Tenant    string
-	Topic     string
-	Key       string
-	Reason    string // why it is parked, or no_relay
-	LastError string
-	Failures  int
-	Waiting   int // at most WaitingCap
-	CreatedAt time.Time
-}
-
 // WaitingCap caps the count of the events behind a head.
 const WaitingCap = 1000
 
@@ -55,11 +42,11 @@ select e.id, coalesce(e.tenant, ''), e.topic, e.key, ` + stuckReasonSQL + `,
   from page p cross join lateral (select * from @outbox_events e where e.id = p.id offset 0) e
  order by p.id`)
 
-// Blocking returns up to limit events after the given ID, in ID order.
+// Blocking returns up to limit keys whose first event has failed, is parked or is untaken. They follow the given event ID, in order.
 func (s *Store) Blocking(
 	ctx context.Context, pool *pgxpool.Pool, untaken []topics.Topic, after uuid.UUID, limit int,
-) ([]BlockingEvent, error) {
-	var events []BlockingEvent
+) ([]notifyqtype.BlockedKey, error) {
+	var events []notifyqtype.BlockedKey
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(blockingSQL), pgUUID(after), limit, WaitingCap, indexedTopics(withoutRequests(untaken))).
 			Query(collectInto(&events, scanBlocking))
@@ -67,9 +54,9 @@ func (s *Store) Blocking(
 	return events, err
 }
 
-func scanBlocking(row pgx.CollectableRow) (BlockingEvent, error) {
-	var e BlockingEvent
-	err := row.Scan(&e.ID, &e.Tenant, &e.Topic, &e.Key, &e.Reason, &e.LastError, &e.Failures, &e.Waiting, timeScanner{&e.CreatedAt})
+func scanBlocking(row pgx.CollectableRow) (notifyqtype.BlockedKey, error) {
+	var e notifyqtype.BlockedKey
+	err := row.Scan(&e.EventID, &e.Tenant, &e.Topic, &e.Key, &e.Reason, &e.LastError, &e.Failures, &e.Waiting, timeScanner{&e.CreatedAt})
 	return e, err
 }
 

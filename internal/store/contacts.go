@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // This file has the statements on the tables of package users that erasure needs.
@@ -111,7 +113,7 @@ func (e *Suppression) IsOptOutOf(ref uuid.UUID, tenant, channel string, until ti
 
 	inScope := e.CoversChannel(channel) && (e.Tenant == tenant || e.AllTenants)
 	isOwn := whileOwned(e.CreatedAt) && !e.Spares(ref)
-	return at, e.Reason == SuppressUnsubscribe && inScope && isOwn
+	return at, e.Reason == notifyqtype.SuppressionUnsubscribe && inScope && isOwn
 }
 
 var (

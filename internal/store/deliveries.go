@@ -8,7 +8,10 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // The transaction that causes an event also inserts its deliveries, one for each of the tenant's matching endpoints.
@@ -161,19 +164,11 @@ const (
 
 const deliveryStateSQL = `num_nonnulls(e.published_at, e.parked_at, e.parked_at)`
 
-// LoggedDelivery is an entry in an endpoint's delivery log.
-type LoggedDelivery struct {
-	ID            uuid.UUID
-	EventID       uuid.UUID
-	JobID         uuid.NullUUID
-	Topic         string
-	State         int32
-	Failures      int32
-	ParkedReason  string
-	LastError     string
-	CreatedAt     time.Time
-	NextAttemptAt time.Time
-	EndedAt       time.Time
+// DeliveryStates maps the results of deliveryStateSQL to states.
+var DeliveryStates = []notifyqtype.WebhookState{
+	DeliveryPending:   notifyqtype.WebhookPending,
+	DeliveryPublished: notifyqtype.WebhookPublished,
+	DeliveryParked:    notifyqtype.WebhookParked,
 }
 
 // DeliveryFilter selects deliveries of one endpoint.
@@ -206,7 +201,7 @@ var loggedDeliverySQL = register(selectDeliveriesSQL+`
 	"{id}", deliveryIDSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
 
 // DeliveryLog returns the matching deliveries, newest first.
-func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilter) ([]LoggedDelivery, error) {
+func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilter) ([]notifyqtype.WebhookDelivery, error) {
 	st := deliveryLogSQL
 	args := []any{filter.Endpoint, filter.States, cursorTime(Cursor{At: filter.Since}), filter.Before.At, pgUUID(filter.Before.ID)}
 	if filter.EventID != uuid.Nil {
@@ -216,22 +211,30 @@ func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilte
 		args = append(args, filter.Limit)
 	}
 
-	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (LoggedDelivery, error) {
-		var delivery LoggedDelivery
+	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (notifyqtype.WebhookDelivery, error) {
+		var delivery notifyqtype.WebhookDelivery
+		var job pgtype.UUID
+		var state int32
 		err := row.Scan(
 			&delivery.ID,
 			&delivery.EventID,
-			&delivery.JobID,
+			&job,
 			&delivery.Topic,
-			&delivery.State,
+			&state,
 			&delivery.Failures,
 			&delivery.ParkedReason,
 			&delivery.LastError,
 			timeScanner{&delivery.CreatedAt},
 			timeScanner{&delivery.NextAttemptAt},
-			timeScanner{&delivery.EndedAt},
+			timeScanner{&delivery.FinishedAt},
 		)
-		return delivery, err
+		if err != nil {
+			return notifyqtype.WebhookDelivery{}, err
+		}
+
+		delivery.JobID = job.Bytes
+		delivery.State = DeliveryStates[state]
+		return delivery, nil
 	})
 }
 
@@ -245,7 +248,7 @@ update @webhook_deliveries e
   from mine where e.id = any(array[mine.id])`)
 
 // ReplayDeliveries makes deliveries due with a new retry budget, unless they are in flight, and returns their number.
-func (s *Store) ReplayDeliveries(ctx context.Context, q Querier, deliveries []LoggedDelivery) (int, error) {
+func (s *Store) ReplayDeliveries(ctx context.Context, q Querier, deliveries []notifyqtype.WebhookDelivery) (int, error) {
 	ids := make([]uuid.UUID, len(deliveries))
 	for i := range deliveries {
 		ids[i] = deliveries[i].ID

@@ -8,6 +8,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A vendor may say when a token died. This file compares that time with the registrations in package users.
@@ -48,7 +50,7 @@ const deviceOfDeathSQL = `c.canonical = x.address and c.channel || '' = x.channe
 func datedDeaths(entries []Suppression, before time.Time) []Suppression {
 	var deaths []Suppression
 	for _, e := range entries {
-		if e.Reason == SuppressInvalid && !e.CreatedAt.IsZero() && e.CreatedAt.Before(before) {
+		if e.Reason == notifyqtype.SuppressionInvalid && !e.CreatedAt.IsZero() && e.CreatedAt.Before(before) {
 			deaths = append(deaths, e)
 		}
 	}

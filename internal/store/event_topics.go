@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // These repeat the definition of outbox_events_topic. The num_nonnulls condition keeps the planner from outbox_events_pending.
@@ -41,6 +42,18 @@ var outcomeTopics = []topics.Topic{
 	StatusSent:         topics.Sent,
 	StatusFailed:       topics.Failed,
 	StatusDeadLettered: topics.DeadLettered,
+}
+
+// OutcomeTopic returns the topic of a job's event, which stores only the job's status.
+func OutcomeTopic(status int16) string {
+	switch status {
+	case StatusSent:
+		return notifyqtype.TopicSent
+	case StatusFailed:
+		return notifyqtype.TopicFailed
+	default:
+		return notifyqtype.TopicDeadLettered
+	}
 }
 
 // outcomeStatus returns the status that stands for topic, or 0 if events store the topic itself.

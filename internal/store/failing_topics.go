@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // These repeat the definition of outbox_events_failed_topic.
@@ -106,8 +107,8 @@ select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, `+stuckReasonSQL+`,
 // Failing returns up to limit of a topic's failing events after the given ID, in ID order.
 func (s *Store) Failing(
 	ctx context.Context, pool *pgxpool.Pool, topic string, untaken []topics.Topic, after uuid.UUID, limit int,
-) ([]ParkedEvent, error) {
-	var events []ParkedEvent
+) ([]notifyqtype.ParkedEvent, error) {
+	var events []notifyqtype.ParkedEvent
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(failingSQL), pgUUID(after), limit, topic, indexedTopics(untaken)).Query(collectInto(&events, scanParked))
 	})

@@ -393,15 +393,6 @@ func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what stri
 	return notifyqtype.Operation{}, len(found) > 0, nil
 }
 
-// PastEvent is an event for one of a job's outcomes, including outcomes before a redrive.
-type PastEvent struct {
-	JobEvent
-	Status       int16
-	RedriveCount int32
-	CreatedAt    time.Time
-	LastError    string
-}
-
 // Events are not indexed by job. Their IDs can be computed, because a job finishes once per redrive, in one of three
 // statuses.
 // A report can add a sent event after a failure with the same redrive count, so SENT sorts last.
@@ -419,10 +410,10 @@ select e.id, e.status, e.redrive_count, e.created_at, coalesce(e.last_error, '')
   join @outbox_events e on e.id = any(array[@event_id($1, ended.status, redrive.number)]) and e.job_id is not null
  order by e.redrive_count, e.status desc`)
 
-// JobEvents reads the events of a job, oldest first; ok is false if there is no such job.
+// JobEvents reads the events of a job, including those before a redrive, oldest first. ok is false if there is no such job.
 func (s *Store) JobEvents(
 	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
-) (events []PastEvent, ok bool, err error) {
+) (events []notifyqtype.JobEvent, ok bool, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
 			ok = true
@@ -430,10 +421,11 @@ func (s *Store) JobEvents(
 		})
 
 		queueForEachRow(b, s.sql(jobEventsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
-			var event PastEvent
+			var event notifyqtype.JobEvent
+			var status int16
 			err := row.Scan(
 				(*[16]byte)(&event.ID),
-				&event.Status,
+				&status,
 				&event.RedriveCount,
 				timeScanner{&event.CreatedAt},
 				&event.LastError,
@@ -448,6 +440,10 @@ func (s *Store) JobEvents(
 				return err
 			}
 
+			event.Topic = OutcomeTopic(status)
+			if !event.PublishedAt.IsZero() || !event.ParkedAt.IsZero() {
+				event.NextAttemptAt = time.Time{}
+			}
 			events = append(events, event)
 			return nil
 		})

@@ -106,7 +106,7 @@ func (s *Store) UserOptOuts(ctx context.Context, q Querier, filter SuppressionFi
 func (s *Store) listOptOuts(
 	ctx context.Context, q Querier, filter *SuppressionFilter, before Cursor, limit int,
 ) ([]Suppression, error) {
-	if filter.Hash != nil || !unsetOrEqual(filter.Reason, SuppressUnsubscribe) {
+	if filter.Hash != nil || !unsetOrEqual(filter.Reason, string(notifyqtype.SuppressionUnsubscribe)) {
 		return nil, nil
 	}
 
@@ -163,7 +163,7 @@ func (s *Store) readOptOuts(
 }
 
 func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
-	entry := Suppression{Reason: SuppressUnsubscribe, Provider: FromPreference, Source: FromPreference}
+	entry := Suppression{Reason: notifyqtype.SuppressionUnsubscribe, Provider: FromPreference, Source: FromPreference}
 	err := row.Scan(
 		(*[16]byte)(&entry.ID),
 		(*[16]byte)(&entry.Owner),
@@ -236,7 +236,7 @@ func (s *Store) WithoutUserOptOuts(ctx context.Context, q Querier, entries []Sup
 }
 
 func (e *Suppression) isPreference() bool {
-	return e.Provider == FromPreference && e.Reason == SuppressUnsubscribe
+	return e.Provider == FromPreference && e.Reason == notifyqtype.SuppressionUnsubscribe
 }
 
 var (
@@ -344,7 +344,7 @@ func (s *Store) resetOptOut(ctx context.Context, q Querier, e *Suppression) erro
 
 	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
 		return []journal.Event{{
-			Type:        journal.PreferenceChanged,
+			Type:        notifyqtype.TopicPreferenceChanged,
 			Tenant:      e.Tenant,
 			ProfileHash: secret.Pseudonym(NameProfile, e.Owner.String()),
 			Category:    e.Category,

@@ -11,22 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/wire/requesthead"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
-
-// ParkedEvent is an event that failed permanently or whose endpoint is disabled.
-type ParkedEvent struct {
-	ID        uuid.UUID
-	JobID     uuid.UUID
-	Status    int16
-	Topic     string
-	Key       string
-	Endpoint  string
-	Reason    string
-	LastError string
-	Failures  int32
-	CreatedAt time.Time
-	ParkedAt  time.Time
-}
 
 // ParkedFilter selects parked events. An empty field matches all events.
 type ParkedFilter struct {
@@ -53,7 +39,7 @@ var (
 // Parked returns up to limit parked events after the given ID, in ID order. An empty endpoint means all endpoints.
 func (s *Store) Parked(
 	ctx context.Context, pool *pgxpool.Pool, endpoint string, after uuid.UUID, limit int,
-) ([]ParkedEvent, error) {
+) ([]notifyqtype.ParkedEvent, error) {
 	sql := s.sql(parkedSQL)
 	args := []any{pgUUID(after), limit}
 	if endpoint != "" {
@@ -61,15 +47,15 @@ func (s *Store) Parked(
 		args = append(args, endpoint)
 	}
 
-	var events []ParkedEvent
+	var events []notifyqtype.ParkedEvent
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(collectInto(&events, scanParked))
 	})
 	return events, err
 }
 
-func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
-	var event ParkedEvent
+func scanParked(row pgx.CollectableRow) (notifyqtype.ParkedEvent, error) {
+	var event notifyqtype.ParkedEvent
 	var job pgtype.UUID
 	var status pgtype.Int2
 	var topic, key, endpoint, lastError pgtype.Text
@@ -87,15 +73,18 @@ func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
 		timeScanner{&event.ParkedAt},
 	)
 	if err != nil {
-		return ParkedEvent{}, err
+		return notifyqtype.ParkedEvent{}, err
 	}
 
 	event.JobID = job.Bytes
-	event.Status = status.Int16
 	event.Topic = topic.String
 	event.Key = key.String
 	event.Endpoint = endpoint.String
 	event.LastError = lastError.String
+	if event.JobID != uuid.Nil {
+		event.Topic = OutcomeTopic(status.Int16)
+		event.Key = event.JobID.String()
+	}
 	return event, nil
 }
 

@@ -18,40 +18,32 @@ import (
 // A purge deletes a tenant's data in small transactions, each of which stores where the next one continues. Meanwhile the tenant
 // is paused, and its backlog has no room; see backlog_room_for().
 
-// Purge is the state of a tenant's latest purge. It is zero if there is none.
-type Purge struct {
-	Tenant     string
-	Jobs       int
-	StartedAt  time.Time
-	FinishedAt time.Time
-}
-
-// Running reports whether the purge has started and not finished.
-func (p Purge) Running() bool { return p.FinishedAt.IsZero() && !p.StartedAt.IsZero() }
+// IsPurging reports whether a purge has started and not finished.
+func IsPurging(p notifyqtype.Purge) bool { return p.FinishedAt.IsZero() && !p.StartedAt.IsZero() }
 
 var purgesSQL = register(`select p.tenant, p.jobs, p.started_at, p.finished_at from @tenant_purges p where p.tenant = any($1::text[])`)
 
 // Purges returns the latest purge of each of the tenants that has one. It runs no statement for the empty tenant.
-func (s *Store) Purges(ctx context.Context, q Querier, tenants ...string) ([]Purge, error) {
+func (s *Store) Purges(ctx context.Context, q Querier, tenants ...string) ([]notifyqtype.Purge, error) {
 	if !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
 		return nil, nil
 	}
 
-	return collect(ctx, q, s.sql(purgesSQL), []any{distinct(tenants)}, func(row pgx.CollectableRow) (Purge, error) {
-		var p Purge
+	return collect(ctx, q, s.sql(purgesSQL), []any{distinct(tenants)}, func(row pgx.CollectableRow) (notifyqtype.Purge, error) {
+		var p notifyqtype.Purge
 		err := row.Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
 		return p, err
 	})
 }
 
-// Purge returns a tenant's latest purge.
-func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (Purge, error) {
+// Purge returns a tenant's latest purge, or the zero value if there is none.
+func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (notifyqtype.Purge, error) {
 	found, err := s.Purges(ctx, q, tenant)
 	if err != nil {
-		return Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 	if len(found) == 0 {
-		return Purge{}, nil
+		return notifyqtype.Purge{}, nil
 	}
 	return found[0], nil
 }
@@ -148,32 +140,32 @@ delete from @tenant_endpoints w using mine where w.id = any(array[mine.id])`)
 
 // StartPurge pauses a tenant, deletes its webhook endpoints, and records and audits its purge. limits is the row that
 // LockTenantLimits has locked.
-func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by notifyqtype.Operation) (Purge, error) {
+func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by notifyqtype.Operation) (notifyqtype.Purge, error) {
 	// The event comes first, so that a replay finds the purge newer than its own event.
 	err := s.WriteRestoreEvents(ctx, tx, func(secret *Secret) []journal.Event {
 		return []journal.Event{{
-			Type:       journal.TenantPurged,
+			Type:       notifyqtype.TopicTenantPurged,
 			Tenant:     limits.Tenant,
 			TenantHash: secret.Pseudonym(NameTenant, limits.Tenant),
 		}}
 	})
 	if err != nil {
-		return Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 
 	stopped := TenantLimits{Tenant: limits.Tenant, PausedAt: limits.UpdatedAt, Backlog: 1}
 	if _, err := s.SetTenantLimits(ctx, tx, stopped); err != nil {
-		return Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 	if err := s.Audit(ctx, tx, AuditRecord{What: "purge_tenant", By: by, Tenant: &limits.Tenant, Affected: 1}); err != nil {
-		return Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 	if _, err := tx.Exec(ctx, s.sql(startPurgeSQL), limits.Tenant, by.Actor); err != nil {
-		return Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 
 	if _, err := tx.Exec(ctx, s.sql(deleteEndpointsOfTenantSQL), limits.Tenant); err != nil {
-		return Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 
 	return s.Purge(ctx, tx, limits.Tenant)

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // This file writes the events that a restore needs, and has the statements that apply them again.
@@ -115,13 +116,13 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 			}
 
 			events = append(events, journal.Event{
-				Type:          journal.SuppressionChanged,
+				Type:          notifyqtype.TopicSuppressionChanged,
 				AddressHashes: []string{secret.Format(entry.Hash)},
 				Tenant:        entry.Tenant,
 				AllTenants:    entry.AllTenants,
 				Channel:       entry.Channel,
 				Category:      entry.Category,
-				Reason:        entry.Reason,
+				Reason:        string(entry.Reason),
 				Provider:      entry.Provider,
 				Source:        entry.Source,
 				JobCategory:   entry.JobCategory,
@@ -161,7 +162,7 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 	}
 
 	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
-		base := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, DueFrom: dueFrom.UTC(), StoredBefore: storedBefore.UTC()}
+		base := journal.Event{Type: notifyqtype.TopicNoticeWithdrawn, Tenant: tenant, DueFrom: dueFrom.UTC(), StoredBefore: storedBefore.UTC()}
 		return secret.WithdrawalEvents(base, group, keys)
 	})
 }

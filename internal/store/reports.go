@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // ReportID is a report's primary key. JobID is uuid.Nil if the report is unmatched.
@@ -34,7 +35,7 @@ type Report struct {
 	Authenticated bool
 	Events        bool
 	MayBeOptOut   bool
-	Kind          string
+	Kind          notifyqtype.ReportKind
 	Provider      string
 	ProviderID    string
 	Address       string
@@ -69,7 +70,7 @@ var reportColumns = slices.Concat(reportIDColumns, columns[Report]{
 	{"authenticated", "boolean", perItem(func(r *Report) pgtype.Bool { return boolean(r.Authenticated) })},
 	{"events", "boolean", perItem(func(r *Report) pgtype.Bool { return boolean(r.Events) })},
 	{"may_be_opt_out", "boolean", perItem(func(r *Report) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: r.MayBeOptOut} })},
-	{"kind", "text", perItem(func(r *Report) pgtype.Text { return text(r.Kind) })},
+	{"kind", "text", perItem(func(r *Report) pgtype.Text { return text(string(r.Kind)) })},
 	{"provider", "text", perItem(func(r *Report) pgtype.Text { return text(r.Provider) })},
 	{"provider_id", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.ProviderID) })},
 	{"address", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.Address) })},
@@ -104,7 +105,7 @@ func scanReport(row pgx.CollectableRow) (Report, error) {
 		&suppressFor,
 		&report.Authenticated,
 		&report.Events,
-		&report.Kind,
+		(*string)(&report.Kind),
 		&report.Provider,
 		&report.ProviderID,
 		&report.Address,
@@ -271,7 +272,7 @@ type ReportedJob struct {
 	OwnAccount     bool   // its latest call went to its tenant's own account
 	TriedElsewhere bool   // it had an attempt before it moved to Recipient
 	ProviderID     string // set only if it has moved
-	State          string
+	State          notifyqtype.DeliveryState
 	StateAt        time.Time
 }
 
@@ -302,7 +303,7 @@ func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUI
 			&job.Sensitive,
 			&job.Erased,
 			&job.HasFallback,
-			&job.State,
+			(*string)(&job.State),
 			&job.TriedElsewhere,
 			&job.ProviderID,
 			&job.OwnAccount,
@@ -320,7 +321,7 @@ func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUI
 
 var deliveryStateColumns = columns[ReportedJob]{
 	{"id", "uuid", perItem(func(j *ReportedJob) pgtype.UUID { return pgUUID(j.ID) })},
-	{"state", "text", perItem(func(j *ReportedJob) pgtype.Text { return text(j.State) })},
+	{"state", "text", perItem(func(j *ReportedJob) pgtype.Text { return text(string(j.State)) })},
 	{"state_at", "timestamptz", perItem(func(j *ReportedJob) pgtype.Timestamptz { return optionalTime(j.StateAt) })},
 }
 

@@ -59,7 +59,7 @@ var suppressionEventColumns = columns[suppressionEvent]{
 	{"tenant", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.Tenant) })},
 	{"channel", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.Channel) })},
 	{"category", "text", perItem(func(e *suppressionEvent) pgtype.Text { return optionalText(e.Category) })},
-	{"reason", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.Reason) })},
+	{"reason", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(string(e.Reason)) })},
 	{"recipient_key", "text", perItem(func(e *suppressionEvent) pgtype.Text { return suppressionEventKey(&e.Hash) })},
 }
 
@@ -110,7 +110,7 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 					Tenant:   event.Tenant,
 					Channel:  event.Channel,
 					Category: event.Category,
-					Reason:   event.Reason,
+					Reason:   string(event.Reason),
 				},
 				ID:           event.id,
 				JobID:        event.JobID,

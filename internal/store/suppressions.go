@@ -19,16 +19,6 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Stored reasons of a suppression.
-const (
-	SuppressBounce      = "bounce"
-	SuppressInvalid     = "invalid"
-	SuppressComplaint   = "complaint"
-	SuppressUnsubscribe = "unsubscribe"
-	SuppressStop        = "stop"
-	SuppressManual      = "manual"
-)
-
 // SourceNational is the Source of an entry for a national phone number. Its canonical form may equal a foreign number.
 const SourceNational = "national"
 
@@ -41,7 +31,7 @@ type Suppression struct {
 	AllTenants  bool
 	Channel     string
 	Category    string
-	Reason      string
+	Reason      notifyqtype.SuppressionReason
 	Provider    string
 	Code        string
 	JobID       uuid.UUID
@@ -71,16 +61,18 @@ type Suppression struct {
 
 // Undeliverable reports whether e records a dead address rather than someone's decision.
 func (e *Suppression) Undeliverable() bool {
-	return e.Reason == SuppressBounce || e.Reason == SuppressInvalid
+	return e.Reason == notifyqtype.SuppressionBounce || e.Reason == notifyqtype.SuppressionInvalid
 }
 
 // isOptOut reports whether e records the recipient's own decision.
-func (e *Suppression) isOptOut() bool { return !e.Undeliverable() && e.Reason != SuppressManual }
+func (e *Suppression) isOptOut() bool {
+	return !e.Undeliverable() && e.Reason != notifyqtype.SuppressionManual
+}
 
 // CoversSubchannels reports whether an entry with the reason also applies to its channel's subchannels. A dead address or a STOP
 // can depend on the provider or the sender, and each subchannel has its own.
-func CoversSubchannels(reason string) bool {
-	return reason == SuppressUnsubscribe || reason == SuppressComplaint || reason == SuppressManual
+func CoversSubchannels(reason notifyqtype.SuppressionReason) bool {
+	return reason == notifyqtype.SuppressionUnsubscribe || reason == notifyqtype.SuppressionComplaint || reason == notifyqtype.SuppressionManual
 }
 
 // coversSubchannelsSQL mirrors CoversSubchannels.
@@ -94,7 +86,7 @@ func (e *Suppression) CoversChannel(channel string) bool {
 // StopsFallback reports whether e, which blocks a primary, also applies to its fallback. A dead address does not say what the
 // person wants, and an essential message must still reach a person who has blocked one channel.
 func (e *Suppression) StopsFallback(essential bool) bool {
-	if e.Reason == SuppressManual {
+	if e.Reason == notifyqtype.SuppressionManual {
 		return true
 	}
 	if essential {
@@ -133,7 +125,7 @@ var suppressionColumns = columns[Suppression]{
 	{"tenant", "text", perItem(func(e *Suppression) pgtype.Text { return pgtype.Text{String: e.Tenant, Valid: !e.AllTenants} })},
 	{"channel", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Channel) })},
 	{"category", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Category) })},
-	{"reason", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Reason) })},
+	{"reason", "text", perItem(func(e *Suppression) pgtype.Text { return text(string(e.Reason)) })},
 	{"provider", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Provider) })},
 	{"code", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Code) })},
 	{"job_id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return optionalUUID(e.JobID) })},
@@ -306,7 +298,7 @@ func prepareSuppressions(secret *Secret, entries []Suppression) []Suppression {
 
 // merge adds a duplicate of an opt-out to e.
 func (e *Suppression) merge(other *Suppression) {
-	if e.Reason == SuppressComplaint && !e.Concerns(other.JobCategory) {
+	if e.Reason == notifyqtype.SuppressionComplaint && !e.Concerns(other.JobCategory) {
 		e.JobCategory = strings.TrimSpace(e.JobCategory + " " + other.JobCategory)
 	}
 	if e.Source != other.Source {
@@ -339,7 +331,7 @@ func scanSuppression(row pgx.CollectableRow) (Suppression, error) {
 		&entry.AllTenants,
 		&entry.Channel,
 		&entry.Category,
-		&entry.Reason,
+		(*string)(&entry.Reason),
 		&entry.Provider,
 		&entry.Code,
 		&job,
@@ -720,7 +712,7 @@ func (s *Store) RemovableTypes(ctx context.Context, q Querier, removal Removal) 
 		return nil, err
 	}
 	if slices.ContainsFunc(optOuts, func(entry Suppression) bool { return !entry.isDevice }) {
-		types = append(types, SuppressUnsubscribe)
+		types = append(types, string(notifyqtype.SuppressionUnsubscribe))
 	}
 
 	slices.Sort(types)

@@ -242,7 +242,7 @@ select s.id from unnest($1::uuid[]) x (id) join @suppressions s on s.id = any(ar
 func (s *Store) SuppressionsWithinCap(
 	ctx context.Context, tx Querier, tenant string, secret *Secret, entries []Suppression, exempt bool,
 ) ([]Suppression, error) {
-	if !slices.ContainsFunc(entries, func(e Suppression) bool { return e.Reason == SuppressManual }) {
+	if !slices.ContainsFunc(entries, func(e Suppression) bool { return e.Reason == notifyqtype.SuppressionManual }) {
 		return entries, nil
 	}
 	if err := s.CheckWritable(ctx, tx, tenant); err != nil {
@@ -281,7 +281,7 @@ func (s *Store) SuppressionsWithinCap(
 	// Only new manual entries use room, and duplicates use it once.
 	fit := entries[:0]
 	for _, e := range entries {
-		if e.Reason == SuppressManual && !stored[e.ID] {
+		if e.Reason == notifyqtype.SuppressionManual && !stored[e.ID] {
 			if room <= 0 {
 				continue
 			}

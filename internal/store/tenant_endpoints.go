@@ -8,28 +8,19 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // TenantEndpoint is a webhook endpoint that a tenant owns.
 type TenantEndpoint struct {
-	ID        string
-	Tenant    string
-	Name      string
-	URL       string
+	notifyqtype.WebhookEndpoint
 	Target    string // changes with the URL
-	Topics    []string
-	CreatedAt time.Time
+	EnabledAt time.Time
 
 	// Both secrets are encrypted. PreviousSecret also signs until PreviousUntil.
 	Secret         []byte
 	PreviousSecret []byte
 	PreviousUntil  time.Time
-
-	Failures     int64
-	FailingSince time.Time
-	DisabledAt   time.Time
-	EnabledAt    time.Time
-	Reason       string
 
 	ReadAt time.Time // by the database's clock
 }
@@ -59,7 +50,7 @@ func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
 		&endpoint.Name,
 		&endpoint.URL,
 		&endpoint.Target,
-		&endpoint.Topics,
+		&endpoint.Events,
 		timeScanner{&endpoint.CreatedAt},
 		&endpoint.Secret,
 		&endpoint.PreviousSecret,
@@ -144,7 +135,7 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *T
 		endpoint.Name,
 		endpoint.URL,
 		endpoint.Target,
-		endpoint.Topics,
+		endpoint.Events,
 		endpoint.Secret,
 	)
 	return row.Scan(&endpoint.CreatedAt)
@@ -162,7 +153,7 @@ func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, endpoint *Ten
 		endpoint.ID,
 		endpoint.URL,
 		endpoint.Target,
-		endpoint.Topics,
+		endpoint.Events,
 		endpoint.Secret,
 		endpoint.PreviousSecret,
 		optionalTime(endpoint.PreviousUntil),

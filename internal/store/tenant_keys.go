@@ -43,8 +43,8 @@ select c.result, c.key_scopes, c.created, c.expires
   from @change_tenant_key($1::text, $2::text, $3::text, $4::bytea, $5::text[], $6::bigint, $7::text, $8::text) c`
 
 // ChangeTenantKey makes and audits a change. It returns the new key, if there is one.
-func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, change KeyChange) (key APIKey, result string, err error) {
-	key = APIKey{Tenant: change.Key.Tenant, Name: change.Key.Name}
+func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, change KeyChange) (key notifyqtype.TenantKey, result string, err error) {
+	key = notifyqtype.TenantKey{Tenant: change.Key.Tenant, Name: change.Key.Name}
 	err = tx.QueryRow(ctx, s.expand(changeTenantKeySQL),
 		change.Action,
 		key.Tenant,
@@ -109,9 +109,9 @@ select k.name, k.scopes, k.created_at, k.expires_at, k.replaced_at from @api_key
  order by k.name, k.created_at desc limit 1000`)
 
 // TenantKeys returns a tenant's keys that are not revoked. It omits replaced keys that have expired.
-func (s *Store) TenantKeys(ctx context.Context, q Querier, tenant string) ([]APIKey, error) {
-	return collect(ctx, q, s.sql(tenantKeysSQL), []any{tenant}, func(row pgx.CollectableRow) (APIKey, error) {
-		key := APIKey{Tenant: tenant}
+func (s *Store) TenantKeys(ctx context.Context, q Querier, tenant string) ([]notifyqtype.TenantKey, error) {
+	return collect(ctx, q, s.sql(tenantKeysSQL), []any{tenant}, func(row pgx.CollectableRow) (notifyqtype.TenantKey, error) {
+		key := notifyqtype.TenantKey{Tenant: tenant}
 		err := row.Scan(&key.Name, &key.Scopes, timeScanner{&key.CreatedAt}, timeScanner{&key.ExpiresAt}, timeScanner{&key.ReplacedAt})
 		return key, err
 	})

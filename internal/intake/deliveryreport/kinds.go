@@ -19,49 +19,41 @@ package deliveryreport
 import (
 	"slices"
 
-	"github.com/notifyq/notifyq/internal/store"
-)
-
-// Kinds of reports. The first four are also the delivery states.
-const (
-	dropped      = "dropped"
-	delivered    = "delivered"
-	bounced      = "bounced"
-	complained   = "complained"
-	stopped      = "stopped"
-	restarted    = "restarted"
-	softBounced  = "soft_bounced"
-	unsubscribed = "unsubscribed"
-	resubscribed = "resubscribed"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // effect is what a kind of report does.
 type effect struct {
-	proof      bool   // it shows that the message left the vendor
-	state      string // the delivery state
-	suppresses string // the reason of the suppression
-	repeatable bool   // it can occur more than once for a message
-	opposite   string // the kind that reverses it
-	lifts      string // the reason of the suppressions that it removes
+	proof      bool // it shows that the message left the vendor
+	state      notifyqtype.DeliveryState
+	suppresses notifyqtype.SuppressionReason
+	repeatable bool                          // it can occur more than once for a message
+	opposite   notifyqtype.ReportKind        // the kind that reverses it
+	lifts      notifyqtype.SuppressionReason // it removes the suppressions with this reason
 }
 
-var effects = map[string]effect{
-	"accepted":   {},
-	dropped:      {state: dropped},
-	"sent":       {proof: true},
-	"delayed":    {proof: true},
-	delivered:    {proof: true, state: delivered},
-	softBounced:  {proof: true, state: bounced},
-	bounced:      {proof: true, state: bounced, suppresses: store.SuppressBounce},
-	complained:   {proof: true, state: complained, suppresses: store.SuppressComplaint},
-	unsubscribed: {proof: true, suppresses: store.SuppressUnsubscribe, repeatable: true, opposite: resubscribed},
-	resubscribed: {lifts: store.SuppressUnsubscribe, repeatable: true, opposite: unsubscribed},
-	stopped:      {suppresses: store.SuppressStop, repeatable: true, opposite: restarted},
-	restarted:    {lifts: store.SuppressStop, repeatable: true, opposite: stopped},
+var effects = map[notifyqtype.ReportKind]effect{
+	notifyqtype.ReportAccepted:    {},
+	notifyqtype.ReportDropped:     {state: notifyqtype.DeliveryDropped},
+	notifyqtype.ReportSent:        {proof: true},
+	notifyqtype.ReportDelayed:     {proof: true},
+	notifyqtype.ReportDelivered:   {proof: true, state: notifyqtype.DeliveryDelivered},
+	notifyqtype.ReportSoftBounced: {proof: true, state: notifyqtype.DeliveryBounced},
+	notifyqtype.ReportBounced:     {proof: true, state: notifyqtype.DeliveryBounced, suppresses: notifyqtype.SuppressionBounce},
+	notifyqtype.ReportComplained:  {proof: true, state: notifyqtype.DeliveryComplained, suppresses: notifyqtype.SuppressionComplaint},
+	notifyqtype.ReportUnsubscribed: {
+		proof:      true,
+		suppresses: notifyqtype.SuppressionUnsubscribe,
+		repeatable: true,
+		opposite:   notifyqtype.ReportResubscribed,
+	},
+	notifyqtype.ReportResubscribed: {lifts: notifyqtype.SuppressionUnsubscribe, repeatable: true, opposite: notifyqtype.ReportUnsubscribed},
+	notifyqtype.ReportStopped:      {suppresses: notifyqtype.SuppressionStop, repeatable: true, opposite: notifyqtype.ReportRestarted},
+	notifyqtype.ReportRestarted:    {lifts: notifyqtype.SuppressionStop, repeatable: true, opposite: notifyqtype.ReportStopped},
 }
 
 // IsKind reports whether kind is known.
-func IsKind(kind string) bool {
+func IsKind(kind notifyqtype.ReportKind) bool {
 	_, ok := effects[kind]
 	return ok
 }
@@ -70,13 +62,18 @@ func proofKinds() []string {
 	var kinds []string
 	for kind, e := range effects {
 		if e.proof {
-			kinds = append(kinds, kind)
+			kinds = append(kinds, string(kind))
 		}
 	}
 	return kinds
 }
 
 // stateRank orders delivery states. A job shows the highest, so the order of arrival does not matter.
-func stateRank(state string) int {
-	return slices.Index([]string{dropped, delivered, bounced, complained}, state)
+func stateRank(state notifyqtype.DeliveryState) int {
+	return slices.Index([]notifyqtype.DeliveryState{
+		notifyqtype.DeliveryDropped,
+		notifyqtype.DeliveryDelivered,
+		notifyqtype.DeliveryBounced,
+		notifyqtype.DeliveryComplained,
+	}, state)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/bounce"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // How many of the latest finished jobs are searched for a provider ID, on arrival and in a recheck.
@@ -135,7 +136,7 @@ func (r *Report) match(candidates []*store.SentMessage) {
 
 	r.needsRecheck = true
 	r.LikelyTenants = nil
-	if r.Tenant != nil || r.Kind == stopped {
+	if r.Tenant != nil || r.Kind == notifyqtype.ReportStopped {
 		return
 	}
 
@@ -273,8 +274,8 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 		r.resolveAddress(job)
 	}
 
-	if r.Kind == bounced && r.hasOtherCause() {
-		r.Kind = softBounced
+	if r.Kind == notifyqtype.ReportBounced && r.hasOtherCause() {
+		r.Kind = notifyqtype.ReportSoftBounced
 		r.SuppressFor = 0
 	}
 	if job != nil && (job.Sensitive || job.Erased) {
@@ -282,7 +283,7 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 		r.erased = job.Erased
 	}
 
-	if r.Kind == resubscribed { // it says nothing about a message, and a late opt-out must find it by its address
+	if r.Kind == notifyqtype.ReportResubscribed { // it says nothing about a message, and a late opt-out must find it by its address
 		r.job = nil
 		r.needsRecheck = false
 	}

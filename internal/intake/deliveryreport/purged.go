@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // markPurged keeps late reports from storing data that a purge has deleted. It removes them from the batch, except those
@@ -33,7 +34,7 @@ func (b *batch) markPurged(ctx context.Context) error {
 		}
 
 		// A tenant that has jobs after its purge has returned. Only reports about its earlier jobs then count as purged.
-		returned := !p.Running() && data[p.Tenant]&store.HasJobs != 0
+		returned := !store.IsPurging(p) && data[p.Tenant]&store.HasJobs != 0
 		for _, r := range b.reports {
 			if r.job == nil && r.tenant() != nil && *r.tenant() == p.Tenant {
 				beforePurge := r.owner != nil && !r.owner.FinishedAt.IsZero() && r.owner.FinishedAt.Before(p.FinishedAt)
@@ -54,7 +55,7 @@ func (r *Report) dropIfPurged() bool {
 
 	r.Events = false
 	r.counted = true // without its row, a duplicate would be counted again
-	if r.Kind != complained && !r.isReversible() {
+	if r.Kind != notifyqtype.ReportComplained && !r.isReversible() {
 		r.Result = Ignored
 	}
 	return r.Result == Ignored

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // batch is the reports of one transaction. Each step removes those that need no further work.
@@ -186,7 +187,7 @@ func (b *batch) insert(ctx context.Context) error {
 func (b *batch) countBounces(ctx context.Context) error {
 	counts := make(map[store.Source]store.BounceCounts)
 	for _, r := range b.reports {
-		if r.Kind != bounced && r.Kind != complained {
+		if r.Kind != notifyqtype.ReportBounced && r.Kind != notifyqtype.ReportComplained {
 			continue
 		}
 		if !r.isAboutRecipient() || r.Result != Stored {
@@ -202,7 +203,7 @@ func (b *batch) countBounces(ctx context.Context) error {
 
 		c := counts[source]
 		c.Source = source
-		if r.Kind == bounced {
+		if r.Kind == notifyqtype.ReportBounced {
 			c.Bounced++
 			c.AccountBounced += r.accountCount()
 		} else {
@@ -233,13 +234,13 @@ func (b *batch) countReports(ctx context.Context) error {
 
 		counts[i].Expected = counts[i].Expected || r.provesSend()
 		switch r.Kind {
-		case delivered:
+		case notifyqtype.ReportDelivered:
 			counts[i].Delivered++
 			counts[i].AccountDelivered += r.accountCount()
-		case bounced:
+		case notifyqtype.ReportBounced:
 			counts[i].Bounced++
 			counts[i].AccountBounced += r.accountCount()
-		case complained:
+		case notifyqtype.ReportComplained:
 			counts[i].Complained++
 			counts[i].AccountComplained += r.accountCount()
 		}

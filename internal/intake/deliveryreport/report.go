@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Report is a validated report and, after Record, its result.
@@ -60,7 +61,7 @@ func (r *Report) provesSend() bool {
 }
 
 func (r *Report) disprovesSend() bool {
-	return r.Authenticated && r.JobID != uuid.Nil && r.Kind == dropped
+	return r.Authenticated && r.JobID != uuid.Nil && r.Kind == notifyqtype.ReportDropped
 }
 
 // isAboutRecipient reports whether r has a job and is about that job's own recipient, not about a copy.
@@ -113,7 +114,7 @@ func (r *Report) eventKey() uuid.UUID {
 		tenant = "=" + *r.Tenant
 	}
 
-	return hash(tenant, r.Provider, event, r.Kind, r.JobID.String(), r.ProviderID, r.Channel, r.Address)
+	return hash(tenant, r.Provider, event, string(r.Kind), r.JobID.String(), r.ProviderID, r.Channel, r.Address)
 }
 
 // row returns what is stored. A job keeps one report for each kind and address, because vendors repeat an event under new
@@ -138,9 +139,9 @@ func (r *Report) row() store.Report {
 
 	switch {
 	case r.job != nil && (!effects[r.Kind].repeatable || !r.Authenticated):
-		row.Key = hash(r.Kind, row.Address, fmt.Sprint(r.Authenticated))
+		row.Key = hash(string(r.Kind), row.Address, fmt.Sprint(r.Authenticated))
 	case r.erased: // the event's key is a hash of the address
-		row.Key = hash(r.Kind, r.List, r.At.UTC().Format(time.RFC3339Nano))
+		row.Key = hash(string(r.Kind), r.List, r.At.UTC().Format(time.RFC3339Nano))
 	}
 	return row
 }

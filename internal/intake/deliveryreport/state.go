@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // updateJobs raises the jobs' delivery states and writes the events. A report about a copy leaves the state unchanged.
@@ -33,7 +34,7 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		}
 
 		// An outdated or repeated report gets an event only if it is a hard bounce.
-		needsEvent := raises || r.isCopy || (r.Kind == bounced && !r.job.Erased)
+		needsEvent := raises || r.isCopy || (r.Kind == notifyqtype.ReportBounced && !r.job.Erased)
 		if needsEvent && (r.Events || b.rules.Has(store.RuleWebhookEndpoints)) {
 			events = append(events, r.event(state))
 		}
@@ -59,11 +60,11 @@ type eventBody struct {
 	Timestamp     string    `json:"timestamp"`
 }
 
-func (r *Report) event(state string) store.DetailedEvent {
+func (r *Report) event(state notifyqtype.DeliveryState) store.DetailedEvent {
 	e := store.DetailedEvent{
 		EventDetails: r.job.EventDetails,
 		ID:           uuid.Must(uuid.NewV7()),
-		Topic:        "notification." + state,
+		Topic:        "notification." + string(state),
 		Key:          r.JobID.String(),
 		JobID:        r.JobID,
 		RecipientKey: r.job.RecipientKey,
@@ -74,8 +75,8 @@ func (r *Report) event(state string) store.DetailedEvent {
 		EventID:       e.ID,
 		Type:          e.Topic,
 		JobID:         r.JobID,
-		DeliveryState: r.job.State,
-		Kind:          r.Kind,
+		DeliveryState: string(r.job.State),
+		Kind:          string(r.Kind),
 		Copy:          r.isCopy,
 		Provider:      r.Provider,
 		Code:          r.Code,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // suppress changes the suppression list as the reports require.
@@ -40,7 +41,7 @@ func (b *batch) suppress(ctx context.Context) error {
 		}
 
 		own := r.suppressions(reason)
-		r.Widened = r.Kind == unsubscribed && r.List != "" && len(own) > 0 && own[0].Category == ""
+		r.Widened = r.Kind == notifyqtype.ReportUnsubscribed && r.List != "" && len(own) > 0 && own[0].Category == ""
 		entries = append(entries, own...)
 
 		// On arrival, the report could only guess its tenants. Its job is known now, so those entries are withdrawn.
@@ -74,13 +75,13 @@ func (r *Report) hasValidAddress() bool {
 }
 
 // removal selects the suppressions that an opt-in lifts.
-func (r *Report) removal(reason string) store.Removal {
+func (r *Report) removal(reason notifyqtype.SuppressionReason) store.Removal {
 	return store.Removal{
 		SuppressionFilter: store.SuppressionFilter{
 			Tenant:    r.tenant(),
 			Channel:   r.Channel,
 			Addresses: []string{r.Address},
-			Reason:    reason,
+			Reason:    string(reason),
 		},
 		Nationals: address.Nationals(r.Channel, r.Address),
 		Source:    listSource(&r.Report),
@@ -90,15 +91,15 @@ func (r *Report) removal(reason string) store.Removal {
 }
 
 // suppressionReason returns why the report suppresses its address, or "".
-func (b *batch) suppressionReason(ctx context.Context, r *Report) (string, error) {
+func (b *batch) suppressionReason(ctx context.Context, r *Report) (notifyqtype.SuppressionReason, error) {
 	if r.SuppressFor == 0 {
 		return effects[r.Kind].suppresses, nil
 	}
 
 	switch {
-	case r.Kind == dropped:
-		return store.SuppressInvalid, nil
-	case r.Kind == softBounced && r.Authenticated && r.isAboutRecipient():
+	case r.Kind == notifyqtype.ReportDropped:
+		return notifyqtype.SuppressionInvalid, nil
+	case r.Kind == notifyqtype.ReportSoftBounced && r.Authenticated && r.isAboutRecipient():
 		history, err := b.store.RecipientReports(ctx, b.tx, r.job)
 		if err != nil {
 			return "", err
@@ -106,7 +107,7 @@ func (b *batch) suppressionReason(ctx context.Context, r *Report) (string, error
 		if !keepsFailing(history) {
 			return "", nil
 		}
-		return store.SuppressBounce, nil
+		return notifyqtype.SuppressionBounce, nil
 	}
 
 	return effects[r.Kind].suppresses, nil
@@ -124,9 +125,9 @@ func keepsFailing(history []store.Report) bool {
 	var failed []time.Time
 	for i := range history {
 		switch r := &history[i]; {
-		case r.Kind == delivered:
+		case r.Kind == notifyqtype.ReportDelivered:
 			failed = nil
-		case r.Kind == softBounced && r.SuppressFor > 0 && r.Authenticated:
+		case r.Kind == notifyqtype.ReportSoftBounced && r.SuppressFor > 0 && r.Authenticated:
 			failed = append(failed, r.At)
 		}
 	}
@@ -143,7 +144,7 @@ func (r *Report) onArrival() *Report {
 }
 
 // suppressions returns the report's entries. Their scope is the narrowest that is known to include the message.
-func (r *Report) suppressions(reason string) []store.Suppression {
+func (r *Report) suppressions(reason notifyqtype.SuppressionReason) []store.Suppression {
 	entry := store.Suppression{
 		Channel:   r.Channel,
 		Address:   r.Address,
@@ -162,7 +163,7 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 		entry.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)
 	}
 
-	fromList := r.Kind == unsubscribed && r.List != ""
+	fromList := r.Kind == notifyqtype.ReportUnsubscribed && r.List != ""
 	switch {
 	case r.owner != nil:
 		entry.Tenant = r.owner.Tenant
@@ -210,7 +211,7 @@ func (r *Report) withNational(entry store.Suppression) []store.Suppression {
 
 // listSource identifies the vendor's list that a person has left or joined again. It is empty for other reports.
 func listSource(r *store.Report) string {
-	if r.Kind != unsubscribed && r.Kind != resubscribed {
+	if r.Kind != notifyqtype.ReportUnsubscribed && r.Kind != notifyqtype.ReportResubscribed {
 		return ""
 	}
 	return r.Provider + "/" + r.List
@@ -230,7 +231,7 @@ func (b *batch) withoutReversed(ctx context.Context) ([]*Report, error) {
 		addresses = append(addresses, r.Address)
 		others[r.Address] = append(others[r.Address], other)
 
-		if opposite := effects[r.Kind].opposite; !slices.Contains(kinds, opposite) {
+		if opposite := string(effects[r.Kind].opposite); !slices.Contains(kinds, opposite) {
 			kinds = append(kinds, opposite)
 		}
 	}

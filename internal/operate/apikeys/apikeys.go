@@ -13,17 +13,6 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-func tenantKey(k *store.APIKey) notifyqtype.TenantKey {
-	return notifyqtype.TenantKey{
-		Tenant:     k.Tenant,
-		Name:       k.Name,
-		Scopes:     k.Scopes,
-		CreatedAt:  action.UTC(k.CreatedAt),
-		ExpiresAt:  action.UTC(k.ExpiresAt),
-		ReplacedAt: action.UTC(k.ReplacedAt),
-	}
-}
-
 // Create implements notifyq.TenantKeys.Create.
 func Create(
 	ctx context.Context, c *action.Client, tenant, name string, scopes []string, lifetime time.Duration, op notifyqtype.Operation,
@@ -81,7 +70,7 @@ func Revoke(ctx context.Context, c *action.Client, tenant, name string, op notif
 		return err
 	}
 
-	// This follows the revocation, because earlier releases created keys for a tenant that had moved.
+	// This follows the revocation, because a tenant that has moved may still have keys here.
 	return action.DatabaseError("revoke key", c.Store.CheckNotMovedIfReadable(ctx, c.Pool, tenant))
 }
 
@@ -108,7 +97,7 @@ func changeKey(
 				}
 			}
 
-			row, result, err := c.Store.ChangeTenantKey(ctx, q, change)
+			changed, result, err := c.Store.ChangeTenantKey(ctx, q, change)
 			if err != nil {
 				return notifyqtype.TenantKey{}, err
 			}
@@ -123,7 +112,7 @@ func changeKey(
 			case store.KeysFull:
 				return notifyqtype.TenantKey{}, action.Invalid("Tenant", "must have fewer than 100 keys; revoke one first")
 			}
-			return tenantKey(&row), nil
+			return changed, nil
 		},
 		OnCommit: func(k notifyqtype.TenantKey) {
 			c.Log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
@@ -145,6 +134,6 @@ func List(ctx context.Context, c *action.Client, tenant string) ([]notifyqtype.T
 		return nil, err
 	}
 
-	rows, err := c.Store.TenantKeys(ctx, c.Pool, tenant)
-	return action.FromRows(rows, tenantKey), action.DatabaseError("list keys", err)
+	keys, err := c.Store.TenantKeys(ctx, c.Pool, tenant)
+	return action.NonNil(keys), action.DatabaseError("list keys", err)
 }

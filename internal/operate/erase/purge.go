@@ -20,16 +20,10 @@ func PurgeTenant(ctx context.Context, c *action.Client, tenant string, op notify
 	}
 
 	started, err := action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.Purge]{
-		Name:  "purge tenant",
-		Op:    op,
-		Wakes: c.RedriveWakers,
-		Run: func(q store.Querier) (notifyqtype.Purge, error) {
-			p, err := startPurge(ctx, c, q, tenant, op)
-			if err != nil {
-				return notifyqtype.Purge{}, err
-			}
-			return purgeFromRow(p), nil
-		},
+		Name:     "purge tenant",
+		Op:       op,
+		Wakes:    c.RedriveWakers,
+		Run:      func(q store.Querier) (notifyqtype.Purge, error) { return startPurge(ctx, c, q, tenant, op) },
 		OnCommit: func(notifyqtype.Purge) { c.Log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
 	})
 	if errors.Is(err, notifyqtype.ErrNotFound) {
@@ -45,43 +39,44 @@ func PurgeTenant(ctx context.Context, c *action.Client, tenant string, op notify
 	return started, nil
 }
 
-func startPurge(ctx context.Context, c *action.Client, q store.Querier, tenant string, op notifyqtype.Operation) (store.Purge, error) {
+func startPurge(ctx context.Context, c *action.Client, q store.Querier, tenant string, op notifyqtype.Operation) (notifyqtype.Purge, error) {
 	if err := c.Store.CheckNotMoved(ctx, q, tenant); err != nil {
-		return store.Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 
 	hadKeys, usable, err := c.Store.RevokeTenantKeys(ctx, q, tenant, op)
 	if err != nil {
-		return store.Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 	if usable > 0 {
-		return store.Purge{}, action.Invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke")
+		return notifyqtype.Purge{}, action.Invalid("Tenant",
+			"has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke")
 	}
 
 	data, err := c.Store.TenantData(ctx, q, tenant)
 	if err != nil {
-		return store.Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 	if data[tenant] == 0 && !hadKeys {
 		hasEvents, err := c.Store.HasRecentEvents(ctx, q, tenant)
 		if err != nil {
-			return store.Purge{}, err
+			return notifyqtype.Purge{}, err
 		}
 		if !hasEvents {
-			return store.Purge{}, notifyqtype.ErrNotFound
+			return notifyqtype.Purge{}, notifyqtype.ErrNotFound
 		}
 	}
 
 	limits, err := c.Store.LockTenantLimits(ctx, q, tenant)
 	if err != nil {
-		return store.Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
 
 	latest, err := c.Store.Purge(ctx, q, tenant)
 	if err != nil {
-		return store.Purge{}, err
+		return notifyqtype.Purge{}, err
 	}
-	if latest.Running() {
+	if store.IsPurging(latest) {
 		return latest, nil
 	}
 
@@ -102,7 +97,7 @@ func GetPurge(ctx context.Context, c *action.Client, tenant string) (notifyqtype
 		return notifyqtype.Purge{}, notifyqtype.ErrNotFound
 	}
 
-	return purgeFromRow(p), nil
+	return p, nil
 }
 
 func checkCanPurge(c *action.Client, tenant string) error {
@@ -110,8 +105,4 @@ func checkCanPurge(c *action.Client, tenant string) error {
 		return action.Invalid("Tenant", "can be purged only by an operator with access to all tenants")
 	}
 	return action.CheckLimitedTenant(tenant)
-}
-
-func purgeFromRow(p store.Purge) notifyqtype.Purge {
-	return notifyqtype.Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: action.UTC(p.StartedAt), FinishedAt: action.UTC(p.FinishedAt)}
 }

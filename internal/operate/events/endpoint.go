@@ -29,8 +29,8 @@ func Endpoints(ctx context.Context, c *action.Client) ([]notifyqtype.EndpointSta
 		list[i] = notifyqtype.EndpointStatus{
 			Name:         r.Name,
 			Failures:     r.Failures,
-			FailingSince: action.UTC(r.FailingSince),
-			DisabledAt:   action.UTC(r.DisabledAt),
+			FailingSince: r.FailingSince,
+			DisabledAt:   r.DisabledAt,
 			Reason:       r.Reason,
 		}
 	}

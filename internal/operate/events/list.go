@@ -47,7 +47,7 @@ func ListParked(ctx context.Context, c *action.Client, p notifyqtype.ParkedParam
 		return notifyqtype.ParkedPage{}, action.DatabaseError("list", err)
 	}
 
-	page := notifyqtype.ParkedPage{Events: action.FromRows(rows, parkedFromRow)}
+	page := notifyqtype.ParkedPage{Events: action.NonNil(rows)}
 	if err := identifyRequests(ctx, c, page.Events); err != nil {
 		return notifyqtype.ParkedPage{}, action.DatabaseError("list", err)
 	}
@@ -58,7 +58,7 @@ func ListParked(ctx context.Context, c *action.Client, p notifyqtype.ParkedParam
 	return page, nil
 }
 
-func parkedRows(ctx context.Context, c *action.Client, p notifyqtype.ParkedParams, after uuid.UUID) ([]store.ParkedEvent, error) {
+func parkedRows(ctx context.Context, c *action.Client, p notifyqtype.ParkedParams, after uuid.UUID) ([]notifyqtype.ParkedEvent, error) {
 	if p.Topic == "" {
 		return c.Store.Parked(ctx, c.Pool, p.Endpoint, after, p.Limit)
 	}
@@ -106,37 +106,19 @@ func visibleRequestKey(c *action.Client, request store.ForwardedRequest) string 
 }
 
 const (
+	// MaxEndpointBytes limits the name of an endpoint.
 	MaxEndpointBytes = 255
-	notWithTopic     = "must not be combined with a topic"
+
+	notWithTopic = "must not be combined with a topic"
 )
 
+// ParkedCursor is the cursor of the lists of parked events and blocked keys.
 var ParkedCursor = action.CursorFormat[uuid.UUID]{
 	Marshal: func(id uuid.UUID) []byte { return id[:] },
 	Unmarshal: func(b []byte) (uuid.UUID, bool) {
 		id, err := uuid.FromBytes(b)
 		return id, err == nil
 	},
-}
-
-func parkedFromRow(r *store.ParkedEvent) notifyqtype.ParkedEvent {
-	e := notifyqtype.ParkedEvent{
-		ID:        r.ID,
-		Topic:     r.Topic,
-		Key:       r.Key,
-		JobID:     r.JobID,
-		Endpoint:  r.Endpoint,
-		Reason:    notifyqtype.ParkedReason(r.Reason),
-		Failures:  int(r.Failures),
-		LastError: r.LastError,
-		CreatedAt: action.UTC(r.CreatedAt),
-		ParkedAt:  action.UTC(r.ParkedAt),
-	}
-
-	if r.JobID != uuid.Nil {
-		e.Topic = TopicOf(r.Status)
-		e.Key = r.JobID.String()
-	}
-	return e
 }
 
 // ListBlocked implements notifyq.Client.ListBlocked.
@@ -161,25 +143,11 @@ func ListBlocked(ctx context.Context, c *action.Client, p notifyqtype.BlockedPar
 		return notifyqtype.BlockedPage{}, action.DatabaseError("list", err)
 	}
 
-	page := notifyqtype.BlockedPage{Keys: action.FromRows(rows, blockedFromRow)}
+	page := notifyqtype.BlockedPage{Keys: action.NonNil(rows)}
 	if len(rows) == p.Limit {
-		page.Next = ParkedCursor.Encode(rows[len(rows)-1].ID)
+		page.Next = ParkedCursor.Encode(rows[len(rows)-1].EventID)
 	}
 	return page, nil
-}
-
-func blockedFromRow(r *store.BlockingEvent) notifyqtype.BlockedKey {
-	return notifyqtype.BlockedKey{
-		Tenant:    r.Tenant,
-		Key:       r.Key,
-		Waiting:   r.Waiting,
-		EventID:   r.ID,
-		Topic:     r.Topic,
-		Reason:    notifyqtype.ParkedReason(r.Reason),
-		Failures:  r.Failures,
-		LastError: r.LastError,
-		CreatedAt: action.UTC(r.CreatedAt),
-	}
 }
 
 // JobEvents implements notifyq.Client.JobEvents.
@@ -188,7 +156,7 @@ func JobEvents(ctx context.Context, c *action.Client, id uuid.UUID) ([]notifyqty
 		return nil, c.ScopeErr
 	}
 
-	rows, ok, err := c.Store.JobEvents(ctx, c.Pool, id, c.Tenant)
+	events, ok, err := c.Store.JobEvents(ctx, c.Pool, id, c.Tenant)
 	if err != nil {
 		return nil, action.DatabaseError("read", err)
 	}
@@ -196,42 +164,13 @@ func JobEvents(ctx context.Context, c *action.Client, id uuid.UUID) ([]notifyqty
 		return nil, notifyqtype.ErrNotFound
 	}
 
-	events := make([]notifyqtype.JobEvent, len(rows))
-	for i := range rows {
-		r := &rows[i]
-		events[i] = notifyqtype.JobEvent{
-			ID:           r.ID,
-			Topic:        TopicOf(r.Status),
-			RedriveCount: int(r.RedriveCount),
-			CreatedAt:    action.UTC(r.CreatedAt),
-			PublishedAt:  action.UTC(r.PublishedAt),
-			ParkedAt:     action.UTC(r.ParkedAt),
-			Reason:       notifyqtype.ParkedReason(r.Reason),
-			Failures:     int(r.Failures),
-		}
-
-		if r.PublishedAt.IsZero() && r.ParkedAt.IsZero() {
-			events[i].NextAttemptAt = action.UTC(r.NextAttemptAt)
-		}
-		if c.Tenant == nil { // endpoints are shared by all tenants
-			events[i].Endpoint = r.Endpoint
-			events[i].LastError = r.LastError
+	if c.Tenant != nil { // endpoints are shared by all tenants
+		for i := range events {
+			events[i].Endpoint = ""
+			events[i].LastError = ""
 		}
 	}
-
-	return events, nil
-}
-
-// TopicOf returns the event topic for a stored job status.
-func TopicOf(status int16) string {
-	switch store.StatusOf(status) {
-	case notifyqtype.StatusSent:
-		return notifyqtype.TopicSent
-	case notifyqtype.StatusFailed:
-		return notifyqtype.TopicFailed
-	default:
-		return notifyqtype.TopicDeadLettered
-	}
+	return action.NonNil(events), nil
 }
 
 // checkOutboxAccess returns an error for a tenant-scoped client.

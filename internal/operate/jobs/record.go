@@ -26,15 +26,14 @@ func Visible(c *action.Client, row *store.Job) notifyqtype.Job {
 	return job
 }
 
-// visibleAttempts is like Visible, for a job's attempts. It never returns nil.
+// visibleAttempts is like Visible, for a job's attempts.
 func visibleAttempts(c *action.Client, attempts []notifyqtype.Attempt) []notifyqtype.Attempt {
-	visible := append([]notifyqtype.Attempt{}, attempts...)
 	if c.Tenant != nil {
-		for i := range visible {
-			visible[i].Worker = ""
+		for i := range attempts {
+			attempts[i].Worker = ""
 		}
 	}
-	return visible
+	return action.NonNil(attempts)
 }
 
 // visibleKey returns the idempotency key to show. An erased job's row may have no masked key.

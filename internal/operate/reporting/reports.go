@@ -43,16 +43,17 @@ func OfJob(ctx context.Context, c *action.Client, id uuid.UUID) ([]notifyqtype.R
 	}
 
 	job := jobs.Visible(c, &owners[0])
-	return FromRows(&job, rows), nil
+	return Visible(&job, rows), nil
 }
 
-func FromRows(job *notifyqtype.Job, rows []store.Report) []notifyqtype.Report {
+// Visible returns the reports of a job as callers see them, without personal data if the job is erased.
+func Visible(job *notifyqtype.Job, rows []store.Report) []notifyqtype.Report {
 	reports := make([]notifyqtype.Report, len(rows))
 	for i := range rows {
 		r := &rows[i]
 		reports[i] = notifyqtype.Report{
 			Provider:        r.Provider,
-			Kind:            notifyqtype.ReportKind(r.Kind),
+			Kind:            r.Kind,
 			JobID:           job.ID,
 			Channel:         job.Channel,
 			At:              action.UTC(r.At),
@@ -63,7 +64,7 @@ func FromRows(job *notifyqtype.Job, rows []store.Report) []notifyqtype.Report {
 			List:            r.List,
 		}
 
-		if job.ErasedAt.IsZero() { // an earlier release erases a job without deleting its reports
+		if job.ErasedAt.IsZero() { // an erased job may still have reports
 			reports[i].ProviderID = r.ProviderID
 			reports[i].Address = cmp.Or(r.Address, job.Recipient)
 			reports[i].Detail = r.Detail
@@ -147,7 +148,7 @@ func noteMoved(c *action.Client, batch []deliveryreport.Report, hop *action.Repo
 
 func checkReport(r *notifyqtype.Report, field string) error {
 	switch {
-	case !deliveryreport.IsKind(string(r.Kind)):
+	case !deliveryreport.IsKind(r.Kind):
 		return action.Invalid(field+"Kind", "must be a known kind of report")
 	case r.JobID == uuid.Nil && r.ProviderID == "" && r.Address == "":
 		return action.Invalid(field+"JobID", "must be set if ProviderID and Address are empty")
@@ -169,7 +170,7 @@ func normalizeReport(c *action.Client, r *notifyqtype.Report) deliveryreport.Rep
 	channel := knownChannel(c, r.Channel)
 	row := store.Report{
 		ReportID:      store.ReportID{JobID: r.JobID},
-		Kind:          string(r.Kind),
+		Kind:          r.Kind,
 		Provider:      r.Provider,
 		ProviderID:    action.CleanText(r.ProviderID, action.MaxTextBytes),
 		Tenant:        c.Tenant,

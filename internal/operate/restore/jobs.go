@@ -125,9 +125,9 @@ func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
 func (r *replay) findCalls() replayedCalls {
 	calls := newReplayedCalls()
 	failures := map[uuid.UUID]*journal.Event{}
-	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
+	for _, event := range r.eventsOfType(notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, journal.RequestFinished) { // each job's oldest first
 		id := event.Subject()
-		if event.Type == journal.Sent || event.Outcome == store.RequestSent {
+		if event.Type == notifyqtype.TopicSent || event.Outcome == store.RequestSent {
 			if calls.at[id].IsZero() {
 				calls.at[id] = event.At
 			}
@@ -387,7 +387,7 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 // findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.
 func (r *replay) findEventsOfRequests(ctx context.Context) (missing map[uuid.UUID][]journal.RequestEvent, hasRequests bool, err error) {
 	var events []*journal.Event
-	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) {
+	for _, event := range r.eventsOfType(notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, journal.RequestFinished) {
 		events = append(events, withoutOperatorsReason(event))
 	}
 

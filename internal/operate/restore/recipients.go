@@ -84,7 +84,7 @@ func (names hashedNames) userOf(event *journal.Event, erasedProfiles map[string]
 // erasedProfiles returns the hashes of the stored users whom the events erase.
 func (r *replay) erasedProfiles() map[string]bool {
 	erased := map[string]bool{}
-	for _, event := range r.eventsOfType(journal.RecipientErased) {
+	for _, event := range r.eventsOfType(notifyqtype.TopicRecipientErased) {
 		erased[event.ProfileHash] = true
 	}
 	return erased
@@ -120,7 +120,7 @@ func preferenceKeyOf(event *journal.Event) preferenceKey {
 }
 
 func (r *replay) applyPreferences(ctx context.Context) error {
-	events := r.eventsOfType(journal.PreferenceChanged, journal.TimingChanged)
+	events := r.eventsOfType(notifyqtype.TopicPreferenceChanged, notifyqtype.TopicTimingChanged)
 	names, err := r.findNames(ctx, events, false)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 		AllTenants:  event.AllTenants,
 		Channel:     event.Channel,
 		Category:    event.Category,
-		Reason:      event.Reason,
+		Reason:      notifyqtype.SuppressionReason(event.Reason),
 		Provider:    event.Provider,
 		Source:      event.Source,
 		Refused:     event.Refused,
@@ -171,7 +171,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 	}
 
 	switch {
-	case event.Type == journal.SuppressionChanged:
+	case event.Type == notifyqtype.TopicSuppressionChanged:
 		entry.Hash = suppressions.ParseAddressHash(event.AddressHashes[0])
 	case event.Address == "":
 		return entry
@@ -185,7 +185,7 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 			entry.AllTenants = false
 		}
 		hasNoSource := event.Provider == "" && event.JobID == uuid.Nil
-		if event.Reason == store.SuppressUnsubscribe && hasNoSource && !entry.AllTenants {
+		if entry.Reason == notifyqtype.SuppressionUnsubscribe && hasNoSource && !entry.AllTenants {
 			entry.Provider = store.FromPreference
 		}
 	}
@@ -195,8 +195,8 @@ func (r *replay) entryOf(event *journal.Event) store.Suppression {
 }
 
 func (r *replay) applySuppressions(ctx context.Context) error {
-	events := r.eventsOfType(journal.SuppressionChanged, journal.SuppressionAdded, journal.SuppressionRemoved)
-	r.hasPreferences = len(r.eventsOfType(journal.PreferenceChanged)) > 0
+	events := r.eventsOfType(notifyqtype.TopicSuppressionChanged, notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved)
+	r.hasPreferences = len(r.eventsOfType(notifyqtype.TopicPreferenceChanged)) > 0
 
 	// Count each entry's removals first, so that an opt-out that was later reversed is not applied.
 	removals := map[uuid.UUID]int{}
@@ -205,7 +205,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		entry := r.entryOf(event)
 		if event.Removed {
 			removals[entry.ID]++
-		} else if event.Type == journal.SuppressionChanged {
+		} else if event.Type == notifyqtype.TopicSuppressionChanged {
 			details[entry.ID] = entry
 		}
 	}
@@ -214,7 +214,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 		entry := r.entryOf(event)
 
 		// This event has the address. The other details are in the entry's SuppressionChanged event.
-		if event.Type == journal.SuppressionAdded {
+		if event.Type == notifyqtype.TopicSuppressionAdded {
 			d := details[entry.ID]
 			entry.Hash = cmp.Or(entry.Hash, d.Hash)
 			entry.Source = d.Source
@@ -297,7 +297,7 @@ func (r *replay) unsuppress(ctx context.Context, c *action.Client, q store.Queri
 }
 
 func (r *replay) applyWithdrawals(ctx context.Context) error {
-	events := r.eventsOfType(journal.NoticeWithdrawn, journal.WithdrawnForUser)
+	events := r.eventsOfType(notifyqtype.TopicNoticeWithdrawn, journal.WithdrawnForUser)
 	if len(events) == 0 {
 		return nil
 	}
@@ -338,13 +338,13 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 		if err != nil {
 			return false, err
 		}
-		if purge.Running() || purge.StartedAt.After(event.At) { // a purged tenant must get no new rows
+		if store.IsPurging(purge) || purge.StartedAt.After(event.At) { // a purged tenant must get no new rows
 			return false, nil
 		}
 		if r.users == nil {
 			return false, errNoUsers
 		}
-		if event.Type == journal.NoticeWithdrawn {
+		if event.Type == notifyqtype.TopicNoticeWithdrawn {
 			return r.users.ReplayWithdrawal(ctx, event, w, keys)
 		}
 
@@ -362,7 +362,7 @@ func (r *replay) applyWithdrawals(ctx context.Context) error {
 // applyContacts only removes, because an event has no address to add. It follows the suppressions, so that a user keeps the opt-outs
 // of a removed address.
 func (r *replay) applyContacts(ctx context.Context) error {
-	events := r.eventsOfType(journal.ContactChanged)
+	events := r.eventsOfType(notifyqtype.TopicContactChanged)
 	if len(events) == 0 {
 		return nil
 	}
@@ -418,7 +418,7 @@ func (r *replay) removesContact(event *journal.Event, contact store.Contact) boo
 }
 
 func (r *replay) applyErasures(ctx context.Context) error {
-	events := r.eventsOfType(journal.RecipientErased)
+	events := r.eventsOfType(notifyqtype.TopicRecipientErased)
 	names, err := r.findNames(ctx, events, true)
 	if err != nil {
 		return err

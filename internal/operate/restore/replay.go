@@ -259,7 +259,7 @@ func (r *replay) applyEach(ctx context.Context, counts *notifyqtype.ReplayCounts
 }
 
 func (r *replay) applyPurges(ctx context.Context) error {
-	return r.applyEach(ctx, &r.Purges, r.eventsOfType(journal.TenantPurged), r.purge)
+	return r.applyEach(ctx, &r.Purges, r.eventsOfType(notifyqtype.TopicTenantPurged), r.purge)
 }
 
 // purge starts a purge again, unless the database already has it.
@@ -268,7 +268,7 @@ func (r *replay) purge(ctx context.Context, c *action.Client, event *journal.Eve
 	if err != nil {
 		return false, err
 	}
-	if last.Running() || !last.StartedAt.Before(event.At) {
+	if store.IsPurging(last) || !last.StartedAt.Before(event.At) {
 		return false, nil
 	}
 

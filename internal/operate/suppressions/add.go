@@ -123,7 +123,7 @@ func addTarget(c *action.Client, target *diagnose.Target, s *notifyqtype.Suppres
 	}
 
 	isFirst := len(target.Channels) == 0
-	target.Covering = (isFirst || target.Covering) && store.CoversSubchannels(string(cmp.Or(s.Reason, notifyqtype.SuppressionManual)))
+	target.Covering = (isFirst || target.Covering) && store.CoversSubchannels(cmp.Or(s.Reason, notifyqtype.SuppressionManual))
 	target.Stored = store.HasSuppressions
 	add(&target.Tenants, cmp.Or(s.Tenant, c.TenantName()))
 	add(&target.Channels, string(s.Channel))
@@ -139,7 +139,7 @@ func toEntry(c *action.Client, s *notifyqtype.Suppression) (store.Suppression, e
 		AllTenants: s.AllTenants,
 		Channel:    string(s.Channel),
 		Category:   s.Category,
-		Reason:     string(cmp.Or(s.Reason, notifyqtype.SuppressionManual)),
+		Reason:     cmp.Or(s.Reason, notifyqtype.SuppressionManual),
 		Provider:   s.Provider,
 		Code:       s.Code,
 		JobID:      s.JobID,
@@ -201,7 +201,8 @@ func toEntry(c *action.Client, s *notifyqtype.Suppression) (store.Suppression, e
 
 func CheckReason(r notifyqtype.SuppressionReason) error {
 	switch r {
-	case "", notifyqtype.SuppressionBounce, notifyqtype.SuppressionInvalid, notifyqtype.SuppressionComplaint, notifyqtype.SuppressionUnsubscribe, notifyqtype.SuppressionStop, notifyqtype.SuppressionManual:
+	case "", notifyqtype.SuppressionBounce, notifyqtype.SuppressionInvalid, notifyqtype.SuppressionComplaint,
+		notifyqtype.SuppressionUnsubscribe, notifyqtype.SuppressionStop, notifyqtype.SuppressionManual:
 		return nil
 	}
 	return action.Invalid("Reason", "must be bounce, invalid, complaint, unsubscribe, stop or manual")

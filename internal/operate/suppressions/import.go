@@ -146,7 +146,7 @@ func addAll(
 			tenant = nil
 		}
 
-		if own := suppressionDetails(entry.Channel, entry.Category, entry.Reason); first {
+		if own := suppressionDetails(entry.Channel, entry.Category, string(entry.Reason)); first {
 			details = own
 		} else if details != own {
 			details = ""

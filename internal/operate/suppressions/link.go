@@ -71,12 +71,12 @@ func Link(ctx context.Context, c *action.Client, token string) (LinkState, error
 			continue
 		}
 
-		ofCategory := s.Reason == store.SuppressUnsubscribe && !s.AllTenants && s.Category != ""
+		ofCategory := s.Reason == notifyqtype.SuppressionUnsubscribe && !s.AllTenants && s.Category != ""
 		if ofCategory {
 			link.Unsubscribed = true
 		}
 		if !ofCategory || s.Channel != entry.Channel {
-			link.Blocked = s.Reason
+			link.Blocked = string(s.Reason)
 		}
 		if s.ChosenAt().After(link.OptedOutAt) {
 			link.OptedOutAt = s.ChosenAt()
@@ -231,7 +231,7 @@ func entryFromToken(ctx context.Context, c *action.Client, token string) (store.
 		Tenant:      t.Tenant,
 		Channel:     t.Channel,
 		Category:    t.Category,
-		Reason:      store.SuppressUnsubscribe,
+		Reason:      notifyqtype.SuppressionUnsubscribe,
 		JobID:       t.JobID,
 		JobCategory: t.Category,
 		Automatic:   true,
@@ -252,7 +252,7 @@ func optOutsLike(entry *store.Suppression) store.SuppressionFilter {
 		Tenant:   &entry.Tenant,
 		Channel:  entry.Channel,
 		Category: entry.Category,
-		Reason:   entry.Reason,
+		Reason:   string(entry.Reason),
 	}
 }
 

@@ -19,7 +19,7 @@ func suppressionFromRow(entry *store.Suppression) notifyqtype.Suppression {
 		Channel:    notifyqtype.Channel(entry.Channel),
 		Address:    entry.Address,
 		Category:   entry.Category,
-		Reason:     notifyqtype.SuppressionReason(entry.Reason),
+		Reason:     entry.Reason,
 		Provider:   entry.Provider,
 		Code:       entry.Code,
 		JobID:      entry.JobID,

@@ -85,7 +85,8 @@ func checkNotInherited(ctx context.Context, c *action.Client, q store.Querier, r
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(types, store.CoversSubchannels) {
+		covers := func(reason string) bool { return store.CoversSubchannels(notifyqtype.SuppressionReason(reason)) }
+		if slices.ContainsFunc(types, covers) {
 			return action.Invalid("Channel", "must be "+parent+", because the entry is on that channel and covers all of its subchannels")
 		}
 	}

@@ -14,12 +14,6 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-var webhookStates = []notifyqtype.WebhookState{
-	store.DeliveryPending:   notifyqtype.WebhookPending,
-	store.DeliveryPublished: notifyqtype.WebhookPublished,
-	store.DeliveryParked:    notifyqtype.WebhookParked,
-}
-
 // SendTest implements notifyq.WebhookEndpoints.SendTest.
 func SendTest(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (uuid.UUID, error) {
 	id := uuid.New()
@@ -46,23 +40,10 @@ func Deliveries(
 		return nil, "", action.DatabaseError("list deliveries", err)
 	}
 
-	rows, next, err := logPage(ctx, c, c.Pool, endpoint, filter)
-	for _, r := range rows {
-		page = append(page, notifyqtype.WebhookDelivery{
-			ID:            r.ID,
-			EventID:       r.EventID,
-			JobID:         r.JobID.UUID,
-			Topic:         r.Topic,
-			State:         webhookStates[r.State],
-			ParkedReason:  notifyqtype.ParkedReason(r.ParkedReason),
-			Failures:      int(r.Failures),
-			LastError:     r.LastError,
-			CreatedAt:     action.UTC(r.CreatedAt),
-			NextAttemptAt: action.UTC(r.NextAttemptAt),
-			FinishedAt:    action.UTC(r.EndedAt),
-		})
+	page, next, err = logPage(ctx, c, c.Pool, endpoint, filter)
+	if len(page) == 0 {
+		page = nil
 	}
-
 	return page, next, action.DatabaseError("list deliveries", err)
 }
 
@@ -108,12 +89,12 @@ func replayPage(
 
 func logPage(
 	ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, f store.DeliveryFilter,
-) (rows []store.LoggedDelivery, next string, err error) {
+) (rows []notifyqtype.WebhookDelivery, next string, err error) {
 	limit := f.Limit
 	f.Endpoint = endpoint.ID
 	f.Limit = limit + 1
 	rows, err = c.Store.DeliveryLog(ctx, q, f)
-	rows, next = action.CutPage(rows, limit, action.TimeAndIDCursor, func(r *store.LoggedDelivery) store.Cursor {
+	rows, next = action.CutPage(rows, limit, action.TimeAndIDCursor, func(r *notifyqtype.WebhookDelivery) store.Cursor {
 		return store.Cursor{At: r.CreatedAt, ID: r.EventID}
 	})
 
@@ -135,7 +116,7 @@ func ParseDeliveryFilter(f *notifyqtype.WebhookDeliveryFilter, defaultLimit int)
 	if f.State == notifyqtype.WebhookUnpublished {
 		out.States = []int32{store.DeliveryPending, store.DeliveryParked}
 	} else if f.State != "" {
-		i := slices.Index(webhookStates, f.State)
+		i := slices.Index(store.DeliveryStates, f.State)
 		if i < 0 {
 			return out, action.Invalid("State", "must be pending, published, parked or unpublished")
 		}

@@ -46,12 +46,13 @@ func Create(
 		ValidationErr: cmp.Or(checkConfigured(c), checkEndpointName(name), checkURL(c, s.URL), checkFilter(c, s.Events, nil)),
 		Run: func(q store.Querier) (notifyqtype.WebhookEndpoint, error) {
 			endpoint := &store.TenantEndpoint{
-				ID:     uuid.NewString(),
-				Tenant: c.TenantName(),
-				Name:   name,
-				URL:    s.URL,
+				WebhookEndpoint: notifyqtype.WebhookEndpoint{
+					EndpointStatus:  notifyqtype.EndpointStatus{Name: name},
+					WebhookSettings: notifyqtype.WebhookSettings{URL: s.URL, Events: s.Events},
+					ID:              uuid.NewString(),
+					Tenant:          c.TenantName(),
+				},
 				Target: uuid.NewString(),
-				Topics: s.Events,
 			}
 
 			endpoint.Secret = endpointsecret.Seal(c.WebhookKeys, endpoint, secret)
@@ -66,7 +67,7 @@ func Create(
 			if err := c.Store.NotifyTx(ctx, q); err != nil {
 				return notifyqtype.WebhookEndpoint{}, err
 			}
-			return webhookEndpointFromRow(endpoint), nil
+			return endpoint.WebhookEndpoint, nil
 		},
 		OnCommit: logChange(c, what, op),
 		Wakes:    c.RelayWakers,
@@ -120,7 +121,7 @@ func Get(ctx context.Context, c *action.Client, name string) (notifyqtype.Webhoo
 	if err != nil {
 		return notifyqtype.WebhookEndpoint{}, action.DatabaseError("get webhook endpoint", err)
 	}
-	return webhookEndpointFromRow(endpoint), nil
+	return endpoint.WebhookEndpoint, nil
 }
 
 // List implements notifyq.WebhookEndpoints.List.
@@ -149,7 +150,7 @@ func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqt
 	})
 
 	for i := range rows {
-		page = append(page, webhookEndpointFromRow(&rows[i]))
+		page = append(page, rows[i].WebhookEndpoint)
 	}
 
 	return page, next, action.DatabaseError("list webhook endpoints", err)
@@ -185,13 +186,13 @@ func Update(
 		}
 
 		if s.Events != nil {
-			if err := checkFilter(c, s.Events, endpoint.Topics); err != nil {
+			if err := checkFilter(c, s.Events, endpoint.Events); err != nil {
 				return err
 			}
-			if !slices.Equal(endpoint.Topics, s.Events) {
-				entry.Details = entry.Details.With("events", fmt.Sprint(endpoint.Topics, " to ", s.Events))
+			if !slices.Equal(endpoint.Events, s.Events) {
+				entry.Details = entry.Details.With("events", fmt.Sprint(endpoint.Events, " to ", s.Events))
 			}
-			endpoint.Topics = s.Events
+			endpoint.Events = s.Events
 		}
 
 		if entry.Details == "" {
@@ -320,13 +321,13 @@ func changeEndpoint(
 				return notifyqtype.WebhookEndpoint{}, err
 			}
 			if entry.Affected == 0 {
-				return webhookEndpointFromRow(endpoint), nil
+				return endpoint.WebhookEndpoint, nil
 			}
 
 			if err := c.Store.Audit(ctx, q, entry); err != nil {
 				return notifyqtype.WebhookEndpoint{}, err
 			}
-			return webhookEndpointFromRow(endpoint), nil
+			return endpoint.WebhookEndpoint, nil
 		},
 		OnCommit: logChange(c, what, op),
 		Wakes:    c.RelayWakers,
@@ -370,22 +371,6 @@ func checkConfigured(c *action.Client) error {
 		return notifyqtype.ErrWebhooksNotConfigured
 	}
 	return nil
-}
-
-func webhookEndpointFromRow(endpoint *store.TenantEndpoint) notifyqtype.WebhookEndpoint {
-	return notifyqtype.WebhookEndpoint{
-		EndpointStatus: notifyqtype.EndpointStatus{
-			Name:         endpoint.Name,
-			Failures:     endpoint.Failures,
-			FailingSince: action.UTC(endpoint.FailingSince),
-			DisabledAt:   action.UTC(endpoint.DisabledAt),
-			Reason:       endpoint.Reason,
-		},
-		WebhookSettings: notifyqtype.WebhookSettings{URL: endpoint.URL, Events: endpoint.Topics},
-		ID:              endpoint.ID,
-		Tenant:          endpoint.Tenant,
-		CreatedAt:       action.UTC(endpoint.CreatedAt),
-	}
 }
 
 // RotateSecret implements notifyq.WebhookEndpoints.RotateSecret.

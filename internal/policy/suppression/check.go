@@ -307,7 +307,7 @@ func (l *batchLookup) blockage(j *presend.Job, user string, addresses ...string)
 			}
 
 			if stops := exemption.stopsFallback(&e); stops || found.reason == "" || found.redrivable {
-				found = blockage{reason: e.Reason, stopsFallback: stops, redrivable: e.YieldsToRedrive()}
+				found = blockage{reason: string(e.Reason), stopsFallback: stops, redrivable: e.YieldsToRedrive()}
 			}
 		}
 	}

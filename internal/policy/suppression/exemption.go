@@ -6,6 +6,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Exemption says which entries and preferences a job passes. The zero value passes none.
@@ -53,13 +54,13 @@ func (x Exemption) blocks(e *store.Suppression, j *store.Claimed) bool {
 	}
 
 	switch e.Reason {
-	case store.SuppressBounce, store.SuppressInvalid:
+	case notifyqtype.SuppressionBounce, notifyqtype.SuppressionInvalid:
 		return false
-	case store.SuppressUnsubscribe:
+	case notifyqtype.SuppressionUnsubscribe:
 		return !x.PassesOptOut(e.Category)
-	case store.SuppressComplaint:
+	case notifyqtype.SuppressionComplaint:
 		return e.Category != "" || e.Concerns(j.Category)
-	case store.SuppressStop:
+	case notifyqtype.SuppressionStop:
 		return !e.Refused // without reports, notifyq never learns of a START, and the vendor enforces the STOP itself
 	}
 	return true
@@ -76,7 +77,7 @@ func covers(e *store.Suppression, j *store.Claimed) bool {
 // stopsFallback reports whether e, which blocks a primary, also applies to its fallback. A STOP closes only one channel to a
 // login code.
 func (x Exemption) stopsFallback(e *store.Suppression) bool {
-	if x.LoginCode && e.Reason == store.SuppressStop {
+	if x.LoginCode && e.Reason == notifyqtype.SuppressionStop {
 		return false
 	}
 	return e.StopsFallback(x.Essential)

@@ -31,23 +31,14 @@ import (
 	"unicode"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Topics that a replay applies. The first eight are written only for it.
+// A replay applies these topics, besides some that package notifyqtype declares; see replayedTopic.
 const (
-	SuppressionChanged = "suppression.changed"
-	PreferenceChanged  = "preference.changed"
-	TimingChanged      = "timing.changed"
-	RecipientErased    = "recipient.erased"
-	TenantPurged       = "tenant.purged"
-	NoticeWithdrawn    = "notice.withdrawn"
-	WithdrawnForUser   = "notice.withdrawn_for_user" // not NoticeWithdrawn, which 0.8.0 would replay for everybody
-	ContactChanged     = "contact.changed"
-	SuppressionAdded   = "suppression.added"
-	SuppressionRemoved = "suppression.removed"
-	RequestFinished    = "request.finished"
-	Sent               = "notification.sent"
-	DeadLettered       = "notification.dead_lettered"
+	WithdrawnForUser = "notice.withdrawn_for_user" // its own topic, so that no reader withdraws the notice for everybody
+	RequestFinished  = "request.finished"
 )
 
 // MaxNoticeHashes is the number of notices in one event.
@@ -113,12 +104,12 @@ type Event struct {
 
 // AboutJob reports whether e says how a job ended.
 func (e *Event) AboutJob() bool {
-	return e.Type == Sent || e.Type == DeadLettered || e.Type == RequestFinished
+	return e.Type == notifyqtype.TopicSent || e.Type == notifyqtype.TopicDeadLettered || e.Type == RequestFinished
 }
 
 // AboutUsers reports whether e changes stored users or their notices.
 func (e *Event) AboutUsers() bool {
-	return e.ProfileHash != "" || e.Type == NoticeWithdrawn || e.Type == ContactChanged
+	return e.ProfileHash != "" || e.Type == notifyqtype.TopicNoticeWithdrawn || e.Type == notifyqtype.TopicContactChanged
 }
 
 // Hashes returns e's keyed hashes, except those of notices and groups, which have another form.
@@ -151,15 +142,15 @@ func (h *History) Sort() {
 	last := map[contactKey]uuid.UUID{}
 	for i := range h.Events {
 		switch e := &h.Events[i]; e.Type {
-		case Sent:
+		case notifyqtype.TopicSent:
 			delete(h.Unclear, e.JobID)
-		case ContactChanged:
+		case notifyqtype.TopicContactChanged:
 			last[e.contact()] = e.ID
 		}
 	}
 
 	before := len(h.Events)
-	h.Events = slices.DeleteFunc(h.Events, func(e Event) bool { return e.Type == ContactChanged && last[e.contact()] != e.ID })
+	h.Events = slices.DeleteFunc(h.Events, func(e Event) bool { return e.Type == notifyqtype.TopicContactChanged && last[e.contact()] != e.ID })
 	h.Ignored += before - len(h.Events)
 }
 
@@ -395,11 +386,11 @@ func (h *History) addEvent(body []byte) error {
 	decodeErr := json.Unmarshal(body, &e) // it matters only if the event is not skipped
 	e.Type = topic
 
-	if topic == SuppressionAdded || topic == SuppressionRemoved {
+	if topic == notifyqtype.TopicSuppressionAdded || topic == notifyqtype.TopicSuppressionRemoved {
 		if e.Reason == "bounce" || e.Reason == "invalid" { // their removal has no event
 			return nil
 		}
-		e.Removed = topic == SuppressionRemoved
+		e.Removed = topic == notifyqtype.TopicSuppressionRemoved
 	}
 
 	if decodeErr != nil {
@@ -424,9 +415,9 @@ func replayedTopic(body []byte) (string, error) {
 	_ = json.Unmarshal(body, &kind) // an application's event can have any members
 
 	switch kind.Type {
-	case Sent, DeadLettered, RequestFinished, SuppressionAdded, SuppressionRemoved:
+	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, RequestFinished, notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved:
 		return kind.Type, nil
-	case SuppressionChanged, PreferenceChanged, TimingChanged, RecipientErased, TenantPurged, NoticeWithdrawn, WithdrawnForUser, ContactChanged:
+	case notifyqtype.TopicSuppressionChanged, notifyqtype.TopicPreferenceChanged, notifyqtype.TopicTimingChanged, notifyqtype.TopicRecipientErased, notifyqtype.TopicTenantPurged, notifyqtype.TopicNoticeWithdrawn, WithdrawnForUser, notifyqtype.TopicContactChanged:
 		if !bytes.Contains(body, []byte("Hash")) { // an application may use the same topic
 			return "", nil
 		}
@@ -439,9 +430,9 @@ func replayedTopic(body []byte) (string, error) {
 	}
 	switch {
 	case kind.Status == "SENT":
-		return Sent, nil
+		return notifyqtype.TopicSent, nil
 	case kind.Status == "DEAD_LETTERED":
-		return DeadLettered, nil
+		return notifyqtype.TopicDeadLettered, nil
 	case kind.Status != "FAILED" && kind.AttemptCount != nil:
 		return "", errors.New("must have the status SENT, FAILED or DEAD_LETTERED in each job's event")
 	default:
@@ -456,32 +447,32 @@ func (e *Event) isComplete() bool {
 	}
 
 	switch e.Type {
-	case Sent, DeadLettered:
+	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered:
 		return e.JobID != uuid.Nil
 	case RequestFinished:
 		return e.JobID != uuid.Nil && e.DecidedBy != uuid.Nil && e.Outcome != ""
-	case SuppressionAdded, SuppressionRemoved:
+	case notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved:
 		return e.Channel != "" && e.Reason != "" && e.SuppressionID != uuid.Nil
-	case SuppressionChanged:
+	case notifyqtype.TopicSuppressionChanged:
 		return e.Channel != "" && e.Reason != "" && len(e.AddressHashes) == 1
-	case PreferenceChanged:
+	case notifyqtype.TopicPreferenceChanged:
 		return e.Channel != "" && e.ProfileHash != "" && !e.AllTenants
-	case TimingChanged:
+	case notifyqtype.TopicTimingChanged:
 		knownFrequency := slices.Contains([]string{"immediately", "daily", "weekly"}, e.Frequency)
 		isFrequency := e.Category != "" && e.Channel != "" && knownFrequency
 		isQuietHours := e.Category == "" && e.Channel == "" && e.Frequency == ""
 		return (isFrequency || isQuietHours) && e.ProfileHash != "" && !e.AllTenants
-	case RecipientErased:
+	case notifyqtype.TopicRecipientErased:
 		byAddress := len(e.AddressHashes) > 0 && e.UserHash == "" && e.ProfileHash == ""
 		byUser := e.UserHash != "" && !e.AllTenants
 		return byAddress || byUser
-	case TenantPurged:
+	case notifyqtype.TopicTenantPurged:
 		return e.Tenant != "" && e.TenantHash != ""
-	case NoticeWithdrawn:
+	case notifyqtype.TopicNoticeWithdrawn:
 		return e.namesNotices()
 	case WithdrawnForUser:
 		return e.namesNotices() && e.ProfileHash != "" && e.DueFrom.IsZero()
-	case ContactChanged:
+	case notifyqtype.TopicContactChanged:
 		hasContact := e.Channel != "" && len(e.AddressHashes) == 1 && e.AddressHashes[0] != ""
 		removesDevice := e.Device && e.Removed
 		return hasContact && (e.ProfileHash != "" || removesDevice) && !e.AllTenants

@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -44,7 +46,7 @@ func TestStoredFormatsAreRead(t *testing.T) {
 		h.Sort()
 		require.Len(t, h.Events, 1, text)
 		e := h.Events[0]
-		require.Equal(t, Sent+key+"2026-01-02T03:04:05Z", e.Type+e.JobID.String()+e.At.Format(time.RFC3339), text)
+		require.Equal(t, notifyqtype.TopicSent+key+"2026-01-02T03:04:05Z", e.Type+e.JobID.String()+e.At.Format(time.RFC3339), text)
 	}
 }
 
@@ -192,7 +194,7 @@ func FuzzRead(f *testing.F) {
 			require.NotContains(t, err.Error(), key)
 		}
 		for _, e := range h.Events {
-			require.True(t, !vendorLog || e.Type == Sent && strings.Contains(strings.ToLower(text), e.JobID.String()))
+			require.True(t, !vendorLog || e.Type == notifyqtype.TopicSent && strings.Contains(strings.ToLower(text), e.JobID.String()))
 			require.NotContains(t, h.Unclear, e.JobID)
 		}
 		_, warning := h.ListUnclear()

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // This file finds the records of a vendor's log. status.go says what they mean.
@@ -413,7 +415,7 @@ func keysIn(record []byte) []Event {
 
 	var sent []Event
 	for _, key := range deliveryKey.FindAll(record, -1) {
-		sent = append(sent, Event{Type: Sent, JobID: uuid.MustParse(string(key)), At: at})
+		sent = append(sent, Event{Type: notifyqtype.TopicSent, JobID: uuid.MustParse(string(key)), At: at})
 	}
 	return sent
 }

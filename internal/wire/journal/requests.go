@@ -25,6 +25,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Tail is the last part of a job's ID, which is random in other jobs.
@@ -150,7 +152,7 @@ func (f *RequestFinder) EventsOf(r *Request) []RequestEvent {
 	}
 	for _, id := range unsettledCalls(texts) {
 		for _, event := range f.byUserPart[tailOf(id).userPart()] {
-			if event.Type == Sent && event.JobID == id {
+			if event.Type == notifyqtype.TopicSent && event.JobID == id {
 				events = append(events, newRequestEvent(event, *event))
 			}
 		}
@@ -175,7 +177,7 @@ func unsettledCalls(texts []string) []uuid.UUID {
 // ofOldestItem turns a digest's event into the request event of its oldest item. That has no sequence number, so a real one
 // outranks it. See also [RequestEvents.For].
 func ofOldestItem(event Event) Event {
-	if event.Type == Sent {
+	if event.Type == notifyqtype.TopicSent {
 		event.Outcome = outcomeSent
 	}
 
@@ -237,7 +239,7 @@ func (events RequestEvents) Traces(request uuid.UUID) func(user string, tails ma
 		for _, event := range index[userTail(request, user).userPart()] {
 			trace.HasEvent = true
 			trace.Found = trace.Found || slices.Contains(known, tailOf(event.JobID))
-			if event.Type != Sent && event.Outcome != outcomeSent {
+			if event.Type != notifyqtype.TopicSent && event.Outcome != outcomeSent {
 				continue
 			}
 
