@@ -52,6 +52,8 @@
 //
 // # Conventions
 //
+// Records such as [Job] are aliases. Package [notifyqtype] documents their fields.
+//
 // A method whose name ends in Tx runs in your pgx transaction. One that ends in SQLTx runs in your database/sql
 // transaction.
 //

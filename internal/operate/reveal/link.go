@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/optout"
 )
 
-// ShownLink replaces the unsubscribe link. Its top-level domain is reserved, and never resolves.
-const ShownLink = "https://unsubscribe.invalid/link"
+// shownLink replaces the unsubscribe link. Its top-level domain is reserved, and never resolves.
+const shownLink = "https://unsubscribe.invalid/link"
 
 func WithShownLink(payload []byte, link string) []byte {
 	if link == "" {
@@ -19,15 +19,15 @@ func WithShownLink(payload []byte, link string) []byte {
 	}
 
 	for _, spelling := range slices.Compact([]string{link, html.EscapeString(link), url.QueryEscape(link)}) {
-		payload = ReplaceLink(payload, []byte(spelling))
+		payload = replaceLink(payload, []byte(spelling))
 	}
 
-	return optout.Fill(payload, ShownLink)
+	return optout.Fill(payload, shownLink)
 }
 
-// ReplaceLink is bytes.ReplaceAll with ShownLink. This runs for every mail, and package bytes takes many times as long to find
+// replaceLink is bytes.ReplaceAll with shownLink. This runs for every mail, and package bytes takes many times as long to find
 // a long string, or one that starts with a letter. So it searches for a short piece that starts at the scheme's colon.
-func ReplaceLink(payload, link []byte) []byte {
+func replaceLink(payload, link []byte) []byte {
 	const pieceBytes = 24
 	skipped := max(bytes.IndexAny(link, ":%"), 0)
 	piece := link[skipped:min(skipped+pieceBytes, len(link))]
@@ -47,7 +47,7 @@ func ReplaceLink(payload, link []byte) []byte {
 
 		out = slices.Grow(out, len(payload))
 		out = append(out, payload[:at]...)
-		out = append(out, ShownLink...)
+		out = append(out, shownLink...)
 		payload = payload[at+len(link):]
 		at = 0
 	}

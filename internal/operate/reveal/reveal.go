@@ -183,7 +183,7 @@ func assumeRendering(ctx context.Context, c *action.Client, revealed *notifyqtyp
 	assumed.PolicyZone = &p.TimeZone
 	assumed.Essential = p.Essential
 	if p.Unsubscribe {
-		assumed.LinkBytes = len(ShownLink)
+		assumed.LinkBytes = len(shownLink)
 	}
 	return assumed
 }
@@ -211,8 +211,8 @@ func renderMessage(ctx context.Context, r *notifyqtype.Revealed, set core.Templa
 	// The link keeps its recorded length, because a long message is shortened to fit.
 	var link string
 	if record.LinkBytes > 0 {
-		padding := max(record.LinkBytes-len(ShownLink), 0)
-		link = ShownLink + strings.Repeat("x", padding)
+		padding := max(record.LinkBytes-len(shownLink), 0)
+		link = shownLink + strings.Repeat("x", padding)
 	}
 
 	payload, err := withoutItems(r, record.Omitted)

@@ -85,7 +85,7 @@ func TestEveryPublicErrorIsMappedOrExempt(t *testing.T) {
 func publicErrors(t *testing.T) []string {
 	t.Helper()
 	repository := os.DirFS("../../..")
-	private := []string{"internal", "cmd", "examples", "testdata", "deploy", "docs"}
+	private := []string{"internal", "cmd", "examples", "testdata", "deploy", "docs", "notifyqtype"} // the root has its aliases
 
 	var found []string
 	err := fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
