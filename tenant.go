@@ -7,7 +7,6 @@ import (
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/operate/apikeys"
 	"github.com/notifyq/notifyq/internal/operate/tenants"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -46,7 +45,7 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 // UpdateDefaults is like Update for the default limits. They apply to each tenant separately; see [TenantLimits]. For
 // jobs without a tenant, use a [Budget]. Paused and Exempt must not be set.
 func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits), op Operation) (StoredLimits, error) {
-	return tenants.ChangeLimits(ctx, ls.client, store.DefaultLimits, change, op)
+	return tenants.UpdateDefaultLimits(ctx, ls.client, change, op)
 }
 
 // Get returns a tenant's own and effective limits, also if it is new. A tenant-scoped client gets [ErrNotFound] for other tenants.
@@ -71,12 +70,12 @@ type Budget = notifyqtype.Budget
 // SetBudget sets or replaces a channel's budget. Up to 100 channels can have one. A tenant-scoped client gets
 // [ErrInvalid].
 func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Operation) error {
-	return tenants.ChangeBudget(ctx, c.base(), channel, b, op, tenants.CheckBudget(b))
+	return tenants.SetBudget(ctx, c.base(), channel, b, op)
 }
 
 // DeleteBudget removes a channel's budget, so the jobs that wait for it are sent. It returns [ErrNotFound] if there is none.
 func (c *Client) DeleteBudget(ctx context.Context, channel Channel, op Operation) error {
-	return tenants.ChangeBudget(ctx, c.base(), channel, Budget{}, op, nil)
+	return tenants.DeleteBudget(ctx, c.base(), channel, op)
 }
 
 // DailyUsage is the number of a tenant's jobs that became SENT on one channel and day. See [notifyqtype.DailyUsage].

@@ -111,7 +111,7 @@ func (c *channelCollector) Collect(ch chan<- prometheus.Metric) {
 			ch <- gauge(c.reports, float64(r.Bounced), name, "bounced")
 			ch <- gauge(c.reports, float64(r.Complained), name, "complained")
 
-			shared := store.ReportRates(r).Without(store.ReportRates(state.AccountReports))
+			shared := store.SharedReports(r, state.AccountReports)
 			ch <- gauge(c.sharedReports, float64(shared.Sent), name, "sent")
 			ch <- gauge(c.sharedReports, float64(shared.Bounced), name, "bounced")
 			ch <- gauge(c.sharedReports, float64(shared.Complained), name, "complained")

@@ -241,7 +241,7 @@ func (r *reputationRule) channelAlarms(snap *snapshot, named []Problem) []Proble
 	var problems []Problem
 	for i := range snap.channels {
 		name := snap.channels[i].Name
-		rates := snap.channels[i].Reports.Without(snap.channels[i].AccountReports)
+		rates := store.SharedReports(snap.channels[i].Reports, snap.channels[i].AccountReports)
 		rates.Sent = max(rates.Sent, snap.countedSent(name))
 		problem, percent, high := r.evaluate(name, store.DeliveryCounts{
 			Sent:        rates.Sent,

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func groupRates(tenant, group string, sent, bounced, complained int) store.Reputation {
@@ -19,7 +20,7 @@ func groupRates(tenant, group string, sent, bounced, complained int) store.Reput
 func TestChannelAlarmCoversWhatNoTenantExplains(t *testing.T) {
 	t.Parallel()
 	s := healthyQueue()
-	s.channels[0].Reports = store.ReportRates{Sent: 250, Bounced: 10}
+	s.channels[0].Reports = notifyqtype.ReportRates{Sent: 250, Bounced: 10}
 	all := s.report().Problems
 	require.Len(t, all, 1)
 	require.Equal(t, "The SMS channel's bounce rate over the last day is 4.00%.", all[0].Text)

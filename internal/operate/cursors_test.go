@@ -64,10 +64,10 @@ func releasedCursors() []releasedCursor {
 		released(events.ParkedCursor, cursorID, "AZjF8gAAcACAAAAAAAAAAQ"),
 		released(policies.Cursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policies.Cursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
-		released(tenants.UsageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
+		released(tenants.UsageCursor, notifyqtype.DailyUsage{Day: store.Day(20_000).Start(), Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
 		released(action.TimeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
 		released(groups.Cursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
-		released(tenants.LimitsCursor, "a b", "YSBi"),
+		released(tenants.Cursor, "a b", "YSBi"),
 		released(inspect.AuditCursor, int64(1), "AAAAAAAAAAE"),
 		released(webhooks.EndpointCursor, webhooks.EndpointKey{Tenant: "a b", Name: "crm"}, "Y3JtIGEgYg"),
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
@@ -68,27 +69,6 @@ func (s *Store) Audit(ctx context.Context, tx Querier, r AuditRecord) error {
 	return err
 }
 
-// AuditEntry is an entry of the audit log. For a BulkAction, it is the first row.
-type AuditEntry struct {
-	ID       int64
-	Tenant   *string // nil if the action was not limited to a tenant
-	JobID    uuid.UUID
-	EventID  uuid.UUID
-	Redrive  uuid.UUID
-	Affected int // in all rows of the same kind
-	Others   int // affected in the action's rows of another kind
-	Details  audittext.Details
-	Operation
-
-	Channel  string
-	Group    string
-	Category string
-	Endpoint string
-	Topic    string
-	KeyName  string
-	User     string
-}
-
 // AuditFilter selects audit log entries. A zero field matches all.
 type AuditFilter struct {
 	Tenant *string
@@ -125,36 +105,41 @@ var (
 )
 
 // AuditLog returns up to limit entries with an ID below before, newest first. next is the before of the following page. It
-// is nil at the end of the log.
+// is nil at the end of the log. A BulkAction is one entry, which its first row describes.
 func (s *Store) AuditLog(
 	ctx context.Context, pool *pgxpool.Pool, filter AuditFilter, before int64, limit int,
-) (found []AuditEntry, next *int64, err error) {
+) (found []notifyqtype.AuditEntry, next *int64, err error) {
 	st := auditLogSQL
 	if filter.Tenant != nil {
 		st = auditLogOfTenantSQL
 	}
 
+	var ids []int64 // of the entries in found
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{filter.Tenant, before, filter.What, filter.Actor, limit + 1, AuditScan}
 		queueForEachRow(b, s.sql(st), args, func(row pgx.CollectableRow) error {
-			var entry AuditEntry
+			var entry notifyqtype.AuditEntry
 			var matches, endsScan bool
+			var id int64
+			var tenant pgtype.Text
+			var others int // affected in the action's rows of another kind
+			var details audittext.Details
 			err := row.Scan(
 				&matches,
 				&endsScan,
-				&entry.ID,
+				&id,
 				timeScanner{&entry.At},
-				&entry.What,
-				&entry.By.Actor,
-				&entry.By.Reason,
-				&entry.Tenant,
+				&entry.Action,
+				&entry.Actor,
+				&entry.Reason,
+				&tenant,
 				&entry.JobID,
 				&entry.EventID,
-				&entry.Redrive,
+				&entry.RedriveID,
 				&entry.Affected,
-				&entry.Others,
-				&entry.Details,
-				&entry.Channel,
+				&others,
+				&details,
+				(*string)(&entry.Channel),
 				&entry.Group,
 				&entry.Category,
 				&entry.Endpoint,
@@ -167,10 +152,15 @@ func (s *Store) AuditLog(
 			}
 
 			if matches {
+				entry.At = entry.At.UTC()
+				entry.Tenant = tenant.String
+				entry.AllTenants = !tenant.Valid
+				entry.Details = string(details.WithFollowing(entry.Action, others))
 				found = append(found, entry)
+				ids = append(ids, id)
 			}
 			if endsScan {
-				next = &entry.ID
+				next = &id
 			}
 			return nil
 		})
@@ -181,7 +171,7 @@ func (s *Store) AuditLog(
 
 	if len(found) > limit {
 		found = found[:limit]
-		next = &found[limit-1].ID
+		next = &ids[limit-1]
 	}
 	return found, next, nil
 }

@@ -84,9 +84,9 @@ type ChannelRow struct {
 	Due             int       // jobs, up to AheadCap+1
 	Lag             time.Duration
 	Limited         int // rate-limited jobs among the next limitedCap of each priority
-	Reports         ReportRates
-	AccountReports  ReportRates // the part of Reports that is known to concern tenants' own accounts
-	Budget          Quota       // its own, not that of a more general channel
+	Reports         notifyqtype.ReportRates
+	AccountReports  notifyqtype.ReportRates // the part of Reports that is known to concern tenants' own accounts
+	Budget          Quota                   // its own, not that of a more general channel
 }
 
 // limitedCap limits reservation lookups. Rate-limited jobs have no index, because it would slow every admission. With a

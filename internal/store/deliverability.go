@@ -322,7 +322,7 @@ func (s *Store) PruneBounceCounts(ctx context.Context, pool *pgxpool.Pool, limit
 	return deleteUpTo(ctx, pool, s.sql(pruneBounceCountsSQL), limit)
 }
 
-// RecentReports says whether delivery reports are in use, and counts a tenant's bad ones like [ReportRates].
+// RecentReports says whether delivery reports are in use, and counts a tenant's bad ones like [notifyqtype.ReportRates].
 type RecentReports struct {
 	InUse      bool // in the last 30 days, a report arrived or was expected on some channel
 	Bounced    int

@@ -152,18 +152,11 @@ var (
 	)
 )
 
-// ListedGroup is a tenant's group that has jobs.
-type ListedGroup struct {
-	GroupKey
-	LastJob  uuid.UUID
-	PausedAt time.Time
-}
-
 // ListGroups returns the groups of a tenant or of AllTenants whose names have a prefix, ordered by name and tenant. after is
 // the last group of the previous page, or zero.
 func (s *Store) ListGroups(
 	ctx context.Context, pool *pgxpool.Pool, tenant, prefix string, after GroupKey, limit int,
-) ([]ListedGroup, error) {
+) ([]notifyqtype.GroupSummary, error) {
 	st := listTenantGroupsSQL
 
 	// The statements include their starting point. Appending \x01 gives the next possible name.
@@ -177,9 +170,12 @@ func (s *Store) ListGroups(
 	}
 
 	args := []any{tenant, from.Name, from.Tenant, prefix, limit}
-	return collectWithForcedPlan(ctx, s, pool, s.sql(st), args, func(row pgx.CollectableRow) (ListedGroup, error) {
-		var g ListedGroup
-		err := row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
+	return collectWithForcedPlan(ctx, s, pool, s.sql(st), args, func(row pgx.CollectableRow) (notifyqtype.GroupSummary, error) {
+		var g notifyqtype.GroupSummary
+		var lastJob [16]byte
+		err := row.Scan(&g.Tenant, &g.Name, &lastJob, timeScanner{&g.PausedAt})
+		g.LastJobAt = TimeOf(lastJob)
+		g.PausedAt = g.PausedAt.UTC()
 		return g, err
 	})
 }

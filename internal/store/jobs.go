@@ -283,13 +283,6 @@ func (s *Store) LockRecipient(ctx context.Context, q Querier, id uuid.UUID) (rec
 // historyCap limits a job's history to the latest operations and events.
 const historyCap = 100
 
-// Operation is an operator's action on a job.
-type Operation struct {
-	At   time.Time
-	What string
-	By   notifyqtype.Operation
-}
-
 var jobOperationsSQL = register(`
 select o.at, o.what, o.actor, o.reason from @operations o where o.job_id = $1 order by o.id desc limit $2`)
 
@@ -302,7 +295,7 @@ select o.actor, o.reason from @operations o
 // have no per-job row, so only the latest of each kind is found, by its timestamp.
 func (s *Store) Operations(
 	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
-) (operations []Operation, ok bool, err error) {
+) (operations []notifyqtype.JobOperation, ok bool, err error) {
 	var job Job
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
@@ -311,8 +304,8 @@ func (s *Store) Operations(
 		})
 
 		queueForEachRow(b, s.sql(jobOperationsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
-			var o Operation
-			if err := row.Scan(timeScanner{&o.At}, &o.What, &o.By.Actor, &o.By.Reason); err != nil {
+			var o notifyqtype.JobOperation
+			if err := row.Scan(timeScanner{&o.At}, &o.What, &o.Actor, &o.Reason); err != nil {
 				return err
 			}
 
@@ -334,7 +327,7 @@ func (s *Store) Operations(
 
 	// The rows were read newest first. Reversing them first keeps operations with equal times in order.
 	slices.Reverse(operations)
-	slices.SortStableFunc(operations, func(a, b Operation) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(operations, func(a, b notifyqtype.JobOperation) int { return a.At.Compare(b.At) })
 	if len(operations) > historyCap {
 		operations = operations[len(operations)-historyCap:]
 	}
@@ -342,25 +335,27 @@ func (s *Store) Operations(
 }
 
 // addBulkOperations appends the job's last redrive and its cancellation to operations, if they were part of a bulk action.
-func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *Job, operations []Operation) ([]Operation, error) {
-	isLastRedrive := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
+func (s *Store) addBulkOperations(
+	ctx context.Context, pool *pgxpool.Pool, job *Job, operations []notifyqtype.JobOperation,
+) ([]notifyqtype.JobOperation, error) {
+	isLastRedrive := func(o notifyqtype.JobOperation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
 	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(operations, isLastRedrive) {
 		by, _, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
 		if err != nil {
 			return nil, err
 		}
-		operations = append(operations, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
+		operations = append(operations, notifyqtype.JobOperation{At: job.LastRedrivenAt, What: "redrive_many", Operation: by})
 	}
 
 	cancelled := job.Status == notifyqtype.StatusCancelled && job.Reason != "erased"
-	listed := slices.ContainsFunc(operations, func(o Operation) bool { return o.What == "cancel" })
+	listed := slices.ContainsFunc(operations, func(o notifyqtype.JobOperation) bool { return o.What == "cancel" })
 	if cancelled && !listed && len(operations) < historyCap {
 		by, found, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
 		if err != nil {
 			return nil, err
 		}
 		if found { // workers and replacements also cancel jobs
-			operations = append(operations, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
+			operations = append(operations, notifyqtype.JobOperation{At: job.FinishedAt, What: "cancel_many", Operation: by})
 		}
 	}
 

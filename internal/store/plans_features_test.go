@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // checkFeatures checks the statements of optional features on filled tables. It changes the tables, so it must come last.
@@ -322,12 +323,13 @@ func (p *planTables) backendPlans() map[string]planned {
 }
 
 func (p *planTables) usagePlans() map[string]planned {
+	epoch := notifyqtype.DailyUsage{Day: Day(0).Start()}
 	const totals, log, reserved, queue = "tenant_usage_pkey", "tenant_usage_log_pkey", "quota_reservations_pkey", "notification_queue_pkey"
 	const recent = "quota_reservations_recent"
 	quotas := []quotaRead{{QuotaKey: QuotaKey{"a", "EMAIL"}, QuotaUse: &QuotaUse{Jobs: p.ids(), Since: time.Now()}}}
 	return map[string]planned{
-		"all":     {sql: p.store.sql(dailyUsageSQL), args: (&UsageFilter{}).args(planBatch), reads: []string{"tenant_usage_day", log}, sorts: 1},
-		"tenant":  {sql: p.store.sql(dailyUsageOfTenantSQL), args: (&UsageFilter{Tenant: new("a")}).args(planBatch), reads: []string{totals, log}, sorts: 1},
+		"all":     {sql: p.store.sql(dailyUsageSQL), args: (&UsageFilter{After: epoch}).args(planBatch), reads: []string{"tenant_usage_day", log}, sorts: 1},
+		"tenant":  {sql: p.store.sql(dailyUsageOfTenantSQL), args: (&UsageFilter{Tenant: new("a"), After: epoch}).args(planBatch), reads: []string{totals, log}, sorts: 1},
 		"compact": {sql: p.store.sql(compactUsageSQL), args: []any{planBatch, "", pgUUID(uuid.Nil), pgUUID(uuid.Nil)}, reads: []string{log}, walks: true, bounds: map[string]string{log: "id = "}},
 		"rate":    {sql: p.store.sql(rateBucketsSQL), args: []any{[]string{"a"}}, reads: []string{"tenant_rates_pkey"}},
 		"top spender": {

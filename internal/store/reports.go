@@ -411,19 +411,12 @@ func (s *Store) CountReports(ctx context.Context, tx Querier, counts []ReportCou
 var reportsActiveSQL = register(`
 select statement_timestamp(), exists (select from @report_counts c where c.hour >= ` + thisHourSQL + ` - 1)`)
 
-// ReportRates holds a channel's counts for the last 24 whole hours and the current one.
-type ReportRates struct {
-	Sent       int
-	Bounced    int
-	Complained int
-}
-
-// Without returns the counts that remain without a part of them.
-func (r ReportRates) Without(part ReportRates) ReportRates {
-	r.Bounced -= part.Bounced
-	r.Complained -= part.Complained
-	r.Sent = max(r.Sent-part.Sent, r.Bounced, r.Complained)
-	return r
+// SharedReports returns the part of a channel's counts that does not concern tenants' own accounts.
+func SharedReports(all, ofAccounts notifyqtype.ReportRates) notifyqtype.ReportRates {
+	all.Bounced -= ofAccounts.Bounced
+	all.Complained -= ofAccounts.Complained
+	all.Sent = max(all.Sent-ofAccounts.Sent, all.Bounced, all.Complained)
+	return all
 }
 
 // The workers' counts lag and omit copies, and not every source reports deliveries, so the larger total is used.
@@ -445,7 +438,7 @@ select c.channel, greatest(c.reported, c.complained, (
 func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 	queueForEachRow(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
 		var name string
-		var rates, own ReportRates
+		var rates, own notifyqtype.ReportRates
 		if err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained, &own.Sent, &own.Bounced, &own.Complained); err != nil {
 			return err
 		}

@@ -462,34 +462,23 @@ const (
 // outcomesCap limits the rows read. It covers 100 workers, two channels and two outcomes for three days.
 const outcomesCap = 2_000_000
 
-// OutcomesStep holds a channel's delivery outcomes in one time bucket.
-type OutcomesStep struct {
-	At           time.Time
-	Channel      string
-	Sent         int
-	Retried      int
-	Failed       int
-	DeadLettered int
-	MeanLate     time.Duration
-	MostLate     time.Duration
-}
-
 // Outcomes returns the non-empty buckets. until defaults to now, and since to three hours earlier. An empty channel
 // means all channels.
 func (s *Store) Outcomes(
 	ctx context.Context, pool *pgxpool.Pool, since, until time.Time, step time.Duration, channel string,
-) ([]OutcomesStep, error) {
-	var steps []OutcomesStep
+) ([]notifyqtype.Outcomes, error) {
+	steps := []notifyqtype.Outcomes{}
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{optionalTime(since), optionalTime(until), micros(step), optionalText(channel), outcomesCap}
 		queueForEachRow(b, s.sql(outcomesSQL), args, func(row pgx.CollectableRow) error {
-			var o OutcomesStep
+			var o notifyqtype.Outcomes
 			var mean, most int64
-			err := row.Scan(timeScanner{&o.At}, &o.Channel, &o.Sent, &o.Retried, &o.Failed, &o.DeadLettered, &mean, &most)
+			err := row.Scan(timeScanner{&o.At}, (*string)(&o.Channel), &o.Sent, &o.Retried, &o.Failed, &o.DeadLettered, &mean, &most)
 			if err != nil {
 				return err
 			}
 
+			o.At = o.At.UTC()
 			o.MeanLate = fromMicros(mean)
 			o.MostLate = fromMicros(most)
 			steps = append(steps, o)

@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Day is a date in UTC, as the number of days since 1970-01-01. Unlike a date, it does not depend on the session's format.
@@ -25,19 +27,11 @@ func (d Day) Start() time.Time { return time.Unix(int64(d)*secondsPerDay, 0).UTC
 // FirstOfMonth returns the first day of d's month.
 func (d Day) FirstOfMonth() Day { return d - Day(d.Start().Day()-1) }
 
-// DailyUsage is the number of a tenant's jobs that were sent on one channel and day.
-type DailyUsage struct {
-	Day     Day
-	Tenant  string
-	Channel string
-	Sent    int64
-}
-
 // UsageFilter selects the usage that sorts after After, up to and including the day Last.
 type UsageFilter struct {
 	Tenant  *string // nil means all tenants
 	Channel string
-	After   DailyUsage
+	After   notifyqtype.DailyUsage
 	Last    Day
 }
 
@@ -61,21 +55,29 @@ var (
 )
 
 func (f *UsageFilter) args(limit int) []any {
-	return []any{f.Tenant, f.Channel, int32(f.After.Day), f.After.Tenant, f.After.Channel, int32(f.Last), limit}
+	return []any{f.Tenant, f.Channel, int32(DayOf(f.After.Day)), f.After.Tenant, string(f.After.Channel), int32(f.Last), limit}
 }
 
 // DailyUsage returns up to limit rows, ordered by day, tenant and channel.
-func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilter, limit int) ([]DailyUsage, error) {
+func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilter, limit int) ([]notifyqtype.DailyUsage, error) {
 	st := dailyUsageSQL
 	if f.Tenant != nil {
 		st = dailyUsageOfTenantSQL
 	}
 
-	var found []DailyUsage
+	var found []notifyqtype.DailyUsage
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), f.args(limit)...).Query(collectInto(&found, pgx.RowToStructByPos[DailyUsage]))
+		b.Queue(s.sql(st), f.args(limit)...).Query(collectInto(&found, scanDailyUsage))
 	})
 	return found, err
+}
+
+func scanDailyUsage(row pgx.CollectableRow) (notifyqtype.DailyUsage, error) {
+	var usage notifyqtype.DailyUsage
+	var day Day
+	err := row.Scan(&day, &usage.Tenant, (*string)(&usage.Channel), &usage.Sent)
+	usage.Day = day.Start()
+	return usage, err
 }
 
 // An ID in the usage log begins with its time in milliseconds, so readers can skip the dead rows that an old snapshot keeps.

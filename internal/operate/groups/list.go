@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Cursor is the format of the cursors of [List].
 var Cursor = action.CursorFormat[store.GroupKey]{
 	Marshal: func(g store.GroupKey) []byte { return []byte(g.Name + "\n" + g.Tenant) },
 	Unmarshal: func(b []byte) (g store.GroupKey, ok bool) {
@@ -18,12 +19,15 @@ var Cursor = action.CursorFormat[store.GroupKey]{
 		if !ok || g.Name == "" {
 			return g, false
 		}
-		return g, action.CheckText("", g.Name, action.MaxGroupBytes) == nil && action.CheckText("", g.Tenant, notifyqtype.MaxTenantBytes) == nil
+		err := cmp.Or(action.CheckText("", g.Name, action.MaxGroupBytes), action.CheckText("", g.Tenant, notifyqtype.MaxTenantBytes))
+		return g, err == nil
 	},
 }
 
 // List implements notifyq.Client.ListGroups.
-func List(ctx context.Context, c *action.Client, p notifyqtype.ListGroupsParams) (page []notifyqtype.GroupSummary, next string, err error) {
+func List(
+	ctx context.Context, c *action.Client, p notifyqtype.ListGroupsParams,
+) (page []notifyqtype.GroupSummary, next string, err error) {
 	if c.ScopeErr != nil {
 		return nil, "", c.ScopeErr
 	}
@@ -46,23 +50,19 @@ func List(ctx context.Context, c *action.Client, p notifyqtype.ListGroupsParams)
 		return nil, "", err
 	}
 
-	var rows []store.ListedGroup
 	err = c.Read(ctx, action.ReadTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		rows, err = c.Store.ListGroups(ctx, from.Pool, action.TenantOrAll(tenant), p.Prefix, after, p.Limit+1)
+		page, err = c.Store.ListGroups(ctx, from.Pool, action.TenantOrAll(tenant), p.Prefix, after, p.Limit+1)
 		return true, err
 	})
 	if err != nil {
 		return nil, "", action.DatabaseError("list groups", err)
 	}
-
-	rows, next = action.CutPage(rows, p.Limit, Cursor, func(g *store.ListedGroup) store.GroupKey { return g.GroupKey })
-	for _, g := range rows {
-		page = append(page, notifyqtype.GroupSummary{
-			Name:      g.Name,
-			Tenant:    g.Tenant,
-			LastJobAt: store.TimeOf(g.LastJob),
-			PausedAt:  action.UTC(g.PausedAt),
-		})
+	if len(page) == 0 {
+		return nil, "", nil
 	}
+
+	page, next = action.CutPage(page, p.Limit, Cursor, func(g *notifyqtype.GroupSummary) store.GroupKey {
+		return store.GroupKey{Tenant: g.Tenant, Name: g.Name}
+	})
 	return page, next, nil
 }

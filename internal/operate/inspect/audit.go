@@ -20,19 +20,21 @@ func Operations(ctx context.Context, c *action.Client, id uuid.UUID) ([]notifyqt
 		return nil, c.ScopeErr
 	}
 
-	rows, ok, err := c.Store.Operations(ctx, c.Pool, id, c.Tenant)
+	operations, ok, err := c.Store.Operations(ctx, c.Pool, id, c.Tenant)
 	if err != nil {
 		return nil, action.DatabaseError("read", err)
 	}
 	if !ok {
 		return nil, notifyqtype.ErrNotFound
 	}
+	if operations == nil {
+		return []notifyqtype.JobOperation{}, nil
+	}
 
-	operations := make([]notifyqtype.JobOperation, len(rows))
-	for i, r := range rows {
-		operations[i] = notifyqtype.JobOperation{At: action.UTC(r.At), What: r.What}
-		if c.Tenant == nil { // the actor may not belong to the job's tenant
-			operations[i].Operation = notifyqtype.Operation{Actor: r.By.Actor, Reason: r.By.Reason}
+	for i := range operations {
+		operations[i].At = operations[i].At.UTC()
+		if c.Tenant != nil { // the actor may not belong to the job's tenant
+			operations[i].Operation = notifyqtype.Operation{}
 		}
 	}
 	return operations, nil
@@ -40,6 +42,7 @@ func Operations(ctx context.Context, c *action.Client, id uuid.UUID) ([]notifyqt
 
 var auditAction = regexp.MustCompile(`^[a-z_]{0,40}$`)
 
+// AuditCursor is the format of the cursors of [AuditLog].
 var AuditCursor = action.CursorFormat[int64]{
 	First:   math.MaxInt64,
 	Marshal: func(id int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) },
@@ -52,7 +55,9 @@ var AuditCursor = action.CursorFormat[int64]{
 }
 
 // AuditLog implements notifyq.Client.AuditLog.
-func AuditLog(ctx context.Context, c *action.Client, p notifyqtype.AuditParams) (page []notifyqtype.AuditEntry, next string, err error) {
+func AuditLog(
+	ctx context.Context, c *action.Client, p notifyqtype.AuditParams,
+) (page []notifyqtype.AuditEntry, next string, err error) {
 	if c.ScopeErr != nil {
 		return nil, "", c.ScopeErr
 	}
@@ -83,45 +88,19 @@ func AuditLog(ctx context.Context, c *action.Client, p notifyqtype.AuditParams) 
 	}
 
 	filter := store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}
-	rows, last, err := c.Store.AuditLog(ctx, c.Pool, filter, before, p.Limit)
+	page, last, err := c.Store.AuditLog(ctx, c.Pool, filter, before, p.Limit)
 	if err != nil {
 		return nil, "", action.DatabaseError("read the audit log", err)
 	}
 
-	for i := range rows {
-		page = append(page, auditEntry(c, &rows[i]))
+	if c.Tenant != nil { // the actor may not belong to the entry's tenant
+		for i := range page {
+			page[i].Operation = notifyqtype.Operation{}
+		}
 	}
 
 	if last != nil {
 		next = AuditCursor.Encode(*last)
 	}
 	return page, next, nil
-}
-
-func auditEntry(c *action.Client, row *store.AuditEntry) notifyqtype.AuditEntry {
-	e := notifyqtype.AuditEntry{
-		At:         action.UTC(row.At),
-		Action:     row.What,
-		AllTenants: row.Tenant == nil,
-		Affected:   row.Affected,
-		Details:    string(row.Details.WithFollowing(row.What, row.Others)),
-		JobID:      row.JobID,
-		EventID:    row.EventID,
-		RedriveID:  row.Redrive,
-		Channel:    notifyqtype.Channel(row.Channel),
-		Group:      row.Group,
-		Category:   row.Category,
-		Endpoint:   row.Endpoint,
-		Topic:      row.Topic,
-		KeyName:    row.KeyName,
-		User:       row.User,
-	}
-
-	if row.Tenant != nil {
-		e.Tenant = *row.Tenant
-	}
-	if c.Tenant == nil { // the actor may not belong to the entry's tenant
-		e.Operation = row.By
-	}
-	return e
 }

@@ -153,12 +153,12 @@ func channelStates(channels []diagnose.Channel) []notifyqtype.ChannelState {
 			Lag:        c.Lag,
 			ReadyLag:   c.ReadyLag,
 			Limited:    c.Limited,
-			Reports:    notifyqtype.ReportRates(c.Reports),
+			Reports:    c.Reports,
 			PausedWith: notifyqtype.Channel(c.PausedWith),
 			Budget:     notifyqtype.Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve},
 			BudgetUsed: c.BudgetUsed,
 
-			AccountReports: notifyqtype.ReportRates(c.AccountReports),
+			AccountReports: c.AccountReports,
 			AccountsDown:   c.AccountOutage.Accounts,
 		}
 	}

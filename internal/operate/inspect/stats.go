@@ -136,31 +136,15 @@ func Outcomes(ctx context.Context, c *action.Client, p notifyqtype.OutcomesParam
 		return nil, err
 	}
 
-	var rows []store.OutcomesStep
+	var steps []notifyqtype.Outcomes
 	err := c.Read(ctx, action.StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		rows, err = c.Store.Outcomes(ctx, from.Pool, p.Since, p.Until, p.Step, string(p.Channel))
+		steps, err = c.Store.Outcomes(ctx, from.Pool, p.Since, p.Until, p.Step, string(p.Channel))
 		return true, err
 	})
 	if err != nil {
 		return nil, action.DatabaseError("outcomes", err)
 	}
-
-	all := make([]notifyqtype.Outcomes, len(rows))
-	for i := range rows {
-		r := &rows[i]
-		all[i] = notifyqtype.Outcomes{
-			At:           action.UTC(r.At),
-			Channel:      notifyqtype.Channel(r.Channel),
-			Sent:         r.Sent,
-			Retried:      r.Retried,
-			Failed:       r.Failed,
-			DeadLettered: r.DeadLettered,
-			MeanLate:     r.MeanLate,
-			MostLate:     r.MostLate,
-		}
-	}
-
-	return all, nil
+	return steps, nil
 }
 
 // checkOutcomesParams validates p against the local clock. The query itself uses the database clock.
@@ -274,6 +258,7 @@ func groupFailures(rows []store.FailureRow) notifyqtype.Failures {
 // FailureThresholds returns the keys of OutboxStats.Failing.
 func FailureThresholds() []int32 { return []int32{1, 3, 10} }
 
+// OutboxStats summarizes counts that the store has read with [FailureThresholds].
 func OutboxStats(o store.Outbox) notifyqtype.OutboxStats {
 	stats := notifyqtype.OutboxStats{
 		Pending:           o.Pending,

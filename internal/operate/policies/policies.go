@@ -20,9 +20,9 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// toRow validates a policy and returns what Set stores.
-func toRow(c *action.Client, name string, p *notifyqtype.Policy) (store.Policy, error) {
-	key, err := keyFor(c, name)
+// policyRow validates a policy and returns what Set stores.
+func policyRow(c *action.Client, name string, p *notifyqtype.Policy) (store.Policy, error) {
+	key, err := policyKey(c, name)
 	if err != nil {
 		return store.Policy{}, err
 	}
@@ -32,7 +32,8 @@ func toRow(c *action.Client, name string, p *notifyqtype.Policy) (store.Policy, 
 		return store.Policy{}, err
 	}
 	if key.Override && p.Essential {
-		return store.Policy{}, action.Invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
+		return store.Policy{}, action.Invalid("Essential",
+			"can be set only in the category's default policy, by an operator with access to all tenants")
 	}
 
 	text, err := json.Marshal(rules)
@@ -47,8 +48,9 @@ func toRow(c *action.Client, name string, p *notifyqtype.Policy) (store.Policy, 
 	}, nil
 }
 
+// Set implements notifyq.Policies.Set and its forms for transactions.
 func Set(ctx context.Context, c *action.Client, tx action.Tx, name string, p *notifyqtype.Policy, op notifyqtype.Operation) error {
-	row, err := toRow(c, name, p)
+	row, err := policyRow(c, name, p)
 	if err != nil {
 		return err
 	}
@@ -77,7 +79,8 @@ func Set(ctx context.Context, c *action.Client, tx action.Tx, name string, p *no
 	return nil
 }
 
-// lostValuesWarning names the values of old that row removes or hides, or returns "". For old and defaultPolicy, see Policies.lockAndStore.
+// lostValuesWarning names the values of old that row removes or hides, or returns "". For old and defaultPolicy, see
+// lockAndStore.
 func lostValuesWarning(row store.Policy, old, defaultPolicy *category.Policy) string {
 	firstOverride := old.Row.Override != row.Override
 	if firstOverride && defaultPolicy.Essential { // the default still applies
@@ -101,7 +104,7 @@ func lostValuesWarning(row store.Policy, old, defaultPolicy *category.Policy) st
 
 // Update implements notifyq.Policies.Update.
 func Update(ctx context.Context, c *action.Client, name string, change func(*notifyqtype.Policy), op notifyqtype.Operation) error {
-	key, err := keyFor(c, name)
+	key, err := policyKey(c, name)
 	if err != nil {
 		return err
 	}
@@ -121,7 +124,7 @@ func Update(ctx context.Context, c *action.Client, name string, change func(*not
 		change(&p)
 		warning = overrideWarning(&p, defaultPolicy)
 
-		row, err := toRow(c, name, &p)
+		row, err := policyRow(c, name, &p)
 		if err != nil {
 			return "", err
 		}
@@ -158,7 +161,8 @@ func overrideWarning(override *notifyqtype.Policy, defaultPolicy *category.Polic
 // lockAndStore locks a policy and stores the rules that next returns. old is the stored policy or, for a tenant's first override, a
 // copy of the default. defaultPolicy is the default of an override, and otherwise empty.
 func lockAndStore(
-	ctx context.Context, c *action.Client, q store.Querier, key store.PolicyKey, op notifyqtype.Operation, next func(old, defaultPolicy *category.Policy) (string, error),
+	ctx context.Context, c *action.Client, q store.Querier, key store.PolicyKey, op notifyqtype.Operation,
+	next func(old, defaultPolicy *category.Policy) (string, error),
 ) error {
 	s := c.Store
 	return s.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
@@ -212,7 +216,7 @@ func lockAndStore(
 func CountExpired(
 	ctx context.Context, c *action.Client, name string, p notifyqtype.Policy, cursor string,
 ) (count int, next string, err error) {
-	row, err := toRow(c, name, &p)
+	row, err := policyRow(c, name, &p)
 	if err != nil {
 		return 0, "", err
 	}
@@ -295,17 +299,18 @@ func warnOfNames(ctx context.Context, c *action.Client, key store.PolicyKey, p *
 }
 
 // Delete implements notifyq.Policies.Delete.
-func Delete(ctx context.Context, c *action.Client, category string, op notifyqtype.Operation) error {
-	err := DeleteInTx(ctx, c, action.OwnTx, category, op)
+func Delete(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) error {
+	err := DeleteInTx(ctx, c, action.OwnTx, name, op)
 	if errors.Is(err, notifyqtype.ErrNotFound) {
-		key, _ := keyFor(c, category) // delete has validated it
+		key, _ := policyKey(c, name) // DeleteInTx has validated it
 		warnOfNames(ctx, c, key, &notifyqtype.Policy{})
 	}
 	return err
 }
 
+// DeleteInTx implements notifyq.Policies.DeleteTx and DeleteSQLTx.
 func DeleteInTx(ctx context.Context, c *action.Client, tx action.Tx, name string, op notifyqtype.Operation) error {
-	key, err := keyFor(c, name)
+	key, err := policyKey(c, name)
 	if err != nil {
 		return err
 	}
@@ -345,7 +350,7 @@ func afterChange(ctx context.Context, c *action.Client, name string, op notifyqt
 	}
 }
 
-func keyFor(c *action.Client, name string) (store.PolicyKey, error) {
+func policyKey(c *action.Client, name string) (store.PolicyKey, error) {
 	key := store.PolicyKey{Category: name}
 	if c.Tenant != nil {
 		key = category.Key(*c.Tenant, name)
@@ -355,7 +360,7 @@ func keyFor(c *action.Client, name string) (store.PolicyKey, error) {
 
 // Get implements notifyq.Policies.Get.
 func Get(ctx context.Context, c *action.Client, name string) (notifyqtype.StoredPolicy, error) {
-	key, err := keyFor(c, name)
+	key, err := policyKey(c, name)
 	if err != nil {
 		return notifyqtype.StoredPolicy{}, err
 	}
@@ -408,6 +413,7 @@ func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqt
 	return page, next, nil
 }
 
+// Cursor is the format of the cursors of [List].
 var Cursor = action.CursorFormat[store.PolicyKey]{
 	Marshal: func(k store.PolicyKey) []byte {
 		if k.Override {

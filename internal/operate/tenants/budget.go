@@ -15,7 +15,17 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-func CheckBudget(b notifyqtype.Budget) error {
+// SetBudget implements notifyq.Client.SetBudget.
+func SetBudget(ctx context.Context, c *action.Client, channel notifyqtype.Channel, b notifyqtype.Budget, op notifyqtype.Operation) error {
+	return changeBudget(ctx, c, channel, &b, op)
+}
+
+// DeleteBudget implements notifyq.Client.DeleteBudget.
+func DeleteBudget(ctx context.Context, c *action.Client, channel notifyqtype.Channel, op notifyqtype.Operation) error {
+	return changeBudget(ctx, c, channel, nil, op)
+}
+
+func checkBudget(b notifyqtype.Budget) error {
 	if b.Daily < 1 || b.Daily > maxDailyBudget {
 		return action.Invalid("Daily", "must be between 1 and 1000000000")
 	}
@@ -25,10 +35,18 @@ func CheckBudget(b notifyqtype.Budget) error {
 	return nil
 }
 
-// ChangeBudget sets a channel's budget, or deletes it if b is zero. check is the result of validating b.
-func ChangeBudget(
-	ctx context.Context, c *action.Client, channel notifyqtype.Channel, b notifyqtype.Budget, op notifyqtype.Operation, check error,
+// changeBudget sets a channel's budget, or deletes it if next is nil.
+func changeBudget(
+	ctx context.Context, c *action.Client, channel notifyqtype.Channel, next *notifyqtype.Budget, op notifyqtype.Operation,
 ) error {
+	invalid := cmp.Or(c.CheckUnscoped("a budget covers all tenants"), action.CheckChannel("Channel", channel))
+
+	var b notifyqtype.Budget
+	if next != nil {
+		b = *next
+		invalid = cmp.Or(invalid, checkBudget(b))
+	}
+
 	name := string(channel)
 	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
 	var removed []string
@@ -36,7 +54,7 @@ func ChangeBudget(
 		Name:          "change budget",
 		Op:            op,
 		Wakes:         c.JobWakers,
-		ValidationErr: cmp.Or(c.CheckUnscoped("a budget covers all tenants"), action.CheckChannel("Channel", channel), check),
+		ValidationErr: invalid,
 		Run: func(q store.Querier) (action.None, error) {
 			old, err := c.Store.LockTenantLimits(ctx, q, store.AllTenants)
 			if err != nil {

@@ -34,10 +34,17 @@ func UpdateLimits(
 	if err := cmp.Or(c.ScopeErr, action.CheckLimitedTenant(tenant)); err != nil {
 		return notifyqtype.StoredLimits{}, err
 	}
-	return ChangeLimits(ctx, c, tenant, change, op)
+	return changeLimits(ctx, c, tenant, change, op)
 }
 
-func ChangeLimits(
+// UpdateDefaultLimits implements notifyq.Limits.UpdateDefaults.
+func UpdateDefaultLimits(
+	ctx context.Context, c *action.Client, change func(*notifyqtype.TenantLimits), op notifyqtype.Operation,
+) (notifyqtype.StoredLimits, error) {
+	return changeLimits(ctx, c, store.DefaultLimits, change, op)
+}
+
+func changeLimits(
 	ctx context.Context, c *action.Client, tenant string, change func(*notifyqtype.TenantLimits), op notifyqtype.Operation,
 ) (notifyqtype.StoredLimits, error) {
 	if c.ScopeErr != nil {
@@ -112,7 +119,8 @@ func warnOfLimits(ctx context.Context, c *action.Client, tenant string, stored *
 
 // replaceLimits stores limits in place of a locked row.
 func replaceLimits(
-	ctx context.Context, c *action.Client, q store.Querier, old store.TenantLimits, limits *notifyqtype.TenantLimits, op notifyqtype.Operation,
+	ctx context.Context, c *action.Client, q store.Querier,
+	old store.TenantLimits, limits *notifyqtype.TenantLimits, op notifyqtype.Operation,
 ) (notifyqtype.StoredLimits, error) {
 	s := c.Store
 	stored, err := s.SetTenantLimits(ctx, q, replacementRow(limits, old))
@@ -207,7 +215,8 @@ func getLimits(ctx context.Context, c *action.Client, tenant string) (notifyqtyp
 
 const limitsPage = 100
 
-var LimitsCursor = action.CursorFormat[string]{
+// Cursor is the format of the cursors of [List] and [ListLimits].
+var Cursor = action.CursorFormat[string]{
 	Marshal:   func(tenant string) []byte { return []byte(tenant) },
 	Unmarshal: func(b []byte) (string, bool) { return string(b), action.CheckLimitedTenant(string(b)) == nil },
 }
@@ -218,7 +227,7 @@ func ListLimits(ctx context.Context, c *action.Client, cursor string) (page []no
 		return nil, "", c.ScopeErr
 	}
 
-	after, err := LimitsCursor.Decode(cursor)
+	after, err := Cursor.Decode(cursor)
 	if err != nil {
 		return nil, "", err
 	}
@@ -231,7 +240,7 @@ func ListLimits(ctx context.Context, c *action.Client, cursor string) (page []no
 	// If the defaults cannot be read, the page is returned without them.
 	own, err := c.Store.OwnLimits(ctx, c.Pool)
 
-	rows, next = action.CutPage(rows, limitsPage, LimitsCursor, func(r *store.TenantLimits) string { return r.Tenant })
+	rows, next = action.CutPage(rows, limitsPage, Cursor, func(r *store.TenantLimits) string { return r.Tenant })
 	for _, row := range rows {
 		page = append(page, storedLimits(row, own[store.DefaultLimits]))
 	}

@@ -31,7 +31,7 @@ func List(ctx context.Context, c *action.Client, p notifyqtype.TenantParams) (pa
 		return nil, "", err
 	}
 
-	after, err := LimitsCursor.Decode(p.Cursor)
+	after, err := Cursor.Decode(p.Cursor)
 	if err != nil {
 		return nil, "", err
 	}
@@ -45,7 +45,7 @@ func List(ctx context.Context, c *action.Client, p notifyqtype.TenantParams) (pa
 		return nil, "", nil
 	}
 
-	names, next = action.CutPage(names, limit, LimitsCursor, func(name *string) string { return *name })
+	names, next = action.CutPage(names, limit, Cursor, func(name *string) string { return *name })
 	page, err = summarizeTenants(ctx, c, names, today)
 	if err != nil {
 		return nil, "", action.DatabaseError("list tenants", err)
@@ -54,7 +54,9 @@ func List(ctx context.Context, c *action.Client, p notifyqtype.TenantParams) (pa
 }
 
 // activeTenants returns tenants in order. The first limit of them have no gaps.
-func activeTenants(ctx context.Context, c *action.Client, onlyTenant *string, after string, limit int, today store.Day) ([]string, error) {
+func activeTenants(
+	ctx context.Context, c *action.Client, onlyTenant *string, after string, limit int, today store.Day,
+) ([]string, error) {
 	from := after + "\x01" // the first possible name after it
 	if onlyTenant != nil {
 		from = max(from, *onlyTenant)

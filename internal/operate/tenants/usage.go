@@ -37,16 +37,11 @@ func Usage(ctx context.Context, c *action.Client, p notifyqtype.UsageParams) (pa
 	if err != nil {
 		return page, action.DatabaseError("usage", err)
 	}
-
-	rows, page.Next = action.CutPage(rows, limit, UsageCursor, func(r *store.DailyUsage) store.DailyUsage { return *r })
-	for _, r := range rows {
-		page.Items = append(page.Items, notifyqtype.DailyUsage{
-			Day:     r.Day.Start(),
-			Tenant:  r.Tenant,
-			Channel: notifyqtype.Channel(r.Channel),
-			Sent:    r.Sent,
-		})
+	if len(rows) == 0 {
+		return page, nil
 	}
+
+	page.Items, page.Next = action.CutPage(rows, limit, UsageCursor, func(u *notifyqtype.DailyUsage) notifyqtype.DailyUsage { return *u })
 	return page, nil
 }
 
@@ -57,7 +52,7 @@ func usageFilter(p notifyqtype.UsageParams) (store.UsageFilter, error) {
 
 	filter := store.UsageFilter{
 		Channel: string(p.Channel),
-		After:   store.DailyUsage{Day: store.DayOf(p.From)},
+		After:   notifyqtype.DailyUsage{Day: store.DayOf(p.From).Start()},
 		Last:    store.DayOf(p.To),
 	}
 
@@ -68,7 +63,7 @@ func usageFilter(p notifyqtype.UsageParams) (store.UsageFilter, error) {
 		return filter, action.Invalid("From", "must be in the years 1 to 9999")
 	case p.To.Year() < 1 || p.To.Year() > maxUsageYear:
 		return filter, action.Invalid("To", "must be in the years 1 to 9999")
-	case filter.Last < filter.After.Day:
+	case filter.Last < store.DayOf(p.From):
 		return filter, action.Invalid("To", "must not be before the first day")
 	}
 
@@ -76,7 +71,7 @@ func usageFilter(p notifyqtype.UsageParams) (store.UsageFilter, error) {
 	if err != nil {
 		return filter, err
 	}
-	if p.Cursor != "" && after.Day >= filter.After.Day {
+	if p.Cursor != "" && !after.Day.Before(filter.After.Day) {
 		filter.After = after
 	}
 
@@ -86,11 +81,12 @@ func usageFilter(p notifyqtype.UsageParams) (store.UsageFilter, error) {
 	return filter, nil
 }
 
-var UsageCursor = action.CursorFormat[store.DailyUsage]{
-	Marshal: func(u store.DailyUsage) []byte {
-		return []byte(u.Day.Start().Format(time.DateOnly) + " " + u.Channel + " " + u.Tenant)
+// UsageCursor is the format of the cursors of [Usage].
+var UsageCursor = action.CursorFormat[notifyqtype.DailyUsage]{
+	Marshal: func(u notifyqtype.DailyUsage) []byte {
+		return []byte(u.Day.Format(time.DateOnly) + " " + string(u.Channel) + " " + u.Tenant)
 	},
-	Unmarshal: func(b []byte) (u store.DailyUsage, ok bool) {
+	Unmarshal: func(b []byte) (u notifyqtype.DailyUsage, ok bool) {
 		parts := strings.SplitN(string(b), " ", 3)
 		if len(parts) != 3 {
 			return u, false
@@ -101,7 +97,7 @@ var UsageCursor = action.CursorFormat[store.DailyUsage]{
 			return u, false
 		}
 
-		u = store.DailyUsage{Day: store.DayOf(day), Channel: parts[1], Tenant: parts[2]}
-		return u, action.CheckChannel("", notifyqtype.Channel(u.Channel)) == nil && action.CheckText("", u.Tenant, notifyqtype.MaxTenantBytes) == nil
+		u = notifyqtype.DailyUsage{Day: day, Channel: notifyqtype.Channel(parts[1]), Tenant: parts[2]}
+		return u, action.CheckChannel("", u.Channel) == nil && action.CheckText("", u.Tenant, notifyqtype.MaxTenantBytes) == nil
 	},
 }

@@ -48,7 +48,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	var ids []uuid.UUID
 	for _, j := range jobs {
 		if j.Superseded() {
-			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: "fallback_started"}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonFallbackStarted}
 		} else {
 			ids = append(ids, j.ID)
 		}

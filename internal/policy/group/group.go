@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // recheckAfter is a paused job's delay if its group is locked, or was resumed before the verdict is recorded. Otherwise the
@@ -47,7 +48,7 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 		case j.Withdrawn != "":
 			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: j.Withdrawn}
 		case stops.Cancelled(keyOf(j), j.ID): // a marked job's own reason takes precedence when it is recorded
-			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: "group_cancelled"}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: notifyqtype.ReasonGroupCancelled}
 		case !stops.PausedAt(keyOf(j)).IsZero():
 			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForGroup, Delay: recheckAfter}
 		}
