@@ -89,17 +89,7 @@ func (p channelsPage) AsOf() stamp { return stamp{p.Health.CheckedAt} }
 
 // Describe summarizes a hold in one sentence.
 func (channelsPage) Describe(h notifyq.Hold) string {
-	return holdtext.Hold{
-		Channel:     string(h.Channel),
-		Scope:       string(h.Scope),
-		Tenant:      h.Tenant,
-		AllTenants:  h.AllTenants,
-		Destination: h.Destination,
-		CircuitOpen: h.CircuitOpen,
-		Cause:       h.Cause,
-		Provider:    h.Provider,
-		FailedOver:  h.FailedOver,
-	}.Summary() + "."
+	return holdtext.Summary(h) + "."
 }
 
 // serveChannels serves the list of channels, holds and workers.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -88,8 +89,8 @@ func (p deliverabilityPage) Jobs(c notifyq.DeliverabilityCounts, state string) s
 type shownRate struct{ Text, Tone string }
 
 // Rate describes the rate that an alarm watches.
-func (deliverabilityPage) Rate(alarm diagnose.ProblemCode, rate float64) shownRate {
-	tones := map[diagnose.Level]string{diagnose.LevelWarning: "warn", diagnose.LevelCritical: "bad"}
+func (deliverabilityPage) Rate(alarm notifyqtype.ProblemCode, rate float64) shownRate {
+	tones := map[notifyqtype.HealthLevel]string{notifyqtype.HealthWarning: "warn", notifyqtype.HealthCritical: "bad"}
 	return shownRate{Text: fmt.Sprintf("%.2f%%", 100*rate), Tone: tones[diagnose.RateLevel(alarm, rate)]}
 }
 

@@ -80,7 +80,7 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 // WaitsFor names the main reason why the job waits, or returns "". The job itself shows two reasons, which remain if
 // the others could not be loaded.
 func (j jobRow) WaitsFor() string {
-	if label := waitLabels[notifyq.CauseCode(j.Wait.Code)]; label != "" {
+	if label := waitLabels[j.Wait.Code]; label != "" {
 		return label
 	}
 

@@ -8,23 +8,32 @@ import (
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A tenant's own account is the provider that Route.LookUp returns. Its failures are in that tenant's report, and not in the
 // operator's. A failing lookup is in both. An outage of all accounts is a warning for the operator.
 
 var (
-	checkOwnAccount = Advice{
-		Do:         "Check the account's address and credentials, and that its server is responding.",
-		forTenants: true,
-	}
-	checkLookUp = Advice{
-		Do:         "The operator must fix Route.LookUp. Workers log its failures as worker.lookup_failed.",
-		forTenants: true,
-	}
+	checkOwnAccount = Advice{Do: "Check the account's address and credentials, and that its server is responding."}
+	checkLookUp     = Advice{Do: "The operator must fix Route.LookUp. Workers log its failures as worker.lookup_failed."}
 )
 
 const usesOwnAccount = "The tenant sends through its own account."
+
+// isAccountAdvice reports whether advice concerns a tenant's own account or its lookup. The tenant sees it with any code.
+func isAccountAdvice(do string) bool { return do == checkOwnAccount.Do || do == checkLookUp.Do }
+
+// advisesOnAccount is isAccountAdvice for a cause. It also covers advice that reads the same for a shared provider.
+func (s *jobState) advisesOnAccount(cause *notifyqtype.Cause) bool {
+	switch {
+	case cause.Do == rateRecovers:
+		return s.widestHold(notifyqtype.CauseThrottled).Provider == store.TenantAccount
+	case cause.Code == notifyqtype.CauseBehind && cause.Do == "":
+		return s.slowAccount
+	}
+	return isAccountAdvice(cause.Do)
+}
 
 // accountAdvice returns the advice for a hold on a tenant's own account, or on its lookup.
 func accountAdvice(provider, cause string) (Advice, bool) {
@@ -91,22 +100,22 @@ func (r Reader) providersOf(ctx context.Context, tenant, channel string) ([]stri
 }
 
 // withAccount adds to a cause what the tenant's own account, or its lookup, has to do with it.
-func (s *jobState) withAccount(cause Cause) Cause {
+func (s *jobState) withAccount(cause notifyqtype.Cause) notifyqtype.Cause {
 	code := cause.Code
-	afterCall := code == CauseRetry || code == CauseFailed || code == CauseDeadLettered
+	afterCall := code == notifyqtype.CauseRetry || code == notifyqtype.CauseFailed || code == notifyqtype.CauseDeadLettered
 
 	switch {
 	case afterCall && s.Job.ErrorCode == store.CodeLookupFailed:
-		cause.Advice = checkLookUp
-		return cause.withFirstSentence("The tenant's account could not be looked up.")
+		adviseCause(&cause, checkLookUp)
+		return withFirstSentence(cause, "The tenant's account could not be looked up.")
 	case afterCall && s.Job.OnOwnAccount():
-		return cause.withFirstSentence(usesOwnAccount)
-	case code == CauseDelivering && s.Job.Provider == store.TenantAccount && s.Now.Sub(s.LockedAt) > hungAfter:
-		cause.Advice = checkOwnAccount
-		return cause.withFirstSentence("The tenant's own account is not responding.")
-	case (code == CauseNext || code == CauseBehind) && s.slowAccount:
-		cause.Advice = checkOwnAccount
-		return cause.withFirstSentence("The tenant's own account is slow or not responding.")
+		return withFirstSentence(cause, usesOwnAccount)
+	case code == notifyqtype.CauseDelivering && s.Job.Provider == store.TenantAccount && s.Now.Sub(s.LockedAt) > hungAfter:
+		adviseCause(&cause, checkOwnAccount)
+		return withFirstSentence(cause, "The tenant's own account is not responding.")
+	case (code == notifyqtype.CauseNext || code == notifyqtype.CauseBehind) && s.slowAccount:
+		adviseCause(&cause, checkOwnAccount)
+		return withFirstSentence(cause, "The tenant's own account is slow or not responding.")
 	}
 	return cause
 }
@@ -230,8 +239,8 @@ func failingTogether(channel string, failures, successes []store.AccountCall) Ac
 	return AccountOutage{}
 }
 
-func (s *snapshot) accountOutageProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) accountOutageProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for i := range s.channels {
 		name := s.channels[i].Name
 		outage := s.channels[i].AccountOutage
@@ -247,14 +256,15 @@ func (s *snapshot) accountOutageProblems() []Problem {
 			}
 		}
 
-		problems = append(problems, Problem{
-			Code:    ProblemChannelFailing,
-			Level:   LevelWarning,
-			Channel: name,
+		problems = append(problems, notifyqtype.Problem{
+			Code:    notifyqtype.ProblemChannelFailing,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(name),
 			Count:   outage.Accounts,
 			Since:   outage.Since,
 			Text:    "The " + name + " accounts of " + countNoun(outage.Accounts, "tenant") + " began to fail, and no account is succeeding.",
-			Advice:  advice,
+			Do:      advice.Do,
+			Command: advice.Command,
 		})
 	}
 	return problems

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func TestTenantGetsAdviceOnlyForItsOwnAccountAndItsLookup(t *testing.T) {
@@ -35,14 +36,27 @@ func TestTenantGetsAdviceOnlyForItsOwnAccountAndItsLookup(t *testing.T) {
 		job.Holds = holds
 		cause := job.explain()[0]
 		require.Contains(t, cause.Text, c.text, name)
-		require.Equal(t, c.advice, cause.Advice, name)
+		require.Equal(t, c.advice, Advice{Do: cause.Do, Command: cause.Command}, name)
 
 		queue := healthyQueue()
 		queue.tenant = new("acme")
 		queue.holds = holds
 		problem := queue.report().Problems[0]
 		require.Contains(t, problem.Text, c.text, name)
-		require.Equal(t, c.advice, problem.Advice, name)
+		require.Equal(t, c.advice, Advice{Do: problem.Do, Command: problem.Command}, name)
+	}
+}
+
+func TestTenantGetsAdviceOnThrottlingOnlyForItsOwnAccount(t *testing.T) {
+	t.Parallel()
+	for provider, want := range map[string]string{store.TenantAccount: rateRecovers, "": contactOperator.Do} {
+		job := dueJob()
+		job.ForTenant = true
+		job.Holds = []store.HoldRow{{Scope: store.Scope{Kind: store.ScopeTenant, Tenant: "acme"}, Channel: "SMS", Provider: provider}}
+
+		cause := job.explain()[0]
+		require.Equal(t, notifyqtype.CauseThrottled, cause.Code)
+		require.Equal(t, want, cause.Do, provider)
 	}
 }
 
@@ -50,11 +64,11 @@ func TestFailedLookupIsNotBlamedOnTheAccount(t *testing.T) {
 	t.Parallel()
 	state := dueJob()
 	state.Job.Provider = store.TenantAccount // from an earlier call
-	require.Contains(t, state.cause(CauseRetry).Text, usesOwnAccount)
+	require.Contains(t, state.cause(notifyqtype.CauseRetry).Text, usesOwnAccount)
 
 	state.Job.ErrorCode = store.CodeLookupFailed
-	require.NotContains(t, state.cause(CauseRetry).Text, usesOwnAccount)
-	require.Equal(t, checkLookUp, state.cause(CauseRetry).Advice)
+	require.NotContains(t, state.cause(notifyqtype.CauseRetry).Text, usesOwnAccount)
+	require.Equal(t, checkLookUp, Advice{Do: state.cause(notifyqtype.CauseRetry).Do, Command: state.cause(notifyqtype.CauseRetry).Command})
 }
 
 func TestAccountsThatRefuseEveryJobAreAnOutage(t *testing.T) {

@@ -6,25 +6,26 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // refusalProblems counts every recent refusal, even if the other job of its pair was sent.
-func (s *snapshot) refusalProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) refusalProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, failure := range s.failures {
 		if !failure.NotAllowed {
 			continue
 		}
 
-		i := slices.IndexFunc(problems, func(problem Problem) bool { return problem.Channel == failure.Channel })
+		i := slices.IndexFunc(problems, func(problem notifyqtype.Problem) bool { return string(problem.Channel) == failure.Channel })
 		if i < 0 {
 			i = len(problems)
-			problems = append(problems, Problem{
-				Code:    ProblemNotAllowed,
-				Level:   LevelWarning,
-				Channel: failure.Channel,
+			problems = append(problems, notifyqtype.Problem{
+				Code:    notifyqtype.ProblemNotAllowed,
+				Level:   notifyqtype.HealthWarning,
+				Channel: notifyqtype.Channel(failure.Channel),
 				JobID:   failure.ID,
-				Advice:  Advice{Do: "If they should be sent, extend the workers' list and redrive them."},
+				Do:      "If they should be sent, extend the workers' list and redrive them.",
 			})
 		}
 
@@ -56,11 +57,11 @@ func (s *snapshot) webhooksHeld() bool {
 	return held
 }
 
-func describeNotAllowed(state *jobState) Cause {
-	cause := Cause{
-		Text:   state.redrivePrefix() + "The worker's list of allowed recipients refused the job at " + formatTime(state.Job.FinishedAt) + ".",
-		Advice: state.redriveAdvice("If the job should be sent, have its recipients added to the list, and redrive it."),
-	}
+func describeNotAllowed(state *jobState) notifyqtype.Cause {
+	cause := newCause(
+		state.redrivePrefix()+"The worker's list of allowed recipients refused the job at "+formatTime(state.Job.FinishedAt)+".",
+		state.redriveAdvice("If the job should be sent, have its recipients added to the list, and redrive it."),
+	)
 
 	if state.inDoubt() {
 		cause.Text += " An earlier attempt may have sent it."

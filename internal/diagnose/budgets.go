@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // budgetAlert is a budget that is nearly or fully used.
@@ -76,13 +77,13 @@ func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) ([]budgetA
 }
 
 // budgetProblems tells a tenant only that its own jobs wait.
-func (s *snapshot) budgetProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) budgetProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, wait := range s.limitWaits {
-		problem := Problem{
-			Code:    ProblemBudgetExhausted,
-			Level:   LevelWarning,
-			Channel: wait.Channel,
+		problem := notifyqtype.Problem{
+			Code:    notifyqtype.ProblemBudgetExhausted,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(wait.Channel),
 			Text:    "Due " + wait.Channel + " jobs wait for the channel's daily budget.",
 		}
 
@@ -97,23 +98,23 @@ func (s *snapshot) budgetProblems() []Problem {
 	return problems
 }
 
-func (a *budgetAlert) problem(now time.Time) Problem {
-	problem := Problem{
-		Code:     ProblemBudgetLow,
-		Level:    LevelWarning,
-		Channel:  a.Name,
+func (a *budgetAlert) problem(now time.Time) notifyqtype.Problem {
+	problem := notifyqtype.Problem{
+		Code:     notifyqtype.ProblemBudgetLow,
+		Level:    notifyqtype.HealthWarning,
+		Channel:  notifyqtype.Channel(a.Name),
 		Tenant:   a.topSpender.Tenant,
 		Category: a.topSpender.Category,
 		Text:     fmt.Sprintf("%s has used %d of its daily budget of %d.", a.Name, a.BudgetUsed, a.Budget.Daily),
-		Advice:   Advice{Do: "If this traffic is expected, raise the budget. Otherwise, stop its source."},
+		Do:       "If this traffic is expected, raise the budget. Otherwise, stop its source.",
 	}
 
 	if a.budgetExhausted() {
-		problem.Code = ProblemBudgetExhausted
+		problem.Code = notifyqtype.ProblemBudgetExhausted
 		if a.BudgetUsed < a.Budget.Daily {
 			problem.Text += " The rest is reserved for HIGH jobs."
 		} else if a.topWaiting.Jobs > 0 {
-			problem.Level = LevelCritical
+			problem.Level = notifyqtype.HealthCritical
 		}
 		problem.Text += " Further jobs wait until midnight UTC."
 	}
@@ -126,7 +127,7 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 		w := a.topWaiting
 		problem.Text += " The largest waiting share is " + sourceText(w) + "."
 		if int64(w.Jobs) >= min(a.unreservedBudget(), store.WaitingSample)/2 {
-			problem.Level = LevelCritical
+			problem.Level = notifyqtype.HealthCritical
 			problem.Text += " Unless they are cancelled, at least " + countNoun(w.Jobs, "such job") +
 				" will use the next days' budgets before newer jobs."
 		}
@@ -164,7 +165,7 @@ func exactFilter(name, value string) []string {
 // few login codes.
 func (a *budgetAlert) hasExcess() bool {
 	w := a.topWaiting
-	spent := w.Tenant == a.topSpender.Tenant && w.Category == a.topSpender.Category && w.Priority != priorityHigh
+	spent := w.Tenant == a.topSpender.Tenant && w.Category == a.topSpender.Category && w.Priority != store.HighPriority
 
 	// Any other source counts if it has a quarter of a day's budget waiting, or more than manyJobs.
 	const manyJobs = 1000
@@ -184,7 +185,7 @@ func sourceText(s store.JobSource) string {
 }
 
 // describeBudget has no figures, because they would show a tenant how much the others send.
-func describeBudget(state *jobState) Cause {
+func describeBudget(state *jobState) notifyqtype.Cause {
 	period := state.budget.Quota
 	channel := state.budget.QuotaChannel
 	text := "The " + channel + " channel has used its daily budget"
@@ -192,9 +193,9 @@ func describeBudget(state *jobState) Cause {
 		text += ", except for the reserve for HIGH jobs"
 	}
 
-	return Cause{
-		Text:   text + "." + alsoCovers(channel, string(state.Job.Channel)) + " The job waits at least until " + formatTime(period.End) + ".",
-		Until:  period.End,
-		Advice: Advice{Do: "To send the job sooner, raise the channel's budget."},
+	return notifyqtype.Cause{
+		Text:  text + "." + alsoCovers(channel, string(state.Job.Channel)) + " The job waits at least until " + formatTime(period.End) + ".",
+		Until: period.End,
+		Do:    "To send the job sooner, raise the channel's budget.",
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -201,7 +202,8 @@ func (rules categoryRules) quietCategories() map[string][]quietCategory {
 	for _, policy := range rules.policies {
 		withoutTenant := policy.Row.Override && policy.Row.Tenant == ""
 		if len(policy.QuietHours) > 0 && !withoutTenant {
-			all[policy.Row.Tenant] = append(all[policy.Row.Tenant], quietCategory{name: policy.Row.Category, overridable: !policy.Row.Override})
+			row := &policy.Row
+			all[row.Tenant] = append(all[row.Tenant], quietCategory{name: row.Category, overridable: !row.Override})
 		}
 	}
 	return all
@@ -239,7 +241,7 @@ func (r Reader) effectiveLimits(ctx context.Context, q store.Querier, rules cate
 }
 
 // reserveReminders also finds the rules that were stored without a warning, such as in a caller's transaction.
-func (r Reader) reserveReminders(ctx context.Context) []Reminder {
+func (r Reader) reserveReminders(ctx context.Context) []notifyqtype.Reminder {
 	rules, err := r.waitingRules(ctx, r.Pool, Waits{})
 	if err != nil {
 		return nil
@@ -252,7 +254,7 @@ func (r Reader) reserveReminders(ctx context.Context) []Reminder {
 	if text == "" {
 		return nil
 	}
-	return []Reminder{{Code: "no_reserve", Text: text, Do: reserveAdvice(ctx)}}
+	return []notifyqtype.Reminder{{Code: "no_reserve", Text: text, Do: reserveAdvice(ctx)}}
 }
 
 // suppressedCategoryWarning names the categories of new suppressions that nothing uses. Suppressions ignore the case.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -13,155 +12,93 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Cause is one reason for a job's state. The fields are documented on notifyq.Cause.
-type Cause struct {
-	Code CauseCode
-	Text string
-	Advice
-	Until   time.Time
-	By      string
-	Reason  string
-	JobID   uuid.UUID
-	EventID uuid.UUID
-}
-
 // withFirstSentence puts a sentence first, because the CLI completes a cause's last sentence.
-func (c Cause) withFirstSentence(sentence string) Cause {
+func withFirstSentence(c notifyqtype.Cause, sentence string) notifyqtype.Cause {
 	c.Text = sentence + " " + c.Text
 	return c
 }
 
-// CauseCode identifies the kind of a cause.
-type CauseCode string
-
-// The values of notifyq.CauseCode.
-const (
-	CauseStateLost        CauseCode = "state_lost"
-	CauseCancelling       CauseCode = "cancelling"
-	CauseDatabaseCopied   CauseCode = "database_copied"
-	CauseGroupPaused      CauseCode = "group_paused"
-	CauseDelivering       CauseCode = "delivering"
-	CauseWorkerGone       CauseCode = "worker_gone"
-	CauseExpired          CauseCode = "expired"
-	CauseChannelPaused    CauseCode = "channel_paused"
-	CauseNoWorker         CauseCode = "no_known_worker"
-	CauseProviderFailing  CauseCode = "provider_left_alone"
-	CauseCircuitOpen      CauseCode = "circuit_open"
-	CauseThrottled        CauseCode = "throttled"
-	CauseRateLimited      CauseCode = "rate_limited"
-	CauseRetry            CauseCode = "retry"
-	CauseFallback         CauseCode = "fallback"
-	CauseNotDue           CauseCode = "not_due"
-	CauseBehind           CauseCode = "behind_others"
-	CauseNext             CauseCode = "next"
-	CauseTenantPaused     CauseCode = "tenant_paused"
-	CauseTenantRate       CauseCode = "tenant_rate"
-	CauseTenantQuota      CauseCode = "tenant_quota"
-	CauseChannelBudget    CauseCode = "channel_budget"
-	CauseSnoozed          CauseCode = "snoozed"
-	CauseNoPolicy         CauseCode = "policy_unavailable"
-	CauseQuietHours       CauseCode = "quiet_hours"
-	CauseUserTiming       CauseCode = "user_timing"
-	CauseCategoryLimit    CauseCode = "category_limit"
-	CausePolicyUnusable   CauseCode = "policy_unusable"
-	CauseUnresolved       CauseCode = "unresolved"
-	CauseUnrendered       CauseCode = "unrendered"
-	CauseDigestWindow     CauseCode = "digest_window"
-	CauseDigested         CauseCode = "digested"
-	CauseAwaitingReport   CauseCode = "awaiting_report"
-	CauseDropped          CauseCode = "dropped"
-	CauseDelivered        CauseCode = "delivered"
-	CauseBounced          CauseCode = "bounced"
-	CauseComplained       CauseCode = "complained"
-	CauseSuppressed       CauseCode = "suppressed"
-	CauseSent             CauseCode = "sent"
-	CauseFailed           CauseCode = "failed"
-	CauseDeadLettered     CauseCode = "dead_lettered"
-	CauseCancelled        CauseCode = "cancelled"
-	CauseEventWaiting     CauseCode = "event_waiting"
-	CauseEventParked      CauseCode = "event_parked"
-	CauseReceiverDisabled CauseCode = "receiver_disabled"
-)
-
 // causeRow defines a cause. The rules in explain.go decide when it applies.
 type causeRow struct {
 	tenant   visibility
-	describe func(*jobState) Cause // fills in everything except Code
+	describe func(*jobState) notifyqtype.Cause // fills in everything except Code
 }
 
 // causeTable has one row for each code. The CLI matches two phrases of the texts to add details: "A worker" and "see its
 // last error".
-var causeTable = map[CauseCode]causeRow{
-	CauseDelivering: {withoutAdvice, describeDelivering},
-	CauseWorkerGone: {withoutAdvice, describeWorkerGone},
-	CauseStateLost:  {withAdvice, describeStateLost},
+var causeTable = map[notifyqtype.CauseCode]causeRow{
+	notifyqtype.CauseDelivering: {withoutAdvice, describeDelivering},
+	notifyqtype.CauseWorkerGone: {withoutAdvice, describeWorkerGone},
+	notifyqtype.CauseStateLost:  {withAdvice, describeStateLost},
 
-	CauseCancelling:      {withAdvice, describeCancelling},
-	CauseExpired:         {withAdvice, describeExpired},
-	CauseDatabaseCopied:  {withoutAdvice, describeDatabaseCopied},
-	CauseGroupPaused:     {withAdvice, describeGroupPaused},
-	CauseTenantPaused:    {withoutAdvice, describeTenantPaused},
-	CauseChannelPaused:   {withoutAdvice, describeChannelPaused},
-	CauseNoWorker:        {withoutAdvice, describeNoWorker},
-	CauseProviderFailing: {withoutAdvice, describeProviderFailing},
-	CauseCircuitOpen:     {withoutAdvice, describeCircuitOpen},
-	CauseThrottled:       {withoutAdvice, describeThrottled},
-	CauseTenantRate:      {withoutAdvice, describeTenantRate},
-	CauseTenantQuota:     {withoutAdvice, describeTenantQuota},
-	CauseChannelBudget:   {withoutAdvice, describeBudget},
-	CauseBehind:          {withoutAdvice, describeBehind},
-	CauseNext:            {withoutAdvice, describeNext},
+	notifyqtype.CauseCancelling:        {withAdvice, describeCancelling},
+	notifyqtype.CauseExpired:           {withAdvice, describeExpired},
+	notifyqtype.CauseDatabaseCopied:    {withoutAdvice, describeDatabaseCopied},
+	notifyqtype.CauseGroupPaused:       {withAdvice, describeGroupPaused},
+	notifyqtype.CauseTenantPaused:      {withoutAdvice, describeTenantPaused},
+	notifyqtype.CauseChannelPaused:     {withoutAdvice, describeChannelPaused},
+	notifyqtype.CauseNoWorker:          {withoutAdvice, describeNoWorker},
+	notifyqtype.CauseProviderLeftAlone: {withoutAdvice, describeProviderFailing},
+	notifyqtype.CauseCircuitOpen:       {withoutAdvice, describeCircuitOpen},
+	notifyqtype.CauseThrottled:         {withoutAdvice, describeThrottled},
+	notifyqtype.CauseTenantRate:        {withoutAdvice, describeTenantRate},
+	notifyqtype.CauseTenantQuota:       {withoutAdvice, describeTenantQuota},
+	notifyqtype.CauseChannelBudget:     {withoutAdvice, describeBudget},
+	notifyqtype.CauseBehind:            {withoutAdvice, describeBehind},
+	notifyqtype.CauseNext:              {withoutAdvice, describeNext},
 
-	CauseFallback:       {withAdvice, describeFallback},
-	CauseQuietHours:     {withAdvice, describeQuietHours},
-	CauseUserTiming:     {withAdvice, describeUserTiming},
-	CauseCategoryLimit:  {withAdvice, describeCategoryLimit},
-	CausePolicyUnusable: {withoutAdvice, describePolicyUnusable},
-	CauseNoPolicy:       {withoutAdvice, describeNoPolicy},
-	CauseUnresolved:     {withoutAdvice, describeUnresolved},
-	CauseUnrendered:     {withoutAdvice, describeUnrendered},
-	CauseSnoozed:        {withAdvice, describeSnoozed},
-	CauseAwaitingReport: {withAdvice, describeAwaitingReport},
-	CauseDigestWindow:   {withAdvice, describeDigestWindow},
-	CauseRateLimited:    {withAdvice, describeRateLimited},
-	CauseRetry:          {withAdvice, describeRetry},
-	CauseNotDue:         {withAdvice, describeNotDue},
+	notifyqtype.CauseFallback:       {withAdvice, describeFallback},
+	notifyqtype.CauseQuietHours:     {withAdvice, describeQuietHours},
+	notifyqtype.CauseUserTiming:     {withAdvice, describeUserTiming},
+	notifyqtype.CauseCategoryLimit:  {withAdvice, describeCategoryLimit},
+	notifyqtype.CausePolicyUnusable: {withoutAdvice, describePolicyUnusable},
+	notifyqtype.CauseNoPolicy:       {withoutAdvice, describeNoPolicy},
+	notifyqtype.CauseUnresolved:     {withoutAdvice, describeUnresolved},
+	notifyqtype.CauseUnrendered:     {withoutAdvice, describeUnrendered},
+	notifyqtype.CauseSnoozed:        {withAdvice, describeSnoozed},
+	notifyqtype.CauseAwaitingReport: {withAdvice, describeAwaitingReport},
+	notifyqtype.CauseDigestWindow:   {withAdvice, describeDigestWindow},
+	notifyqtype.CauseRateLimited:    {withAdvice, describeRateLimited},
+	notifyqtype.CauseRetry:          {withAdvice, describeRetry},
+	notifyqtype.CauseNotDue:         {withAdvice, describeNotDue},
 
-	CauseSent:         {withAdvice, describeSent},
-	CauseFailed:       {withAdvice, describeFailed},
-	CauseDeadLettered: {withAdvice, describeDeadLettered},
-	CauseCancelled:    {withAdvice, describeCancelled},
-	CauseSuppressed:   {withAdvice, describeSuppressed},
-	CauseDigested:     {withRelatedJob, describeDigested},
+	notifyqtype.CauseSent:         {withAdvice, describeSent},
+	notifyqtype.CauseFailed:       {withAdvice, describeFailed},
+	notifyqtype.CauseDeadLettered: {withAdvice, describeDeadLettered},
+	notifyqtype.CauseCancelled:    {withAdvice, describeCancelled},
+	notifyqtype.CauseSuppressed:   {withAdvice, describeSuppressed},
+	notifyqtype.CauseDigested:     {withRelatedJob, describeDigested},
 
-	CauseDelivered:  {withAdvice, describeDelivered},
-	CauseDropped:    {withAdvice, describeBadReport("The provider discarded the notification")},
-	CauseBounced:    {withAdvice, describeBadReport("The notification bounced")},
-	CauseComplained: {withAdvice, describeBadReport("The recipient reported the notification as spam")},
+	notifyqtype.CauseDelivered:  {withAdvice, describeDelivered},
+	notifyqtype.CauseDropped:    {withAdvice, describeBadReport("The provider discarded the notification")},
+	notifyqtype.CauseBounced:    {withAdvice, describeBadReport("The notification bounced")},
+	notifyqtype.CauseComplained: {withAdvice, describeBadReport("The recipient reported the notification as spam")},
 
-	CauseEventWaiting:     {withoutAdvice, describeEventWaiting},
-	CauseEventParked:      {operatorsEvent, describeEventParked},
-	CauseReceiverDisabled: {operatorsEvent, describeReceiverDisabled},
+	notifyqtype.CauseEventWaiting:     {withoutAdvice, describeEventWaiting},
+	notifyqtype.CauseEventParked:      {operatorsEvent, describeEventParked},
+	notifyqtype.CauseReceiverDisabled: {operatorsEvent, describeReceiverDisabled},
 }
 
-func (s *jobState) cause(code CauseCode) Cause {
+func (s *jobState) cause(code notifyqtype.CauseCode) notifyqtype.Cause {
 	cause := causeTable[code].describe(s)
 	cause.Code = code
 	return s.withAccount(cause)
 }
 
 // causesForTenant applies each row's visibility. A tenant never sees By and Reason, which come from operators and workers.
-func causesForTenant(causes []Cause) []Cause {
-	var visible []Cause
+func (s *jobState) causesForTenant(causes []notifyqtype.Cause) []notifyqtype.Cause {
+	var visible []notifyqtype.Cause
 	for _, cause := range causes {
 		switch causeTable[cause.Code].tenant {
 		case operatorOnly:
 			continue
 		case withoutAdvice:
-			cause.Advice = cause.ofTenant()
+			if !s.advisesOnAccount(&cause) {
+				adviseCause(&cause, contactOperator)
+			}
 			cause.JobID = uuid.Nil
 		case operatorsEvent:
-			cause.Advice = askForEvent
+			adviseCause(&cause, askForEvent)
 			cause.JobID = uuid.Nil
 		case withAdvice:
 			cause.JobID = uuid.Nil
@@ -176,29 +113,31 @@ func causesForTenant(causes []Cause) []Cause {
 	return visible
 }
 
-func describeStateLost(*jobState) Cause {
-	return Cause{
-		Text:   "The job's queue row or outcome was deleted outside notifyq. It may have been sent, so it is never requeued.",
-		Advice: Advice{Do: "If the recipient still needs it, schedule it again with a new idempotency key."},
+const scheduleWithNewKey = "If the recipient still needs it, schedule it again with a new idempotency key."
+
+func describeStateLost(*jobState) notifyqtype.Cause {
+	return notifyqtype.Cause{
+		Text: "The job's queue row or outcome was deleted outside notifyq. It may have been sent, so it is never requeued.",
+		Do:   scheduleWithNewKey,
 	}
 }
 
-func describeDelivering(state *jobState) Cause {
+func describeDelivering(state *jobState) notifyqtype.Cause {
 	do := "If this takes too long, check the worker's logs."
 	if state.Now.Sub(state.LockedAt) > hungAfter {
 		do = checkHungCalls
 	}
 
-	return Cause{
-		Text:   "A worker claimed the job at " + formatTime(state.LockedAt) + " and is processing it.",
-		Until:  state.Job.LeasedUntil,
-		By:     state.Job.LockedBy,
-		Advice: Advice{Do: do},
+	return notifyqtype.Cause{
+		Text:  "A worker claimed the job at " + formatTime(state.LockedAt) + " and is processing it.",
+		Until: state.Job.LeasedUntil,
+		By:    state.Job.LockedBy,
+		Do:    do,
 	}
 }
 
-func describeWorkerGone(state *jobState) Cause {
-	cause := Cause{
+func describeWorkerGone(state *jobState) notifyqtype.Cause {
+	cause := notifyqtype.Cause{
 		Text:  "A worker claimed the job at " + formatTime(state.LockedAt),
 		Until: state.Job.LeasedUntil,
 		By:    state.Job.LockedBy,
@@ -217,22 +156,22 @@ func describeWorkerGone(state *jobState) Cause {
 	return cause
 }
 
-func describeCancelling(state *jobState) Cause {
+func describeCancelling(state *jobState) notifyqtype.Cause {
 	if state.Job.Status == notifyqtype.StatusPending {
-		return Cause{Text: "The job will not be sent. A worker will mark it as cancelled."}
+		return notifyqtype.Cause{Text: "The job will not be sent. A worker will mark it as cancelled."}
 	}
-	return Cause{Text: "The job was cancelled after a worker claimed it. " +
+	return notifyqtype.Cause{Text: "The job was cancelled after a worker claimed it. " +
 		"This attempt may still send it, but there will be no further attempt."}
 }
 
-func describeExpired(state *jobState) Cause {
+func describeExpired(state *jobState) notifyqtype.Cause {
 	if state.ExpiresByPolicy {
-		return Cause{
-			Text:   state.expiredText() + " Its category's policy sets that time. A worker will end it.",
-			Advice: state.sendAgainAdvice(),
-		}
+		return newCause(
+			state.expiredText()+" Its category's policy sets that time. A worker will end it.",
+			state.sendAgainAdvice(),
+		)
 	}
-	return Cause{Text: state.expiredText() + " The next maintenance run on any worker will end it.", Advice: state.sendAgainAdvice()}
+	return newCause(state.expiredText()+" The next maintenance run on any worker will end it.", state.sendAgainAdvice())
 }
 
 func (s *jobState) expiredText() string {
@@ -242,9 +181,9 @@ func (s *jobState) expiredText() string {
 	}
 
 	switch s.expiredDuring() {
-	case CauseUserTiming:
+	case notifyqtype.CauseUserTiming:
 		return text + ", during the user's quiet hours."
-	case CauseQuietHours:
+	case notifyqtype.CauseQuietHours:
 		return text + ", during the quiet hours of the " + s.Job.Category + " category."
 	default:
 		return text + " before it could be sent."
@@ -252,13 +191,13 @@ func (s *jobState) expiredText() string {
 }
 
 // expiredDuring returns the wait that outlasted an expired job, or "". A finished job keeps it only for quiet hours.
-func (s *jobState) expiredDuring() CauseCode {
+func (s *jobState) expiredDuring() notifyqtype.CauseCode {
 	job := &s.Job
 	switch {
 	case job.LastError != "":
 		return ""
 	case job.Status != notifyqtype.StatusPending:
-		return CauseCode(job.ErrorCode)
+		return notifyqtype.CauseCode(job.ErrorCode)
 	case job.NextAttemptAt.Before(job.ExpiresAt):
 		return ""
 	default:
@@ -266,45 +205,46 @@ func (s *jobState) expiredDuring() CauseCode {
 	}
 }
 
-func describeGroupPaused(state *jobState) Cause {
+func describeGroupPaused(state *jobState) notifyqtype.Cause {
 	if !state.groupPaused() {
-		return Cause{
-			Text:   "The job's group is being resumed. A worker will make the job due.",
-			Advice: Advice{Do: "If the job keeps waiting although workers run, resume the group again."},
+		return notifyqtype.Cause{
+			Text: "The job's group is being resumed. A worker will make the job due.",
+			Do:   "If the job keeps waiting although workers run, resume the group again.",
 		}
 	}
 
 	if state.groupPausedInAll {
-		return Cause{
-			Text: "The job's group was paused in all tenants at " + formatTime(state.groupPausedAt) + ".",
-			Advice: Advice{
-				Do:      "An operator with access to all tenants must resume or cancel the group.",
-				Command: commandLine(state.Job.Group, "group", "resume", "-all-tenants"),
-			},
+		return notifyqtype.Cause{
+			Text:    "The job's group was paused in all tenants at " + formatTime(state.groupPausedAt) + ".",
+			Do:      "An operator with access to all tenants must resume or cancel the group.",
+			Command: commandLine(state.Job.Group, "group", "resume", "-all-tenants"),
 		}
 	}
 
-	return Cause{
-		Text:   "The job's group was paused at " + formatTime(state.groupPausedAt) + ".",
-		Advice: resumeGroup(state.Job.Tenant, state.Job.Group),
-	}
+	return newCause(
+		"The job's group was paused at "+formatTime(state.groupPausedAt)+".",
+		resumeGroup(state.Job.Tenant, state.Job.Group),
+	)
 }
 
-func describeTenantPaused(state *jobState) Cause {
+func describeTenantPaused(state *jobState) notifyqtype.Cause {
 	if store.IsPurging(state.purge) {
-		return Cause{Text: "A purge of the tenant started at " + formatTime(state.purge.StartedAt) +
+		return notifyqtype.Cause{Text: "A purge of the tenant started at " + formatTime(state.purge.StartedAt) +
 			". The job will be deleted without being sent."}
 	}
-	return Cause{Text: "The tenant was paused at " + formatTime(state.limits.PausedAt) + ".", Advice: resumeTenant(state.Job.Tenant)}
+	return newCause("The tenant was paused at "+formatTime(state.limits.PausedAt)+".", resumeTenant(state.Job.Tenant))
 }
 
-func describeChannelPaused(state *jobState) Cause {
-	paused := cmp.Or(state.PausedWith, string(state.Job.Channel))
-	return Cause{
-		Text:   "The " + paused + " channel was paused at " + formatTime(state.PausedAt) + "." + alsoCovers(paused, string(state.Job.Channel)),
-		Advice: resumeChannel(paused),
-		By:     state.PausedBy.Actor,
-		Reason: state.PausedBy.Reason,
+func describeChannelPaused(state *jobState) notifyqtype.Cause {
+	channel := string(state.Job.Channel)
+	paused := cmp.Or(state.PausedWith, channel)
+	advice := resumeChannel(paused)
+	return notifyqtype.Cause{
+		Text:    "The " + paused + " channel was paused at " + formatTime(state.PausedAt) + "." + alsoCovers(paused, channel),
+		Do:      advice.Do,
+		Command: advice.Command,
+		By:      state.PausedBy.Actor,
+		Reason:  state.PausedBy.Reason,
 	}
 }
 
@@ -316,41 +256,42 @@ func alsoCovers(general, channel string) string {
 	return " " + general + " covers " + channel + "."
 }
 
-func describeNoWorker(state *jobState) Cause {
-	return Cause{
-		Text:   "No running worker is registered for the " + string(state.Job.Channel) + " channel." + channelHint(string(state.Job.Channel), state.Workers),
-		Advice: Advice{Do: "Check the channel name, or start a worker with a provider for this channel."},
+func describeNoWorker(state *jobState) notifyqtype.Cause {
+	channel := string(state.Job.Channel)
+	return notifyqtype.Cause{
+		Text: "No running worker is registered for the " + channel + " channel." + channelHint(channel, state.Workers),
+		Do:   "Check the channel name, or start a worker with a provider for this channel.",
 	}
 }
 
-func describeTenantRate(state *jobState) Cause {
+func describeTenantRate(state *jobState) notifyqtype.Cause {
 	until := state.delay.RateUntil
 	waits := "The job waits until about"
 	if state.position.capped {
 		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
 	}
 
-	return Cause{
-		Text:   fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", state.limits.Rate, waits, formatTime(until)),
-		Until:  until,
-		Advice: Advice{Do: "To send the job sooner, raise the tenant's rate limit."},
+	return notifyqtype.Cause{
+		Text:  fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", state.limits.Rate, waits, formatTime(until)),
+		Until: until,
+		Do:    "To send the job sooner, raise the tenant's rate limit.",
 	}
 }
 
-func describeCopies(state *jobState) Cause {
+func describeCopies(state *jobState) notifyqtype.Cause {
 	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + string(state.Job.Channel) +
 		" quota. It waits until they fit."
 	if state.Job.WaitsFor == store.WaitsForLargerQuota {
 		text = "The job has more to, cc and bcc addresses than the tenant's whole " + string(state.Job.Channel) + " quota allows. " +
 			"It cannot be sent until the quota is raised."
 	}
-	return Cause{
-		Text:   text,
-		Advice: Advice{Do: "Raise the tenant's quota, or cancel the job and schedule it with fewer copies."},
+	return notifyqtype.Cause{
+		Text: text,
+		Do:   "Raise the tenant's quota, or cancel the job and schedule it with fewer copies.",
 	}
 }
 
-func describeTenantQuota(state *jobState) Cause {
+func describeTenantQuota(state *jobState) notifyqtype.Cause {
 	if state.waitsForCopies() {
 		return describeCopies(state)
 	}
@@ -358,7 +299,7 @@ func describeTenantQuota(state *jobState) Cause {
 	period := state.delay.Quota
 	channel := cmp.Or(state.delay.QuotaChannel, string(state.Job.Channel))
 	usable := period.Limit
-	if state.Job.Priority != priorityHigh {
+	if state.Job.Priority != store.HighPriority {
 		usable -= period.HighOnly
 	}
 
@@ -383,28 +324,28 @@ func describeTenantQuota(state *jobState) Cause {
 		text += " The job waits until "
 	}
 
-	return Cause{Text: text + formatTime(period.End) + ".", Until: period.End, Advice: Advice{Do: do}}
+	return notifyqtype.Cause{Text: text + formatTime(period.End) + ".", Until: period.End, Do: do}
 }
 
-func describeBehind(state *jobState) Cause {
+func describeBehind(state *jobState) notifyqtype.Cause {
 	number := countNoun(state.Ahead, "other")
 	if state.Ahead > store.AheadCap {
 		number = fmt.Sprintf("more than %d others", store.AheadCap)
 	}
 
-	return Cause{
-		Text: "The job is due and queued behind " + number + " in its channel, " +
+	return newCause(
+		"The job is due and queued behind "+number+" in its channel, "+
 			"counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
-		Advice: state.adviceUnlessHung("If this takes too long, add workers or increase their concurrency."),
-	}
+		state.adviceUnlessHung("If this takes too long, add workers or increase their concurrency."),
+	)
 }
 
-func describeNext(state *jobState) Cause {
-	return Cause{
-		Text: "The job is due and first among its tenant's jobs. " +
+func describeNext(state *jobState) notifyqtype.Cause {
+	return newCause(
+		"The job is due and first among its tenant's jobs. "+
 			"A worker with free capacity will claim it on the tenant's next turn.",
-		Advice: state.adviceUnlessHung("If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."),
-	}
+		state.adviceUnlessHung("If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."),
+	)
 }
 
 // adviceUnlessHung replaces the advice to add workers while calls hang, because their calls would hang too.
@@ -416,24 +357,24 @@ func (s *jobState) adviceUnlessHung(do string) Advice {
 }
 
 // untilNextAttempt returns a cause that ends when the job is due, and completes its text with that time.
-func (s *jobState) untilNextAttempt(text string) Cause {
-	return Cause{Text: text + " " + formatTime(s.Job.NextAttemptAt) + ".", Until: s.Job.NextAttemptAt}
+func (s *jobState) untilNextAttempt(text string) notifyqtype.Cause {
+	return notifyqtype.Cause{Text: text + " " + formatTime(s.Job.NextAttemptAt) + ".", Until: s.Job.NextAttemptAt}
 }
 
-func describeQuietHours(state *jobState) Cause {
+func describeQuietHours(state *jobState) notifyqtype.Cause {
 	return state.deferredByCategory("The recipient is in the quiet hours")
 }
 
-func describeUserTiming(state *jobState) Cause {
+func describeUserTiming(state *jobState) notifyqtype.Cause {
 	if state.Job.WaitsFor == "" {
 		return state.untilNextAttempt("The user has chosen a daily or weekly digest. The window ends no later than")
 	}
 	return state.untilNextAttempt("The user has chosen quiet hours. " + state.deferredUntil())
 }
 
-func describeCategoryLimit(state *jobState) Cause {
+func describeCategoryLimit(state *jobState) notifyqtype.Cause {
 	if until := state.waitlistOpening; !until.IsZero() {
-		return Cause{
+		return notifyqtype.Cause{
 			Until: until,
 			Text: "The recipient has reached a limit of the " + state.Job.Category + " category. " +
 				"The job waits behind the recipient's earlier jobs, at least until " + formatTime(until) + ".",
@@ -442,19 +383,16 @@ func describeCategoryLimit(state *jobState) Cause {
 	return state.deferredByCategory("The recipient has reached a limit")
 }
 
-func describePolicyUnusable(state *jobState) Cause {
+func describePolicyUnusable(state *jobState) notifyqtype.Cause {
 	if category.ParseWait(state.Job.WaitsFor).Reason == category.WaitLink {
-		return Cause{
-			Text:   "The job has the unsubscribe placeholder, but no policy gives it a link.",
-			Advice: enableLinks(state.Job.Category),
-		}
+		return newCause("The job has the unsubscribe placeholder, but no policy gives it a link.", enableLinks(state.Job.Category))
 	}
 	cause := state.deferredByCategory("The worker could not apply the policy")
-	cause.Advice = searchPolicyLogs
+	adviseCause(&cause, searchPolicyLogs)
 	return cause
 }
 
-func (s *jobState) deferredByCategory(text string) Cause {
+func (s *jobState) deferredByCategory(text string) notifyqtype.Cause {
 	return s.untilNextAttempt(text + " of the " + s.Job.Category + " category. " + s.deferredUntil())
 }
 
@@ -465,42 +403,42 @@ func (s *jobState) deferredUntil() string {
 	return "The job is deferred until"
 }
 
-func describeNoPolicy(state *jobState) Cause {
-	return Cause{
-		Text:   "The worker could not read the rules that apply to this job, and tries again every second.",
-		Until:  state.Job.NextAttemptAt,
-		Advice: Advice{Do: "Look for worker.gate_failed in the worker's log."},
+func describeNoPolicy(state *jobState) notifyqtype.Cause {
+	return notifyqtype.Cause{
+		Text:  "The worker could not read the rules that apply to this job, and tries again every second.",
+		Until: state.Job.NextAttemptAt,
+		Do:    "Look for worker.gate_failed in the worker's log.",
 	}
 }
 
-func describeSnoozed(state *jobState) Cause {
+func describeSnoozed(state *jobState) notifyqtype.Cause {
 	return state.untilNextAttempt("The Prepare hook snoozed the job until")
 }
 
-func describeAwaitingReport(state *jobState) Cause {
+func describeAwaitingReport(state *jobState) notifyqtype.Cause {
 	return state.untilNextAttempt("An attempt may have sent the notification. " +
 		"To avoid a duplicate, the retry waits for a delivery report until")
 }
 
-func describeDigestWindow(state *jobState) Cause {
+func describeDigestWindow(state *jobState) notifyqtype.Cause {
 	if state.Job.WaitsFor == store.WaitsForDigest {
 		return state.untilNextAttempt("The job's digest window has ended. A worker will try to build the digest at")
 	}
 	return state.untilNextAttempt("The job is waiting to be included in a digest. The window ends no later than")
 }
 
-func describeRateLimited(state *jobState) Cause {
+func describeRateLimited(state *jobState) notifyqtype.Cause {
 	text := "The recipient has reached the rate limit. " + state.deferredUntil()
 	switch {
 	case state.Job.Digest.Window > 0: // an item books no slot
 		return state.untilNextAttempt(text)
 	case state.SlotAt.IsZero(): // the job expires first, and cutShort completes the sentence
-		return Cause{Text: text + " the next free slot.", Until: state.Job.NextAttemptAt}
+		return notifyqtype.Cause{Text: text + " the next free slot.", Until: state.Job.NextAttemptAt}
 	}
-	return Cause{Text: text + " " + formatTime(state.SlotAt) + ".", Until: state.SlotAt}
+	return notifyqtype.Cause{Text: text + " " + formatTime(state.SlotAt) + ".", Until: state.SlotAt}
 }
 
-func describeRetry(state *jobState) Cause {
+func describeRetry(state *jobState) notifyqtype.Cause {
 	job := &state.Job
 	var text, sooner string
 	advice := seeLastError
@@ -517,20 +455,21 @@ func describeRetry(state *jobState) Cause {
 		}
 	case job.AttemptCount == 0:
 		text = "Delivery was deferred without using an attempt."
-	case job.MaxAttempts < retryByTime:
+	case job.MaxAttempts < notifyqtype.MaxAttemptsLimit:
 		text = fmt.Sprintf("%d of %d attempts failed.", job.AttemptCount, job.MaxAttempts)
 	default:
 		text = countNoun(int(job.AttemptCount), "attempt") + " failed."
 	}
 
-	return Cause{
-		Text:   text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".",
-		Until:  job.NextAttemptAt,
-		Advice: advice,
+	return notifyqtype.Cause{
+		Text:    text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".",
+		Until:   job.NextAttemptAt,
+		Do:      advice.Do,
+		Command: advice.Command,
 	}
 }
 
-func describeNotDue(state *jobState) Cause {
+func describeNotDue(state *jobState) notifyqtype.Cause {
 	switch {
 	case state.Job.WaitsFor == store.WaitsForRedrive:
 		return state.untilNextAttempt("To keep its redrive's rate, the job is deferred until")
@@ -541,23 +480,23 @@ func describeNotDue(state *jobState) Cause {
 }
 
 // badEndings keep the first cause from reading like a success, because many callers show only that one.
-var badEndings = map[CauseCode]string{
-	CauseBounced:    ", but it bounced",
-	CauseDropped:    ", but it was dropped",
-	CauseComplained: ", but it was reported as spam",
+var badEndings = map[notifyqtype.CauseCode]string{
+	notifyqtype.CauseBounced:    ", but it bounced",
+	notifyqtype.CauseDropped:    ", but it was dropped",
+	notifyqtype.CauseComplained: ", but it was reported as spam",
 }
 
 // Unconfirmed is the caveat in the text of a sent job without a delivery report.
 const Unconfirmed = "This does not confirm that it reached the recipient."
 
-func describeSent(state *jobState) Cause {
+func describeSent(state *jobState) notifyqtype.Cause {
 	at := formatTime(state.Job.FinishedAt)
-	cause := Cause{Text: "The provider accepted the notification at " + at}
+	cause := notifyqtype.Cause{Text: "The provider accepted the notification at " + at}
 	if state.Job.Reason == notifyqtype.ReasonReported {
 		cause.Text = "A delivery report, or a replay after a restore, confirmed that the notification was sent by " + at
 	}
 
-	cause.Text += badEndings[CauseCode(state.Job.DeliveryState)] + "."
+	cause.Text += badEndings[notifyqtype.CauseCode(state.Job.DeliveryState)] + "."
 	if state.Job.DeliveryState == "" {
 		if !state.withoutCaveat {
 			cause.Text += " " + Unconfirmed
@@ -567,17 +506,17 @@ func describeSent(state *jobState) Cause {
 	return cause
 }
 
-func describeFailed(state *jobState) Cause {
+func describeFailed(state *jobState) notifyqtype.Cause {
 	if state.Job.Reason == notifyqtype.ReasonNotAllowed {
 		return describeNotAllowed(state)
 	}
 	if state.Job.Reason == notifyqtype.ReasonExpired {
-		return Cause{Text: state.expiredText(), Advice: state.sendAgainAdvice()}
+		return newCause(state.expiredText(), state.sendAgainAdvice())
 	}
 	if state.Job.Reason == notifyqtype.ReasonStateLost {
-		return Cause{
-			Text:   "The fallback failed, because a row of its primary was deleted outside notifyq.",
-			Advice: describeStateLost(state).Advice,
+		return notifyqtype.Cause{
+			Text: "The fallback failed, because a row of its primary was deleted outside notifyq.",
+			Do:   scheduleWithNewKey,
 		}
 	}
 
@@ -595,10 +534,10 @@ func describeFailed(state *jobState) Cause {
 	if advice == scheduleAgain && state.Job.Sensitive && state.Job.Priority != store.HighPriority {
 		advice.Do = "If the refusal has suppressed a working address, remove the suppression. " + advice.Do
 	}
-	return Cause{Text: state.redrivePrefix() + rejected + " at " + formatTime(state.Job.FinishedAt) + ".", Advice: advice}
+	return newCause(state.redrivePrefix()+rejected+" at "+formatTime(state.Job.FinishedAt)+".", advice)
 }
 
-func describeDeadLettered(state *jobState) Cause {
+func describeDeadLettered(state *jobState) notifyqtype.Cause {
 	job := &state.Job
 	text := "The job was dead-lettered at " + formatTime(job.FinishedAt)
 	do := "To retry the job, redrive it."
@@ -623,7 +562,7 @@ func describeDeadLettered(state *jobState) Cause {
 		text = state.redrivePrefix() + text + " after " + countNoun(int(job.AttemptCount), "attempt") + "."
 	}
 
-	return Cause{Text: text, Advice: state.redriveAdvice(do)}
+	return newCause(text, state.redriveAdvice(do))
 }
 
 // redrivePrefix returns the sentence that precedes a repeated failure.
@@ -652,11 +591,11 @@ var cancelledBecause = map[string]string{
 	notifyqtype.ReasonCopied:         "it came with a copy of the database",
 }
 
-func describeCancelled(state *jobState) Cause {
+func describeCancelled(state *jobState) notifyqtype.Cause {
 	job := &state.Job
 	at := formatTime(job.FinishedAt)
 
-	cause := Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
+	cause := notifyqtype.Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
 	switch {
 	case job.Reason == notifyqtype.ReasonErased:
 		cause.Text = "The job was cancelled at " + at + " because its recipient's data was erased."
@@ -678,25 +617,27 @@ func describeCancelled(state *jobState) Cause {
 
 const removeSuppressionAdvice = "If the address should receive notifications, remove the suppression and schedule a new job."
 
-func describeSuppressed(state *jobState) Cause {
+func describeSuppressed(state *jobState) notifyqtype.Cause {
 	job := &state.Job
 	if job.Status == notifyqtype.StatusFailed {
-		return Cause{
+		advice := state.refusalAdvice()
+		return notifyqtype.Cause{
 			Text: state.redrivePrefix() + "The job was not sent at " + formatTime(job.FinishedAt) +
 				" because a provider had refused its recipient before (" + job.ErrorCode + ").",
-			Reason: job.Reason,
-			Advice: state.refusalAdvice(),
+			Reason:  job.Reason,
+			Do:      advice.Do,
+			Command: advice.Command,
 		}
 	}
 
-	cause := Cause{
+	cause := notifyqtype.Cause{
 		Text: "The job was cancelled at " + formatTime(job.FinishedAt) +
 			" because its recipient was on the suppression list (" + job.ErrorCode + ").",
 		Reason: job.Reason,
 	}
 
-	switch job.ErrorCode {
-	case "complaint", "unsubscribe", "stop":
+	switch notifyqtype.SuppressionReason(job.ErrorCode) {
+	case notifyqtype.SuppressionComplaint, notifyqtype.SuppressionUnsubscribe, notifyqtype.SuppressionStop:
 		cause.Do = "Remove the suppression only if the recipient asks for these notifications again."
 	default:
 		cause.Do = removeSuppressionAdvice
@@ -711,8 +652,8 @@ func (s *jobState) refusalAdvice() Advice {
 	return s.redriveAdvice("If the address works again, redrive the job. That also removes the suppression.")
 }
 
-func describeDigested(state *jobState) Cause {
-	cause := Cause{
+func describeDigested(state *jobState) notifyqtype.Cause {
+	cause := notifyqtype.Cause{
 		Text: "The job was included in digest " + state.Job.DigestID.String() + " at " + formatTime(state.Job.FinishedAt) +
 			" and is not sent separately.",
 		JobID: state.Job.DigestID,
@@ -735,27 +676,25 @@ func describeDigested(state *jobState) Cause {
 	}
 
 	cause.Text += " The digest " + state.relatedProgress() + "."
-	cause.Advice = state.checkRelatedAdvice()
+	adviseCause(&cause, state.checkRelatedAdvice())
 	return cause
 }
 
-func describeDelivered(state *jobState) Cause {
-	return Cause{Text: "The notification was delivered at " + formatTime(state.Job.DeliveryStateAt) + "."}
+func describeDelivered(state *jobState) notifyqtype.Cause {
+	return notifyqtype.Cause{Text: "The notification was delivered at " + formatTime(state.Job.DeliveryStateAt) + "."}
 }
 
-func describeBadReport(text string) func(*jobState) Cause {
-	return func(state *jobState) Cause {
-		return Cause{
-			Text: text + " at " + formatTime(state.Job.DeliveryStateAt) + ".",
-			Advice: Advice{
-				Do:      "See the job's delivery reports for details.",
-				Command: commandLine(state.Job.ID.String(), "history"),
-			},
+func describeBadReport(text string) func(*jobState) notifyqtype.Cause {
+	return func(state *jobState) notifyqtype.Cause {
+		return notifyqtype.Cause{
+			Text:    text + " at " + formatTime(state.Job.DeliveryStateAt) + ".",
+			Do:      "See the job's delivery reports for details.",
+			Command: commandLine(state.Job.ID.String(), "history"),
 		}
 	}
 }
 
-func describeEventWaiting(state *jobState) Cause {
+func describeEventWaiting(state *jobState) notifyqtype.Cause {
 	event := state.Event
 	cause := eventCause(event)
 	later := event.NextAttemptAt.After(state.Now)
@@ -778,13 +717,13 @@ func describeEventWaiting(state *jobState) Cause {
 	return cause
 }
 
-func describeEventParked(state *jobState) Cause {
+func describeEventParked(state *jobState) notifyqtype.Cause {
 	event := state.Event
 	cause := eventCause(event)
 	cause.Command = commandLine(event.ID.String(), "events", "redrive")
 
 	cause.Text = "The job's event was parked at " + formatTime(event.ParkedAt)
-	if event.Reason == parkedRefused {
+	if event.Reason == string(notifyqtype.ParkedRefused) {
 		cause.Text += " because of a permanent error."
 		cause.Do = "Fix the error, then redrive the event."
 	} else {
@@ -795,13 +734,13 @@ func describeEventParked(state *jobState) Cause {
 	return cause
 }
 
-func describeReceiverDisabled(state *jobState) Cause {
+func describeReceiverDisabled(state *jobState) notifyqtype.Cause {
 	cause := eventCause(state.Event)
 	cause.Text = "The job's event is parked because its webhook endpoint is disabled."
-	cause.Advice = enableEndpoint(state.Event.Endpoint)
+	adviseCause(&cause, enableEndpoint(state.Event.Endpoint))
 	return cause
 }
 
-func eventCause(event *store.JobEvent) Cause {
-	return Cause{By: event.Endpoint, Reason: event.LastError, EventID: event.ID}
+func eventCause(event *store.JobEvent) notifyqtype.Cause {
+	return notifyqtype.Cause{By: event.Endpoint, Reason: event.LastError, EventID: event.ID}
 }

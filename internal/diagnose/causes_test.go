@@ -84,63 +84,63 @@ type causeCase struct {
 }
 
 // ownCauses are the causes whose advice a tenant gets too.
-var ownCauses = map[CauseCode]causeCase{
-	CauseCancelling: {func(s *jobState) { s.cancelRequested = true }, "The job will not be sent. A worker will mark it as cancelled.", "", ""},
-	CauseExpired: {
+var ownCauses = map[notifyqtype.CauseCode]causeCase{
+	notifyqtype.CauseCancelling: {func(s *jobState) { s.cancelRequested = true }, "The job will not be sent. A worker will mark it as cancelled.", "", ""},
+	notifyqtype.CauseExpired: {
 		func(s *jobState) { s.Job.ExpiresAt = now },
 		"The job expired at {now} before it could be sent. The next maintenance run on any worker will end it.",
 		"Schedule a new notification if it is still needed.", "",
 	},
-	CauseGroupPaused: {
+	notifyqtype.CauseGroupPaused: {
 		func(s *jobState) { s.groupPausedAt = now }, "The job's group was paused at {now}.",
 		"Resume or cancel the group.", "notifyq group resume -tenant acme sale",
 	},
-	CauseFallback: {
+	notifyqtype.CauseFallback: {
 		waitingFor(store.WaitsForFallback), "The job is the fallback for job {related}. It is sent if that job fails or is still pending at {later}.", "", "",
 	},
-	CauseQuietHours: {
+	notifyqtype.CauseQuietHours: {
 		waitingFor("category news quiet 1 acme"), "The recipient is in the quiet hours of the news category. The job is deferred until {later}.", "", "",
 	},
-	CauseStateLost: {
+	notifyqtype.CauseStateLost: {
 		func(s *jobState) { s.Job.NextAttemptAt = time.Time{} },
 		"The job's queue row or outcome was deleted outside notifyq. It may have been sent, so it is never requeued.",
 		"If the recipient still needs it, schedule it again with a new idempotency key.", "",
 	},
-	CauseUserTiming: {waitingFor("category news user 1 acme"), "The user has chosen quiet hours. The job is deferred until {later}.", "", ""},
-	CauseCategoryLimit: {
+	notifyqtype.CauseUserTiming: {waitingFor("category news user 1 acme"), "The user has chosen quiet hours. The job is deferred until {later}.", "", ""},
+	notifyqtype.CauseCategoryLimit: {
 		waitingFor("category news limit 1 acme"), "The recipient has reached a limit of the news category. The job is deferred until {later}.", "", "",
 	},
-	CauseSnoozed: {waitingFor(store.WaitsForSnooze), "The Prepare hook snoozed the job until {later}.", "", ""},
-	CauseAwaitingReport: {
+	notifyqtype.CauseSnoozed: {waitingFor(store.WaitsForSnooze), "The Prepare hook snoozed the job until {later}.", "", ""},
+	notifyqtype.CauseAwaitingReport: {
 		waitingFor(store.WaitsForReport),
 		"An attempt may have sent the notification. To avoid a duplicate, the retry waits for a delivery report until {later}.", "", "",
 	},
-	CauseDigestWindow: {
+	notifyqtype.CauseDigestWindow: {
 		func(s *jobState) { s.Job.NextAttemptAt, s.Job.Digest.Window = later, time.Hour },
 		"The job is waiting to be included in a digest. The window ends no later than {later}.", "", "",
 	},
-	CauseRateLimited: {
+	notifyqtype.CauseRateLimited: {
 		func(s *jobState) { s.Job.NextAttemptAt, s.SlotAt = later, later },
 		"The recipient has reached the rate limit. The job is deferred until {later}.", "", "",
 	},
-	CauseRetry: {
+	notifyqtype.CauseRetry: {
 		func(s *jobState) { s.Job.NextAttemptAt, s.Job.AttemptCount = later, 1 },
 		"1 of 3 attempts failed. The next attempt is at {later}.", "See its last error.", "",
 	},
-	CauseNotDue: {waitingFor(""), "The job is scheduled for {later}.", "", ""},
-	CauseSent: {
+	notifyqtype.CauseNotDue: {waitingFor(""), "The job is scheduled for {later}.", "", ""},
+	notifyqtype.CauseSent: {
 		endedAs(notifyqtype.StatusSent, ""), "The provider accepted the notification at {now}. This does not confirm that it reached the recipient.",
 		"Search the provider's logs for the provider ID or the job ID.", "",
 	},
-	CauseFailed: {
+	notifyqtype.CauseFailed: {
 		endedAs(notifyqtype.StatusFailed, "refused"), "The provider permanently rejected the job at {now}.",
 		"If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it.", "notifyq redrive {job}",
 	},
-	CauseDeadLettered: {
+	notifyqtype.CauseDeadLettered: {
 		endedAs(notifyqtype.StatusDeadLettered, "exhausted"), "The job was dead-lettered at {now} after 3 attempts.",
 		"To retry the job, redrive it.", "notifyq redrive {job}",
 	},
-	CauseCancelled: {
+	notifyqtype.CauseCancelled: {
 		func(s *jobState) {
 			s.Job.Status = notifyqtype.StatusCancelled
 			s.Job.Reason = "secret reason"
@@ -148,11 +148,11 @@ var ownCauses = map[CauseCode]causeCase{
 		},
 		"The job was cancelled at {now}.", "", "",
 	},
-	CauseSuppressed: {
+	notifyqtype.CauseSuppressed: {
 		endedAs(notifyqtype.StatusCancelled, notifyqtype.ReasonSuppressed), "The job was cancelled at {now} because its recipient was on the suppression list (stop).",
 		"Remove the suppression only if the recipient asks for these notifications again.", "",
 	},
-	CauseDigested: {
+	notifyqtype.CauseDigested: {
 		func(s *jobState) {
 			s.Job.Status = notifyqtype.StatusCancelled
 			s.Job.DigestID = relatedID
@@ -161,120 +161,120 @@ var ownCauses = map[CauseCode]causeCase{
 		"The job was included in digest {related} at {now} and is not sent separately. The digest has not been sent yet.",
 		"Check the digest's status.", "notifyq explain {related}",
 	},
-	CauseDelivered: {reportedAs("delivered"), "The notification was delivered at {now}.", "", ""},
-	CauseDropped: {
+	notifyqtype.CauseDelivered: {reportedAs("delivered"), "The notification was delivered at {now}.", "", ""},
+	notifyqtype.CauseDropped: {
 		reportedAs("dropped"), "The provider discarded the notification at {now}.", "See the job's delivery reports for details.", "notifyq history {job}",
 	},
-	CauseBounced: {reportedAs("bounced"), "The notification bounced at {now}.", "See the job's delivery reports for details.", "notifyq history {job}"},
-	CauseComplained: {
+	notifyqtype.CauseBounced: {reportedAs("bounced"), "The notification bounced at {now}.", "See the job's delivery reports for details.", "notifyq history {job}"},
+	notifyqtype.CauseComplained: {
 		reportedAs("complained"), "The recipient reported the notification as spam at {now}.",
 		"See the job's delivery reports for details.", "notifyq history {job}",
 	},
 }
 
 // operatorCauses are the causes that only an operator can resolve.
-var operatorCauses = map[CauseCode]causeCase{
-	CauseDelivering: {
+var operatorCauses = map[notifyqtype.CauseCode]causeCase{
+	notifyqtype.CauseDelivering: {
 		func(s *jobState) { s.Job.Status = notifyqtype.StatusProcessing }, "A worker claimed the job at {now} and is processing it.",
 		"If this takes too long, check the worker's logs.", "",
 	},
-	CauseWorkerGone: {
+	notifyqtype.CauseWorkerGone: {
 		func(s *jobState) { s.Job.Status, s.Workers[0].Alive = notifyqtype.StatusProcessing, false },
 		"A worker claimed the job at {now} and is now offline. Another worker will recover the job after its lease expires at {later}.",
 		"No running worker is registered for the SMS channel. Start one.", "",
 	},
-	CauseDatabaseCopied: {
+	notifyqtype.CauseDatabaseCopied: {
 		func(s *jobState) { s.Job.WaitsFor = store.WaitsForCopy },
 		"The job came with a copy of the database, and waits for an operator's decision.", decideCopy.Do, "notifyq copy release",
 	},
-	CauseTenantPaused: {
+	notifyqtype.CauseTenantPaused: {
 		func(s *jobState) { s.limits.PausedAt = now }, "The tenant was paused at {now}.",
 		"Resume the tenant when the pause is no longer needed.", "notifyq limits resume acme",
 	},
-	CauseChannelPaused: {
+	notifyqtype.CauseChannelPaused: {
 		func(s *jobState) { s.PausedAt = now }, "The SMS channel was paused at {now}.",
 		"Resume the channel when the pause is no longer needed.", "notifyq resume SMS",
 	},
-	CauseNoWorker: {
+	notifyqtype.CauseNoWorker: {
 		func(s *jobState) { s.Workers[0].Draining = true }, "No running worker is registered for the SMS channel.",
 		"Check the channel name, or start a worker with a provider for this channel.", "",
 	},
-	CauseProviderFailing: {
+	notifyqtype.CauseProviderLeftAlone: {
 		heldBy(store.Scope{Kind: store.ScopeProvider}, true),
 		"The SMS provider is failing. The circuit is open for all SMS jobs. The next probe is expected at {later}.",
 		"Check the referenced job's last error and the provider's status page.", "",
 	},
-	CauseCircuitOpen: {
+	notifyqtype.CauseCircuitOpen: {
 		heldBy(store.Scope{Kind: store.ScopeTenant, Tenant: "acme"}, true),
 		`The circuit is open for SMS jobs of tenant "acme". The next probe is expected at {later}.`, "Check the referenced job's last error.", "",
 	},
-	CauseThrottled: {
+	notifyqtype.CauseThrottled: {
 		heldBy(store.Scope{Kind: store.ScopeProvider}, false), "The rate is lowered for all SMS jobs.",
 		"The rate recovers automatically. If this persists, ask the provider for a higher limit.", "",
 	},
-	CauseTenantRate: {
+	notifyqtype.CauseTenantRate: {
 		func(s *jobState) { s.limits.Rate, s.delay.RateUntil = 0.5, later },
 		"The tenant's send rate is limited to 0.5 per second. The job waits until about {later}.", "To send the job sooner, raise the tenant's rate limit.", "",
 	},
-	CauseTenantQuota: {
+	notifyqtype.CauseTenantQuota: {
 		func(s *jobState) {
 			s.delay.Quota = &tenant.Period{Name: "daily", Limit: 5, Sent: 4, Reserved: 1, End: later}
 		},
 		"The tenant has used its daily SMS quota of 5. The quota includes 1 job in flight or with an unknown outcome. The job waits until {later}.",
 		"To send the job sooner, raise the tenant's quota.", "",
 	},
-	CauseChannelBudget: {
+	notifyqtype.CauseChannelBudget: {
 		func(s *jobState) {
 			s.budget = tenant.Delay{QuotaChannel: "SMS", Quota: &tenant.Period{Limit: 5, Sent: 5, End: later}}
 		},
 		"The SMS channel has used its daily budget. The job waits at least until {later}.", "To send the job sooner, raise the channel's budget.", "",
 	},
-	CauseBehind: {
+	notifyqtype.CauseBehind: {
 		func(s *jobState) { s.Ahead = 2 },
 		"The job is due and queued behind 2 others in its channel, counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
 		"If this takes too long, add workers or increase their concurrency.", "",
 	},
-	CauseNext: {
+	notifyqtype.CauseNext: {
 		func(*jobState) {}, "The job is due and first among its tenant's jobs. A worker with free capacity will claim it on the tenant's next turn.",
 		"If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker.", "",
 	},
-	CausePolicyUnusable: {
+	notifyqtype.CausePolicyUnusable: {
 		waitingFor("category news unusable 1 acme"), "The worker could not apply the policy of the news category. The job is deferred until {later}.",
 		"Search the workers' logs for policy.unusable. A worker may lack time zone data or the URL for unsubscribe links.", "",
 	},
-	CauseUnresolved: {
+	notifyqtype.CauseUnresolved: {
 		func(s *jobState) { s.Job.User = "ann" }, "No running worker of the SMS channel has the Resolve hook, which jobs with a user need.",
 		"Set WorkerConfig.Resolve, or start the workers with USERS=true.", "",
 	},
-	CauseUnrendered: {
+	notifyqtype.CauseUnrendered: {
 		waitingFor(store.WaitsForTemplate), "A worker's Prepare hook did not render the job's template. The next try is at {later}.",
 		"Give every worker of the channel the same templates. Look for job.unrendered in their logs.", "",
 	},
-	CauseNoPolicy: {
+	notifyqtype.CauseNoPolicy: {
 		waitingFor(store.WaitsForPolicy), "The worker could not read the rules that apply to this job, and tries again every second.",
 		"Look for worker.gate_failed in the worker's log.", "",
 	},
-	CauseEventWaiting: {
+	notifyqtype.CauseEventWaiting: {
 		withEvent(time.Time{}, ""), "The job's event is pending and has not been published yet.", "If it stays pending, check that a relay is running.", "",
 	},
-	CauseEventParked: {
+	notifyqtype.CauseEventParked: {
 		withEvent(now, "exhausted"), "The job's event was parked at {now} after 2 failures.",
 		"Redrive the event once its destination has recovered.", "notifyq events redrive {related}",
 	},
-	CauseReceiverDisabled: {
-		withEvent(now, parkedDisabled), "The job's event is parked because its webhook endpoint is disabled.",
+	notifyqtype.CauseReceiverDisabled: {
+		withEvent(now, string(notifyqtype.ParkedDisabled)), "The job's event is parked because its webhook endpoint is disabled.",
 		"Enable the endpoint once it has recovered.", "notifyq enable secret-endpoint",
 	},
 }
 
 // explain returns the cause with the given code, as an operator or as the job's tenant sees it.
-func (c causeCase) explain(t *testing.T, code CauseCode, forTenant bool) Cause {
+func (c causeCase) explain(t *testing.T, code notifyqtype.CauseCode, forTenant bool) notifyqtype.Cause {
 	t.Helper()
 	s := dueJob()
 	s.ForTenant = forTenant
 	c.change(s)
 	causes := s.explain()
-	i := slices.IndexFunc(causes, func(c Cause) bool { return c.Code == code })
+	i := slices.IndexFunc(causes, func(c notifyqtype.Cause) bool { return c.Code == code })
 	require.GreaterOrEqual(t, i, 0, "%s is not among %v", code, causes)
 	return causes[i]
 }
@@ -292,10 +292,10 @@ func TestEveryCauseForOperatorsAndTenants(t *testing.T) {
 			text, advice := placeholders.Replace(c.text), Advice{Do: c.do, Command: placeholders.Replace(c.command)}
 			got := c.explain(t, code, false)
 			require.Equal(t, text, got.Text)
-			require.Equal(t, advice, got.Advice)
+			require.Equal(t, advice, Advice{Do: got.Do, Command: got.Command})
 
 			switch {
-			case code == CauseEventParked, code == CauseReceiverDisabled: // waiting would not help
+			case code == notifyqtype.CauseEventParked, code == notifyqtype.CauseReceiverDisabled: // waiting would not help
 				advice = Advice{Do: "This affects neither the notification nor your own webhook endpoints. " +
 					"If you rely on the event, ask your notifyq operator to publish it again."}
 			case !own:
@@ -303,7 +303,7 @@ func TestEveryCauseForOperatorsAndTenants(t *testing.T) {
 			}
 			got = c.explain(t, code, true)
 			require.Equal(t, text, got.Text)
-			require.Equal(t, advice, got.Advice)
+			require.Equal(t, advice, Advice{Do: got.Do, Command: got.Command})
 			require.NotContains(t, fmt.Sprint(got), "secret")
 			require.NotContains(t, fmt.Sprint(got), otherID.String())
 		})
@@ -312,7 +312,7 @@ func TestEveryCauseForOperatorsAndTenants(t *testing.T) {
 
 func TestTenantSeesWhichDigestHasItsJob(t *testing.T) {
 	t.Parallel()
-	require.Equal(t, relatedID, ownCauses[CauseDigested].explain(t, CauseDigested, true).JobID)
+	require.Equal(t, relatedID, ownCauses[notifyqtype.CauseDigested].explain(t, notifyqtype.CauseDigested, true).JobID)
 }
 
 func TestCommandQuotesItsName(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Channel is a channel's state. Its Lag ignores jobs that wait for their tenant's limits. The operator's also ignores those that
@@ -28,9 +29,41 @@ type Channel struct {
 }
 
 // Channels returns the state of each channel. A tenant gets its own backlog on the channels that have its pending jobs.
-func (r Reader) Channels(ctx context.Context) ([]Channel, error) {
+func (r Reader) Channels(ctx context.Context) ([]notifyqtype.ChannelState, error) {
 	channels, _, err := r.loadChannels(ctx, false)
-	return channels, err
+	if err != nil {
+		return nil, err
+	}
+	return channelStates(channels), nil
+}
+
+func channelStates(channels []Channel) []notifyqtype.ChannelState {
+	states := make([]notifyqtype.ChannelState, len(channels))
+	for i := range channels {
+		c := &channels[i]
+		states[i] = notifyqtype.ChannelState{
+			Channel:    notifyqtype.Channel(c.Name),
+			PausedAt:   c.PausedAt.UTC(),
+			PausedBy:   c.PausedBy.Actor,
+			PausedFor:  c.PausedBy.Reason,
+			DoubtedAt:  c.CircuitOpenedAt.UTC(),
+			ProbeAt:    c.ProbeAt.UTC(),
+			Workers:    c.Workers,
+			Due:        c.Due,
+			Lag:        c.Lag,
+			ReadyLag:   c.ReadyLag,
+			Limited:    c.Limited,
+			Reports:    c.Reports,
+			PausedWith: notifyqtype.Channel(c.PausedWith),
+			Budget:     notifyqtype.Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve},
+			BudgetUsed: c.BudgetUsed,
+
+			AccountReports: c.AccountReports,
+			AccountsDown:   c.AccountOutage.Accounts,
+		}
+	}
+
+	return states
 }
 
 // loadChannels implements Channels. It can also return the waits for tenants' limits that it left out of the lag.

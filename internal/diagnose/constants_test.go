@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -12,13 +11,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// declarations returns the constants that the package in dir declares with a value. It reads the source, because importing the
-// root package here would compile it again.
-func declarations(t *testing.T, dir string) map[string]*ast.ValueSpec {
+// declarations returns the constants that notifyqtype declares with a value.
+func declarations(t *testing.T) map[string]*ast.ValueSpec {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	paths, err := filepath.Glob("../../notifyqtype/*.go")
 	require.NoError(t, err)
 
 	all := map[string]*ast.ValueSpec{}
@@ -41,10 +41,10 @@ func declarations(t *testing.T, dir string) map[string]*ast.ValueSpec {
 	return all
 }
 
-// constants returns the values of the constants that the package in dir declares with the named string type.
-func constants[T ~string](t *testing.T, dir, typeName string) (values []T) {
+// constants returns the values of the constants that notifyqtype declares with the named string type.
+func constants[T ~string](t *testing.T, typeName string) (values []T) {
 	t.Helper()
-	for _, constant := range declarations(t, dir) {
+	for _, constant := range declarations(t) {
 		if name, ok := constant.Type.(*ast.Ident); ok && name.Name == typeName {
 			value, err := strconv.Unquote(constant.Values[0].(*ast.BasicLit).Value)
 			require.NoError(t, err)
@@ -52,52 +52,26 @@ func constants[T ~string](t *testing.T, dir, typeName string) (values []T) {
 		}
 	}
 
-	require.NotEmpty(t, values, "%s declares no %s", dir, typeName)
+	require.NotEmpty(t, values, "notifyqtype declares no %s", typeName)
 	return values
 }
 
-const root = "../.."
-
 func TestCauseTableHasExactlyThePublicCodes(t *testing.T) {
 	t.Parallel()
-	rows := slices.Collect(maps.Keys(causeTable))
-	require.ElementsMatch(t, constants[CauseCode](t, root, "CauseCode"), rows, "the root package's constants")
-	require.ElementsMatch(t, constants[CauseCode](t, ".", "CauseCode"), rows, "this package's constants")
+	require.ElementsMatch(t, constants[notifyqtype.CauseCode](t, "CauseCode"), slices.Collect(maps.Keys(causeTable)))
 }
 
 func TestProblemTableHasExactlyThePublicCodes(t *testing.T) {
 	t.Parallel()
-	rows := slices.Collect(maps.Keys(problemTable))
-	require.ElementsMatch(t, constants[ProblemCode](t, root, "ProblemCode"), rows, "the root package's constants")
-	require.ElementsMatch(t, constants[ProblemCode](t, ".", "ProblemCode"), rows, "this package's constants")
+	require.ElementsMatch(t, constants[notifyqtype.ProblemCode](t, "ProblemCode"), slices.Collect(maps.Keys(problemTable)))
 }
 
-func TestOtherConstantsMatchThePublicOnes(t *testing.T) {
+func TestEveryLevelHasASeverity(t *testing.T) {
 	t.Parallel()
-	require.ElementsMatch(t, constants[string](t, root, "HealthLevel"), constants[string](t, ".", "Level"))
-	require.Subset(t, constants[string](t, root, "CauseCode"), constants[string](t, root, "DeliveryState"))
+	require.ElementsMatch(t, constants[notifyqtype.HealthLevel](t, "HealthLevel"), levels)
+}
 
-	public := declarations(t, root)
-	own := declarations(t, ".")
-	for publicName, ownName := range map[string]string{
-		"ReasonAmbiguous":      "reasonAmbiguous",
-		"ReasonCategoryLimit":  "reasonCategoryLimit",
-		"ReasonErased":         "reasonErased",
-		"ReasonExpired":        "reasonExpired",
-		"ReasonFallbackUnused": "reasonFallbackUnused",
-		"ReasonGroupCancelled": "reasonGroupCancelled",
-		"ReasonReplaced":       "reasonReplaced",
-		"ReasonLeaseExpired":   "reasonLeaseExpired",
-		"ReasonReported":       "reasonReported",
-		"ParkedDisabled":       "parkedDisabled",
-		"ParkedRefused":        "parkedRefused",
-		"RedriveFailed":        "redriveFailed",
-		"PriorityHigh":         "priorityHigh",
-		"MaxAttemptsLimit":     "retryByTime",
-		"Horizon":              "horizon",
-	} {
-		require.Contains(t, public, publicName)
-		require.Contains(t, own, ownName)
-		require.Equal(t, types.ExprString(public[publicName].Values[0]), types.ExprString(own[ownName].Values[0]), publicName)
-	}
+func TestEveryDeliveryStateIsACause(t *testing.T) {
+	t.Parallel()
+	require.Subset(t, constants[string](t, "CauseCode"), constants[string](t, "DeliveryState"))
 }

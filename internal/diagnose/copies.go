@@ -13,19 +13,20 @@ var decideCopy = Advice{
 	Command: commandLine("release", "copy"),
 }
 
-func (s *snapshot) copyProblems() []Problem {
+func (s *snapshot) copyProblems() []notifyqtype.Problem {
 	// Until a worker has recorded the copy, only the operator's snapshot shows whether the workers will hold anything back.
 	willHold := s.origin.Foreign && s.tenant == nil && s.workersKnown() && !slices.ContainsFunc(s.processes, hasAllowlist)
 	if !s.origin.Holds() && !willHold {
 		return nil
 	}
 
-	return []Problem{{
-		Code:   ProblemDatabaseCopied,
-		Level:  LevelCritical,
-		Since:  s.origin.CopiedAt,
-		Text:   "This database is a copy of another one. The jobs, notices and tenants' webhooks that came with it are not sent.",
-		Advice: decideCopy,
+	return []notifyqtype.Problem{{
+		Code:    notifyqtype.ProblemDatabaseCopied,
+		Level:   notifyqtype.HealthCritical,
+		Since:   s.origin.CopiedAt,
+		Text:    "This database is a copy of another one. The jobs, notices and tenants' webhooks that came with it are not sent.",
+		Do:      decideCopy.Do,
+		Command: decideCopy.Command,
 	}}
 }
 
@@ -35,9 +36,11 @@ func (s *jobState) heldByCopy() bool {
 	return s.Job.Status == notifyqtype.StatusPending && (undecided || s.Job.WaitsFor == store.WaitsForCopy)
 }
 
-func describeDatabaseCopied(state *jobState) Cause {
+func describeDatabaseCopied(state *jobState) notifyqtype.Cause {
 	if state.origin.Decision != "" {
-		return Cause{Text: "The job came with a copy of the database. A worker will apply the operator's decision about that copy."}
+		return notifyqtype.Cause{
+			Text: "The job came with a copy of the database. A worker will apply the operator's decision about that copy.",
+		}
 	}
-	return Cause{Text: "The job came with a copy of the database, and waits for an operator's decision.", Advice: decideCopy}
+	return newCause("The job came with a copy of the database, and waits for an operator's decision.", decideCopy)
 }

@@ -1,10 +1,10 @@
 // Package diagnose has the rules and texts of Client.Explain and Client.Health.
 //
 // A [Reader] loads the state of one job or of the queue. Rules that do no I/O then turn that state into causes or
-// problems. The root package converts them to its public types.
+// problems.
 //
-// To add a cause, declare its code here and in the root package, add a row to causeTable, and return it from a rule in
-// explain.go. A problem needs the same two constants, a row in problemTable and a rule in health.go.
+// To add a cause, declare its code in notifyqtype, add a row to causeTable, and return it from a rule in explain.go. A
+// problem needs its code, a row in problemTable and a rule in health.go.
 package diagnose
 
 import (
@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Reader reads the state that the rules need, from the primary.
@@ -37,18 +38,10 @@ type Reader struct {
 	WithGroupCanceller bool
 }
 
-// Stored values that the rules read. The root package has their public constants.
+// Stored values that notifyqtype has no constants for.
 const (
-	reasonRead = "read" // given by package users
-
-	parkedDisabled   = "disabled"
-	parkedRefused    = "refused"
+	reasonRead       = "read" // given by package users
 	disabledManually = "manual"
-	redriveFailed    = "failed"
-
-	priorityHigh = 3
-	retryByTime  = 1000 // the MaxAttempts of a job that is retried until it expires
-	horizon      = 365 * 24 * time.Hour
 )
 
 // visibility is what a tenant may see of a cause or a problem.
@@ -57,7 +50,8 @@ type visibility int
 const (
 	// operatorOnly is left out of a tenant's result.
 	operatorOnly visibility = iota
-	// withoutAdvice shows the text. Only an operator can act on it, so the tenant is told to contact one.
+	// withoutAdvice shows the text. Only an operator can act on it, so the tenant is told to contact one. Advice on the
+	// tenant's own account is the exception.
 	withoutAdvice
 	// operatorsEvent is withoutAdvice for the operator's copy of an event, which stays parked until an operator acts.
 	operatorsEvent
@@ -71,17 +65,21 @@ const (
 type Advice struct {
 	Do      string
 	Command string
-
-	// forTenants shows it to a tenant even if the code's visibility is withoutAdvice.
-	forTenants bool
 }
 
-// ofTenant returns what a tenant is told instead of advice that only an operator can follow.
-func (a Advice) ofTenant() Advice {
-	if a.forTenants {
-		return a
-	}
-	return contactOperator
+// newCause returns a cause that has only a text and advice.
+func newCause(text string, advice Advice) notifyqtype.Cause {
+	return notifyqtype.Cause{Text: text, Do: advice.Do, Command: advice.Command}
+}
+
+func adviseCause(cause *notifyqtype.Cause, advice Advice) {
+	cause.Do = advice.Do
+	cause.Command = advice.Command
+}
+
+func adviseProblem(problem *notifyqtype.Problem, advice Advice) {
+	problem.Do = advice.Do
+	problem.Command = advice.Command
 }
 
 // Advice that several causes and problems share.
@@ -146,7 +144,7 @@ func commandLine(name string, words ...string) string {
 	return shell.Join(append(line, name)...)
 }
 
-// pathCommand is command for a name that the CLI puts in a URL's path. It is empty if the API would not route that path.
+// pathCommand is commandLine for a name that the CLI puts in a URL's path. It is empty if the API would not route that path.
 func pathCommand(name string, words ...string) string {
 	segments := "/" + name + "/"
 	if name == "/" || strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {

@@ -51,7 +51,7 @@ type jobState struct {
 
 // Explain returns a job and the causes of its state, most important first. The job is nil if it does not exist or belongs
 // to another tenant.
-func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause, error) {
+func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []notifyqtype.Cause, error) {
 	situation, ok, err := r.Store.Situation(ctx, r.Pool, id, r.Tenant)
 	if err != nil {
 		return nil, nil, err
@@ -75,7 +75,11 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 		return nil, nil, err
 	}
 
-	return &state.Job, state.explain(), nil
+	causes := state.explain()
+	for i := range causes {
+		causes[i].Until = causes[i].Until.UTC()
+	}
+	return &state.Job, causes, nil
 }
 
 func (r Reader) loadGroupCanceller(ctx context.Context, state *jobState) error {
@@ -115,7 +119,7 @@ func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
 		return err
 	}
 
-	if waitCode(job.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
+	if waitCode(job.WaitsFor) == notifyqtype.CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
 		state.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID)
 		if err != nil {
 			return err
@@ -280,23 +284,23 @@ func (r Reader) readPosition(ctx context.Context, state *jobState) (queuePositio
 }
 
 // explain returns the causes of the job's state, most important first.
-func (s *jobState) explain() []Cause {
-	var causes []Cause
+func (s *jobState) explain() []notifyqtype.Cause {
+	var causes []notifyqtype.Cause
 	status := s.Job.Status
 	switch {
 	case s.Job.StateLost():
-		causes = []Cause{s.cause(CauseStateLost)}
+		causes = []notifyqtype.Cause{s.cause(notifyqtype.CauseStateLost)}
 	case status == notifyqtype.StatusPending && s.cancelRequested:
-		causes = []Cause{s.cause(CauseCancelling)}
+		causes = []notifyqtype.Cause{s.cause(notifyqtype.CauseCancelling)}
 	case status == notifyqtype.StatusPending && s.waitsForPrimary() && !s.hasExpired():
-		causes = s.withGroup([]Cause{s.cause(CauseFallback)})
+		causes = s.withGroup([]notifyqtype.Cause{s.cause(notifyqtype.CauseFallback)})
 	case status == notifyqtype.StatusPending:
 		causes = append(s.pendingCauses(), s.deliveryCauses()...)
 		causes = s.withGroup(causes)
 		causes = s.withTenantLimits(causes)
 	case status == notifyqtype.StatusProcessing:
 		processing := s.cause(s.processingCode())
-		causes = append([]Cause{processing}, s.deliveryCauses()...)
+		causes = append([]notifyqtype.Cause{processing}, s.deliveryCauses()...)
 		causes = s.withGroup(causes)
 	default:
 		outcome := s.withRequest(s.cause(s.outcomeCode()))
@@ -304,11 +308,11 @@ func (s *jobState) explain() []Cause {
 			outcome.By = by.Actor
 			outcome.Reason = by.Reason
 		}
-		causes = slices.Concat([]Cause{outcome}, s.deliveryCauses(), s.eventCauses())
+		causes = slices.Concat([]notifyqtype.Cause{outcome}, s.deliveryCauses(), s.eventCauses())
 	}
 
 	if s.ForTenant {
-		return causesForTenant(causes)
+		return s.causesForTenant(causes)
 	}
 	return causes
 }
@@ -333,20 +337,20 @@ func (s *jobState) justRedriven() bool {
 }
 
 // pendingCauses returns the reasons why a pending job has not been claimed, except for its group and its tenant's limits.
-func (s *jobState) pendingCauses() []Cause {
-	var causes []Cause
+func (s *jobState) pendingCauses() []notifyqtype.Cause {
+	var causes []notifyqtype.Cause
 	if s.hasExpired() {
-		causes = append(causes, s.withRequest(s.cause(CauseExpired)))
+		causes = append(causes, s.withRequest(s.cause(notifyqtype.CauseExpired)))
 		if s.Job.WaitsFor == store.WaitsForFallback { // it was never needed
 			return causes
 		}
 	}
 
 	if !s.PausedAt.IsZero() {
-		causes = append(causes, s.cause(CauseChannelPaused))
+		causes = append(causes, s.cause(notifyqtype.CauseChannelPaused))
 	}
 	if s.channelWorkers().running == 0 {
-		causes = append(causes, s.cause(CauseNoWorker))
+		causes = append(causes, s.cause(notifyqtype.CauseNoWorker))
 	}
 
 	causes = append(causes, s.holdCauses()...)
@@ -368,22 +372,22 @@ func (s *jobState) pendingCauses() []Cause {
 		notDue := s.cause(s.notDueCode())
 		causes = append(causes, s.cutShort(notDue))
 	case len(causes) > 0 && s.Job.WaitsFor == store.WaitsForFallback && s.primaryIs(notifyqtype.StatusPending):
-		causes = append(causes, s.cause(CauseFallback))
+		causes = append(causes, s.cause(notifyqtype.CauseFallback))
 	case s.Ahead > 0:
-		behind := s.cause(CauseBehind)
+		behind := s.cause(notifyqtype.CauseBehind)
 		if len(causes) > 0 {
 			behind.Do = "" // more workers would not help
 		}
 		causes = append(causes, behind)
 	case len(causes) == 0:
-		causes = append(causes, s.cause(CauseNext))
+		causes = append(causes, s.cause(notifyqtype.CauseNext))
 	}
 
 	return causes
 }
 
 // notDueCode returns why a job is not due yet.
-func (s *jobState) notDueCode() CauseCode {
+func (s *jobState) notDueCode() notifyqtype.CauseCode {
 	job := &s.Job
 	if code := waitCode(job.WaitsFor); code != "" {
 		return code
@@ -392,21 +396,21 @@ func (s *jobState) notDueCode() CauseCode {
 	postponed := job.NextAttemptAt.After(job.ScheduledAt)
 	if job.Digest.Window > 0 {
 		if job.Digest.Key == store.ChosenDigestKey && job.WaitsFor == "" && postponed {
-			return CauseUserTiming
+			return notifyqtype.CauseUserTiming
 		}
-		return CauseDigestWindow
+		return notifyqtype.CauseDigestWindow
 	}
 
 	if !s.SlotAt.IsZero() || s.deferredPastExpiry() {
-		return CauseRateLimited
+		return notifyqtype.CauseRateLimited
 	}
 
 	postponedByError := postponed && job.LastError != "" && !s.justRedriven()
 	if s.waitsAfterUnansweredCall() || job.AttemptCount > 0 || postponedByError {
-		return CauseRetry
+		return notifyqtype.CauseRetry
 	}
 
-	return CauseNotDue
+	return notifyqtype.CauseNotDue
 }
 
 func (s *jobState) deferredPastExpiry() bool {
@@ -420,18 +424,18 @@ func (s *jobState) deferredPastExpiry() bool {
 }
 
 // waitCode returns the cause that a stored reason for waiting stands for, or "".
-func waitCode(waitsFor string) CauseCode {
+func waitCode(waitsFor string) notifyqtype.CauseCode {
 	switch waitsFor {
 	case store.WaitsForReport:
-		return CauseAwaitingReport
+		return notifyqtype.CauseAwaitingReport
 	case store.WaitsForSnooze:
-		return CauseSnoozed
+		return notifyqtype.CauseSnoozed
 	case store.WaitsForPolicy:
-		return CauseNoPolicy
+		return notifyqtype.CauseNoPolicy
 	case store.WaitsForRedrive:
-		return CauseNotDue
+		return notifyqtype.CauseNotDue
 	case store.WaitsForRateLimit:
-		return CauseRateLimited
+		return notifyqtype.CauseRateLimited
 	}
 
 	if !strings.HasPrefix(waitsFor, store.WaitsForCategory) {
@@ -440,13 +444,13 @@ func waitCode(waitsFor string) CauseCode {
 
 	switch category.ParseWait(waitsFor).Reason {
 	case category.WaitQuiet:
-		return CauseQuietHours
+		return notifyqtype.CauseQuietHours
 	case category.WaitUser:
-		return CauseUserTiming
+		return notifyqtype.CauseUserTiming
 	case category.WaitLimit:
-		return CauseCategoryLimit
+		return notifyqtype.CauseCategoryLimit
 	}
-	return CausePolicyUnusable
+	return notifyqtype.CausePolicyUnusable
 }
 
 // waitsWithoutEnd reports whether the job waits for an operator, and so has no meaningful due time.
@@ -455,36 +459,36 @@ func waitsWithoutEnd(job *store.Job) bool {
 }
 
 // withGroup puts a cancellation, a copy's hold or a group's pause before the other causes of an unfinished job.
-func (s *jobState) withGroup(causes []Cause) []Cause {
+func (s *jobState) withGroup(causes []notifyqtype.Cause) []notifyqtype.Cause {
 	deferred := waitsWithoutEnd(&s.Job)
 
-	var code CauseCode
+	var code notifyqtype.CauseCode
 	switch {
 	case s.cancelRequested:
-		code = CauseCancelling
+		code = notifyqtype.CauseCancelling
 	case s.heldByCopy():
-		code = CauseDatabaseCopied
+		code = notifyqtype.CauseDatabaseCopied
 	case s.groupPaused() || deferred:
-		code = CauseGroupPaused
+		code = notifyqtype.CauseGroupPaused
 	default:
 		return causes
 	}
 
 	causes = withoutQueuePosition(causes)
 	if deferred {
-		causes = slices.DeleteFunc(causes, func(cause Cause) bool { return !cause.Until.IsZero() })
+		causes = slices.DeleteFunc(causes, func(cause notifyqtype.Cause) bool { return !cause.Until.IsZero() })
 	}
 	return slices.Insert(causes, 0, s.cause(code))
 }
 
 // withTenantLimits adds the budget and the tenant's pause, quota or rate to the causes of a pending job.
-func (s *jobState) withTenantLimits(causes []Cause) []Cause {
+func (s *jobState) withTenantLimits(causes []notifyqtype.Cause) []notifyqtype.Cause {
 	if s.limits.Paused() {
 		causes = withoutQueuePosition(causes)
 
 		// The pause comes first, unless the job has expired. IndexFunc returns -1 if it has not.
-		afterExpiry := slices.IndexFunc(causes, func(cause Cause) bool { return cause.Code == CauseExpired }) + 1
-		causes = slices.Insert(causes, afterExpiry, s.cause(CauseTenantPaused))
+		afterExpiry := slices.IndexFunc(causes, func(cause notifyqtype.Cause) bool { return cause.Code == notifyqtype.CauseExpired }) + 1
+		causes = slices.Insert(causes, afterExpiry, s.cause(notifyqtype.CauseTenantPaused))
 	}
 
 	if s.hasExpired() {
@@ -492,18 +496,20 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 	}
 
 	if budget := s.budget.Quota; budget != nil && s.Job.NextAttemptAt.Before(budget.End) {
-		causes = append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseChannelBudget)))
+		causes = append(withoutQueuePosition(causes), s.cutShort(s.cause(notifyqtype.CauseChannelBudget)))
 	}
 
 	quota := s.delay.Quota
 	switch {
 	case s.waitsForCopies():
-		causes = slices.DeleteFunc(causes, func(cause Cause) bool { return cause.Code == CauseNotDue || cause.Code == CauseRetry })
-		return append(withoutQueuePosition(causes), s.cause(CauseTenantQuota))
+		causes = slices.DeleteFunc(causes, func(cause notifyqtype.Cause) bool {
+			return cause.Code == notifyqtype.CauseNotDue || cause.Code == notifyqtype.CauseRetry
+		})
+		return append(withoutQueuePosition(causes), s.cause(notifyqtype.CauseTenantQuota))
 	case quota != nil && s.Job.NextAttemptAt.Before(quota.End):
-		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantQuota)))
+		return append(withoutQueuePosition(causes), s.cutShort(s.cause(notifyqtype.CauseTenantQuota)))
 	case !s.delay.RateUntil.IsZero() && !s.limits.Paused() && s.isDue():
-		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantRate)))
+		return append(withoutQueuePosition(causes), s.cutShort(s.cause(notifyqtype.CauseTenantRate)))
 	}
 
 	return causes
@@ -517,11 +523,13 @@ func (s *jobState) waitsForCopies() bool {
 
 // withoutQueuePosition removes the causes about the job's position. The position does not matter while a pause or a limit keeps
 // the job from being claimed.
-func withoutQueuePosition(causes []Cause) []Cause {
-	return slices.DeleteFunc(causes, func(cause Cause) bool { return cause.Code == CauseNext || cause.Code == CauseBehind })
+func withoutQueuePosition(causes []notifyqtype.Cause) []notifyqtype.Cause {
+	return slices.DeleteFunc(causes, func(cause notifyqtype.Cause) bool {
+		return cause.Code == notifyqtype.CauseNext || cause.Code == notifyqtype.CauseBehind
+	})
 }
 
-func (s *jobState) processingCode() CauseCode {
+func (s *jobState) processingCode() notifyqtype.CauseCode {
 	// A worker that is not registered counts as alive until the job's lease expires.
 	known := false
 	alive := false
@@ -536,51 +544,51 @@ func (s *jobState) processingCode() CauseCode {
 	workerOffline := known && !alive
 	leaseExpired := !s.Job.LeasedUntil.After(s.Now)
 	if workerOffline || leaseExpired {
-		return CauseWorkerGone
+		return notifyqtype.CauseWorkerGone
 	}
-	return CauseDelivering
+	return notifyqtype.CauseDelivering
 }
 
-func (s *jobState) outcomeCode() CauseCode {
+func (s *jobState) outcomeCode() notifyqtype.CauseCode {
 	job := &s.Job
 	switch {
 	case job.Status == notifyqtype.StatusSent:
-		return CauseSent
+		return notifyqtype.CauseSent
 	case job.Status == notifyqtype.StatusFailed && job.Reason == notifyqtype.ReasonSuppressed:
-		return CauseSuppressed
+		return notifyqtype.CauseSuppressed
 	case job.Status == notifyqtype.StatusFailed:
-		return CauseFailed
+		return notifyqtype.CauseFailed
 	case job.Status == notifyqtype.StatusDeadLettered:
-		return CauseDeadLettered
+		return notifyqtype.CauseDeadLettered
 	case job.DigestID != uuid.Nil:
-		return CauseDigested
+		return notifyqtype.CauseDigested
 	case job.Reason == notifyqtype.ReasonSuppressed && job.ErrorCode != "" && s.What != "cancel":
-		return CauseSuppressed
+		return notifyqtype.CauseSuppressed
 	}
 
-	return CauseCancelled
+	return notifyqtype.CauseCancelled
 }
 
 // deliveryCauses describes the job's delivery state, if it has one. Each state has the same name as its cause.
-func (s *jobState) deliveryCauses() []Cause {
-	switch code := CauseCode(s.Job.DeliveryState); code {
-	case CauseDropped, CauseDelivered, CauseBounced, CauseComplained:
-		return []Cause{s.cause(code)}
+func (s *jobState) deliveryCauses() []notifyqtype.Cause {
+	switch code := notifyqtype.CauseCode(s.Job.DeliveryState); code {
+	case notifyqtype.CauseDropped, notifyqtype.CauseDelivered, notifyqtype.CauseBounced, notifyqtype.CauseComplained:
+		return []notifyqtype.Cause{s.cause(code)}
 	default:
 		return nil
 	}
 }
 
 // eventCauses explains why a finished job's event is unpublished, if it is.
-func (s *jobState) eventCauses() []Cause {
+func (s *jobState) eventCauses() []notifyqtype.Cause {
 	event := s.Event
 	switch {
 	case event == nil, !event.PublishedAt.IsZero():
 		return nil
 	case event.ParkedAt.IsZero():
-		return []Cause{s.cause(CauseEventWaiting)}
-	case event.Reason == parkedDisabled:
-		return []Cause{s.cause(CauseReceiverDisabled)}
+		return []notifyqtype.Cause{s.cause(notifyqtype.CauseEventWaiting)}
+	case event.Reason == string(notifyqtype.ParkedDisabled):
+		return []notifyqtype.Cause{s.cause(notifyqtype.CauseReceiverDisabled)}
 	}
-	return []Cause{s.cause(CauseEventParked)}
+	return []notifyqtype.Cause{s.cause(notifyqtype.CauseEventParked)}
 }

@@ -15,7 +15,7 @@ import (
 
 var now = time.Date(2026, 12, 20, 3, 14, 0, 0, time.UTC)
 
-func explainJob(job store.Job, situation store.Situation) []Cause {
+func explainJob(job store.Job, situation store.Situation) []notifyqtype.Cause {
 	situation.Job = job
 	return (&jobState{Situation: situation}).explain()
 }
@@ -31,7 +31,7 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 		return at
 	}
 	around := func() time.Time { return now.Add(time.Duration(random.IntN(3)-1) * time.Minute) }
-	seen := map[CauseCode]bool{}
+	seen := map[notifyqtype.CauseCode]bool{}
 	for range 20_000 {
 		job := store.Job{Job: notifyqtype.Job{
 			ID: uuid.New(), Status: []notifyqtype.Status{notifyqtype.StatusPending, notifyqtype.StatusProcessing}[random.IntN(2)], Channel: "SMS", NextAttemptAt: around(),
@@ -58,14 +58,14 @@ func TestEveryUnfinishedJobHasACause(t *testing.T) {
 		for _, c := range causes {
 			seen[c.Code] = true
 			require.NotEmpty(t, c.Text)
-			require.False(t, c.Code == CauseNext && len(causes) > 1, "%v", causes)
+			require.False(t, c.Code == notifyqtype.CauseNext && len(causes) > 1, "%v", causes)
 		}
 		held := !at.PausedAt.IsZero() || at.Holds != nil || at.Ahead > 0 || job.NextAttemptAt.After(now)
-		require.False(t, job.Status == notifyqtype.StatusPending && held && causes[0].Code == CauseNext)
+		require.False(t, job.Status == notifyqtype.StatusPending && held && causes[0].Code == notifyqtype.CauseNext)
 	}
-	for _, code := range []CauseCode{
-		CauseDelivering, CauseWorkerGone, CauseExpired, CauseChannelPaused, CauseNoWorker, CauseProviderFailing, CauseRateLimited, CauseRetry,
-		CauseNotDue, CauseBehind, CauseNext,
+	for _, code := range []notifyqtype.CauseCode{
+		notifyqtype.CauseDelivering, notifyqtype.CauseWorkerGone, notifyqtype.CauseExpired, notifyqtype.CauseChannelPaused, notifyqtype.CauseNoWorker, notifyqtype.CauseProviderLeftAlone, notifyqtype.CauseRateLimited, notifyqtype.CauseRetry,
+		notifyqtype.CauseNotDue, notifyqtype.CauseBehind, notifyqtype.CauseNext,
 	} {
 		require.True(t, seen[code], "%s never came up", code)
 	}
@@ -107,7 +107,7 @@ func TestCauseOfDeferredEventPromisesNoTime(t *testing.T) {
 	t.Parallel()
 	event := &store.JobEvent{DeferredFor: "shop", Failures: 1, NextAttemptAt: now.Add(time.Hour)}
 	c := explainJob(store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusSent}}, store.Situation{Now: now, Event: event})[1]
-	require.Equal(t, CauseEventWaiting, c.Code)
+	require.Equal(t, notifyqtype.CauseEventWaiting, c.Code)
 	require.Equal(t, "shop", c.By)
 	require.Zero(t, c.Until)
 }
@@ -116,29 +116,29 @@ func TestCausesAreOrderedByImportance(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(*jobState)
-		want   []CauseCode
+		want   []notifyqtype.CauseCode
 	}{
-		"a paused channel keeps the position": {func(s *jobState) { s.PausedAt = now }, []CauseCode{CauseChannelPaused, CauseBehind}},
-		"a paused group has no position":      {func(s *jobState) { s.PausedAt, s.groupPausedAt = now, now }, []CauseCode{CauseGroupPaused, CauseChannelPaused}},
+		"a paused channel keeps the position": {func(s *jobState) { s.PausedAt = now }, []notifyqtype.CauseCode{notifyqtype.CauseChannelPaused, notifyqtype.CauseBehind}},
+		"a paused group has no position":      {func(s *jobState) { s.PausedAt, s.groupPausedAt = now, now }, []notifyqtype.CauseCode{notifyqtype.CauseGroupPaused, notifyqtype.CauseChannelPaused}},
 		"a deferred group has no due time": {
 			func(s *jobState) {
 				s.groupPausedAt = now
 				s.Job.WaitsFor = store.WaitsForGroup
 				s.Job.NextAttemptAt = later
 			},
-			[]CauseCode{CauseGroupPaused},
+			[]notifyqtype.CauseCode{notifyqtype.CauseGroupPaused},
 		},
-		"a cancellation replaces a pause": {func(s *jobState) { s.PausedAt, s.cancelRequested = now, true }, []CauseCode{CauseCancelling}},
+		"a cancellation replaces a pause": {func(s *jobState) { s.PausedAt, s.cancelRequested = now, true }, []notifyqtype.CauseCode{notifyqtype.CauseCancelling}},
 		"a cancellation replaces the tenant's limits": {
 			func(s *jobState) {
 				s.limits.PausedAt = now
 				s.delay.Quota = &tenant.Period{End: later}
 				s.cancelRequested = true
 			},
-			[]CauseCode{CauseCancelling},
+			[]notifyqtype.CauseCode{notifyqtype.CauseCancelling},
 		},
 		"an expired job waits for no quota": {
-			func(s *jobState) { s.Job.ExpiresAt, s.delay.Quota = now, &tenant.Period{End: later} }, []CauseCode{CauseExpired},
+			func(s *jobState) { s.Job.ExpiresAt, s.delay.Quota = now, &tenant.Period{End: later} }, []notifyqtype.CauseCode{notifyqtype.CauseExpired},
 		},
 		"expiry precedes the tenant's pause": {
 			func(s *jobState) {
@@ -146,18 +146,18 @@ func TestCausesAreOrderedByImportance(t *testing.T) {
 				s.limits.PausedAt = now
 				s.PausedAt = now
 			},
-			[]CauseCode{CauseExpired, CauseTenantPaused, CauseChannelPaused},
+			[]notifyqtype.CauseCode{notifyqtype.CauseExpired, notifyqtype.CauseTenantPaused, notifyqtype.CauseChannelPaused},
 		},
-		"a paused tenant's rate is irrelevant": {func(s *jobState) { s.limits.PausedAt, s.delay.RateUntil = now, later }, []CauseCode{CauseTenantPaused}},
+		"a paused tenant's rate is irrelevant": {func(s *jobState) { s.limits.PausedAt, s.delay.RateUntil = now, later }, []notifyqtype.CauseCode{notifyqtype.CauseTenantPaused}},
 		"the quota resets before the job is due": {
 			func(s *jobState) { s.Job.NextAttemptAt, s.delay.Quota = later, &tenant.Period{End: later} },
-			[]CauseCode{CauseNotDue},
+			[]notifyqtype.CauseCode{notifyqtype.CauseNotDue},
 		},
 	} {
 		s := dueJob()
 		s.Ahead = 1
 		c.change(s)
-		var got []CauseCode
+		var got []notifyqtype.CauseCode
 		for _, cause := range s.explain() {
 			got = append(got, cause.Code)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 	eventLagFactor = 2
 )
 
-func (s *snapshot) report() Health {
+func (s *snapshot) report() notifyqtype.Health {
 	problems := slices.Concat(
 		s.databaseProblems(),
 		s.copyProblems(),
@@ -61,16 +62,22 @@ func (s *snapshot) report() Health {
 		problems = problemsForTenant(problems)
 	}
 
-	slices.SortStableFunc(problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
-	h := Health{
-		Level:     LevelOK,
-		CheckedAt: s.now,
+	for i := range problems {
+		problems[i].Since = problems[i].Since.UTC()
+	}
+
+	slices.SortStableFunc(problems, func(a, b notifyqtype.Problem) int { return cmp.Compare(severity(b.Level), severity(a.Level)) })
+	h := notifyqtype.Health{
+		Level:     notifyqtype.HealthOK,
+		CheckedAt: s.now.UTC(),
 		Problems:  problems,
 		Reminders: s.reminders(),
 		Unchecked: s.unchecked,
-		Channels:  s.channels,
 	}
 
+	if s.channels != nil {
+		h.Channels = channelStates(s.channels)
+	}
 	if len(problems) > 0 {
 		h.Level = problems[0].Level
 	}
@@ -83,41 +90,41 @@ func (s *snapshot) hasLiveWorker() bool {
 	return slices.ContainsFunc(s.workers, func(worker store.KnownWorker) bool { return worker.Alive })
 }
 
-func (s *snapshot) lostSecretProblems() []Problem {
+func (s *snapshot) lostSecretProblems() []notifyqtype.Problem {
 	if !s.secret.Lost {
 		return nil
 	}
 
 	const lost = "The key in suppression_secret is missing or was replaced, so "
-	problem := Problem{
-		Code:   ProblemSuppressionKeyLost,
-		Level:  LevelWarning,
-		Text:   lost + "earlier unsubscribe links no longer work.",
-		Advice: Advice{Do: `Restore that table's row from a backup, and follow "Rows deleted with SQL" in docs/reference/alerts.md.`},
+	problem := notifyqtype.Problem{
+		Code:  notifyqtype.ProblemSuppressionKeyLost,
+		Level: notifyqtype.HealthWarning,
+		Text:  lost + "earlier unsubscribe links no longer work.",
+		Do:    `Restore that table's row from a backup, and follow "Rows deleted with SQL" in docs/reference/alerts.md.`,
 	}
 	if s.secret.Suppressions {
-		problem.Level = LevelCritical
+		problem.Level = notifyqtype.HealthCritical
 		problem.Text = lost + "suppressed addresses can get messages."
 		problem.Do = "Pause the channels. " + problem.Do
 	}
-	return []Problem{problem}
+	return []notifyqtype.Problem{problem}
 }
 
-func (s *snapshot) databaseProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) databaseProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	if len(s.unchecked) > 0 {
-		problems = append(problems, Problem{
-			Code:   ProblemUnchecked,
-			Level:  LevelUnknown,
-			Advice: Advice{Do: "Check the database's availability, load and locks."},
-			Text:   "Some checks did not complete because " + s.whyUnchecked() + ": " + strings.Join(s.unchecked, ", ") + ".",
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemUnchecked,
+			Level: notifyqtype.HealthUnknown,
+			Do:    "Check the database's availability, load and locks.",
+			Text:  "Some checks did not complete because " + s.whyUnchecked() + ": " + strings.Join(s.unchecked, ", ") + ".",
 		})
 	}
 
-	problem := Problem{Code: ProblemWritesBlocked, Level: LevelWarning}
+	problem := notifyqtype.Problem{Code: notifyqtype.ProblemWritesBlocked, Level: notifyqtype.HealthWarning}
 	switch {
 	case s.database.ReadOnly:
-		problem.Level = LevelCritical
+		problem.Level = notifyqtype.HealthCritical
 		problem.Text = "The database is read-only."
 		problem.Do = "Connect to the primary, and check default_transaction_read_only."
 	case len(s.database.Locked) == 0:
@@ -144,26 +151,26 @@ func (s *snapshot) whyUnchecked() string {
 	}
 }
 
-func (s *snapshot) workerProblems() []Problem {
+func (s *snapshot) workerProblems() []notifyqtype.Problem {
 	if s.tenant != nil || !s.workersKnown() {
 		return nil
 	}
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	if !s.hasLiveWorker() && !s.outboxOnly {
-		problems = append(problems, Problem{
-			Code:   ProblemNoWorker,
-			Level:  LevelCritical,
-			Text:   "No running workers are registered.",
-			Advice: Advice{Do: "Start a worker to deliver jobs."},
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemNoWorker,
+			Level: notifyqtype.HealthCritical,
+			Text:  "No running workers are registered.",
+			Do:    "Start a worker to deliver jobs.",
 		})
 	}
 	if s.purgeNeedsWorker {
-		problems = append(problems, Problem{
-			Code:   ProblemNoWorker,
-			Level:  LevelCritical,
-			Text:   "A tenant's purge is waiting for a worker, because a relay does not run purges.",
-			Advice: Advice{Do: "Run a worker of this release until the purge has finished. It needs no provider."},
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemNoWorker,
+			Level: notifyqtype.HealthCritical,
+			Text:  "A tenant's purge is waiting for a worker, because a relay does not run purges.",
+			Do:    "Run a worker of this release until the purge has finished. It needs no provider.",
 		})
 	}
 
@@ -195,12 +202,12 @@ func (s *snapshot) workerProblems() []Problem {
 	return append(problems, s.settingProblems()...)
 }
 
-func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
-	problem := Problem{
-		Code:   ProblemWorkersOffline,
-		Level:  LevelWarning,
-		Count:  len(workers),
-		Advice: Advice{Do: "Claimed jobs are recovered when their leases expire. " + advice},
+func offlineProblem(workers []*store.KnownWorker, what, advice string) notifyqtype.Problem {
+	problem := notifyqtype.Problem{
+		Code:  notifyqtype.ProblemWorkersOffline,
+		Level: notifyqtype.HealthWarning,
+		Count: len(workers),
+		Do:    "Claimed jobs are recovered when their leases expire. " + advice,
 	}
 
 	var names []string
@@ -230,18 +237,18 @@ func earliest(a, b time.Time) time.Time {
 }
 
 // channelProblems lists the channels with the largest backlog first.
-func (s *snapshot) channelProblems() []Problem {
+func (s *snapshot) channelProblems() []notifyqtype.Problem {
 	channels := slices.Clone(s.channels)
 	slices.SortStableFunc(channels, func(a, b Channel) int { return cmp.Compare(b.Due, a.Due) })
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	for _, c := range channels {
 		problem, found := s.channelProblem(&c)
-		held := s.holdProblems(c.Name, problem.Code == ProblemCircuitOpen)
+		held := s.holdProblems(c.Name, problem.Code == notifyqtype.ProblemCircuitOpen)
 
 		// A hold that is already reported explains the lag of held jobs.
-		holdReported := slices.ContainsFunc(held, func(h Problem) bool { return h.Code == ProblemJobsHeld })
-		explained := problem.Code == ProblemJobsHeld && holdReported
+		holdReported := slices.ContainsFunc(held, func(h notifyqtype.Problem) bool { return h.Code == notifyqtype.ProblemJobsHeld })
+		explained := problem.Code == notifyqtype.ProblemJobsHeld && holdReported
 		if found && !explained {
 			problems = append(problems, problem)
 		}
@@ -251,67 +258,72 @@ func (s *snapshot) channelProblems() []Problem {
 }
 
 // channelProblem returns the problem that must be resolved first. For example, lag is expected on a paused channel.
-func (s *snapshot) channelProblem(channel *Channel) (Problem, bool) {
+func (s *snapshot) channelProblem(channel *Channel) (notifyqtype.Problem, bool) {
 	name := channel.Name
 	workers := workersOf(name, s.workers)
 	openOnAllWorkers := workers.running > 0 && workers.openCircuits == workers.running
 	circuitOpen := !channel.CircuitOpenedAt.IsZero() || openOnAllWorkers
 
-	problem := Problem{Level: LevelWarning, Channel: channel.Name, Count: channel.Due, Since: s.now.Add(-channel.Lag)}
+	problem := notifyqtype.Problem{
+		Level:   notifyqtype.HealthWarning,
+		Channel: notifyqtype.Channel(channel.Name),
+		Count:   channel.Due,
+		Since:   s.now.Add(-channel.Lag),
+	}
 	switch {
 	case !channel.PausedAt.IsZero():
-		problem.Code = ProblemChannelPaused
+		problem.Code = notifyqtype.ProblemChannelPaused
 		problem.Since = channel.PausedAt
 		problem.Text = pausedText(channel)
-		problem.Advice = resumeChannel(cmp.Or(channel.PausedWith, name))
+		adviseProblem(&problem, resumeChannel(cmp.Or(channel.PausedWith, name)))
 	case workers.running == 0 && channel.Due > 0 && s.workersKnown():
-		problem.Code = ProblemNoWorker
-		problem.Level = LevelCritical
+		problem.Code = notifyqtype.ProblemNoWorker
+		problem.Level = notifyqtype.HealthCritical
 		problem.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
 		problem.Do = "Start a worker with a provider for this channel."
 		if inWrongCase(name, s.workers) {
 			problem.Do = rescheduleAdvice
 		}
 	case workers.running == 0 && inWrongCase(name, s.workers): // its jobs are not due yet
-		problem.Code = ProblemNoWorker
+		problem.Code = notifyqtype.ProblemNoWorker
 		problem.Since = time.Time{}
 		problem.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
 		problem.Do = rescheduleAdvice
 	case s.tenant == nil && circuitOpen:
-		problem.Code = ProblemCircuitOpen
+		problem.Code = notifyqtype.ProblemCircuitOpen
 		problem.Since = channel.CircuitOpenedAt
 		problem.Text = providerFailingText(name)
 		problem.JobID = workers.failedJob
 		problem.Do = "Check your provider credentials and account, then the provider's status page."
 	case channel.ReadyLag >= s.LagWarning:
-		problem.Code = ProblemChannelLagging
+		problem.Code = notifyqtype.ProblemChannelLagging
 		problem.Level = s.lagLevel(channel.ReadyLag)
 		problem.Since = s.now.Add(-channel.ReadyLag)
 		problem.Text = name + " is lagging."
 		problem.Do = "Check for busy workers or a slow provider."
 	case channel.Lag >= s.LagWarning:
-		problem.Code = ProblemJobsHeld
+		problem.Code = notifyqtype.ProblemJobsHeld
 		problem.Text = "Throttling or a failing recipient is delaying some " + name + " jobs."
 		problem.Do = "Check the channel's holds."
 	default:
-		return Problem{}, false
+		return notifyqtype.Problem{}, false
 	}
 
-	delayed := problem.Code == ProblemChannelLagging || problem.Code == ProblemJobsHeld
+	delayed := problem.Code == notifyqtype.ProblemChannelLagging || problem.Code == notifyqtype.ProblemJobsHeld
 	if delayed && channel.waitsForAccount {
 		problem.Text = name + " jobs are waiting for the tenant's own account, which is slow or failing."
-		problem.Advice = checkOwnAccount
+		adviseProblem(&problem, checkOwnAccount)
 	}
 
 	problem.Text += dueText(channel.Due)
 	return problem, true
 }
 
-func (s *snapshot) lagLevel(lag time.Duration) Level {
+func (s *snapshot) lagLevel(lag time.Duration) notifyqtype.HealthLevel {
 	if lag >= s.LagCritical {
-		return LevelCritical
+		return notifyqtype.HealthCritical
 	}
-	return LevelWarning
+	return notifyqtype.HealthWarning
 }
 
 func pausedText(c *Channel) string {
@@ -341,8 +353,8 @@ func dueText(due int) string {
 
 const checkHungCalls = "The provider or a hook is probably not responding. Check the provider's address, port and status page."
 
-func (s *snapshot) stalledProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) stalledProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, stalled := range s.stalled {
 		if stalled.OwnAccount && s.tenant == nil {
 			continue
@@ -359,15 +371,16 @@ func (s *snapshot) stalledProblems() []Problem {
 			advice.Do = checkHungCalls
 		}
 
-		problems = append(problems, Problem{
-			Code:    ProblemJobsStalled,
+		problems = append(problems, notifyqtype.Problem{
+			Code:    notifyqtype.ProblemJobsStalled,
 			Level:   s.lagLevel(s.now.Sub(stalled.Since)),
-			Channel: stalled.Channel,
+			Channel: notifyqtype.Channel(stalled.Channel),
 			Count:   stalled.Jobs,
 			Since:   stalled.Since,
 			JobID:   stalled.Job,
 			Text:    text,
-			Advice:  advice,
+			Do:      advice.Do,
+			Command: advice.Command,
 		})
 	}
 
@@ -375,18 +388,18 @@ func (s *snapshot) stalledProblems() []Problem {
 }
 
 // limitProblems reports the longest waits, once for each pause, rate limit and quota.
-func (s *snapshot) limitProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) limitProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, o := range s.oversized[:min(len(s.oversized), maxLimitProblems/2)] {
-		problems = append(problems, Problem{
-			Code:    ProblemTenantLimited,
-			Level:   LevelWarning,
+		problems = append(problems, notifyqtype.Problem{
+			Code:    notifyqtype.ProblemTenantLimited,
+			Level:   notifyqtype.HealthWarning,
 			Tenant:  o.Tenant,
-			Channel: o.Channel,
+			Channel: notifyqtype.Channel(o.Channel),
 			Count:   o.Jobs,
 			Text: "Tenant " + o.Tenant + " has " + countNoun(o.Jobs, "job") +
 				" with more addresses than its whole " + o.Channel + " quota allows.",
-			Advice: Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
+			Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise.",
 		})
 	}
 
@@ -403,7 +416,7 @@ func (s *snapshot) limitProblems() []Problem {
 			continue
 		}
 
-		duplicate := slices.ContainsFunc(problems, func(other Problem) bool { return other.Text == problem.Text })
+		duplicate := slices.ContainsFunc(problems, func(other notifyqtype.Problem) bool { return other.Text == problem.Text })
 		if !duplicate {
 			problems = append(problems, problem)
 		}
@@ -413,30 +426,35 @@ func (s *snapshot) limitProblems() []Problem {
 }
 
 // limitProblem describes a wait, unless it is too short to report.
-func (s *snapshot) limitProblem(wait tenant.Wait) (Problem, bool) {
+func (s *snapshot) limitProblem(wait tenant.Wait) (notifyqtype.Problem, bool) {
 	tooShort := wait.For < s.LagWarning && !wait.Paused
 	if wait.For == 0 || tooShort {
-		return Problem{}, false
+		return notifyqtype.Problem{}, false
 	}
 
-	problem := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: wait.Tenant, Since: s.now.Add(-wait.For)}
+	problem := notifyqtype.Problem{
+		Code:   notifyqtype.ProblemTenantLimited,
+		Level:  notifyqtype.HealthWarning,
+		Tenant: wait.Tenant,
+		Since:  s.now.Add(-wait.For),
+	}
 	quota := cmp.Or(wait.QuotaChannel, wait.Channel)
 	switch {
 	case wait.Paused:
-		problem.Code = ProblemTenantPaused
+		problem.Code = notifyqtype.ProblemTenantPaused
 		problem.Text = "Tenant " + wait.Tenant + " is paused and has due jobs."
-		problem.Advice = resumeTenant(wait.Tenant)
+		adviseProblem(&problem, resumeTenant(wait.Tenant))
 	case wait.ReserveLeft:
-		problem.Channel = wait.Channel
+		problem.Channel = notifyqtype.Channel(wait.Channel)
 		problem.Text = "Tenant " + wait.Tenant + " has used its " + quota + " quota, except the reserve for HIGH jobs, and has due jobs."
 		problem.Text += alsoCovers(quota, wait.Channel)
 		problem.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
 	case wait.Quota:
-		problem.Channel = wait.Channel
+		problem.Channel = notifyqtype.Channel(wait.Channel)
 		problem.Text = "Tenant " + wait.Tenant + " has used its " + quota + " quota and has due jobs." + alsoCovers(quota, wait.Channel)
 		problem.Do = "To send the jobs before the quota resets, raise it."
 	case wait.Budget:
-		return Problem{}, false // see budgetProblems
+		return notifyqtype.Problem{}, false // see budgetProblems
 	default:
 		problem.Text = "Jobs of tenant " + wait.Tenant + " are waiting for its rate limit."
 		problem.Do = "To send the jobs sooner, raise the limit."
@@ -446,7 +464,7 @@ func (s *snapshot) limitProblem(wait tenant.Wait) (Problem, bool) {
 }
 
 // policyProblems finds jobs that never count as lagging, because each check defers them again.
-func (s *snapshot) policyProblems() []Problem {
+func (s *snapshot) policyProblems() []notifyqtype.Problem {
 	names := map[string][]string{} // by reason
 	for _, waitsFor := range s.policyWaits {
 		if w := category.ParseWait(waitsFor); s.tenant == nil || *s.tenant == w.Tenant {
@@ -454,31 +472,33 @@ func (s *snapshot) policyProblems() []Problem {
 		}
 	}
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	for _, name := range slices.Compact(names[category.WaitLink]) {
-		problems = append(problems, Problem{
-			Code:     ProblemLinkMissing,
-			Level:    LevelWarning,
+		advice := enableLinks(name)
+		problems = append(problems, notifyqtype.Problem{
+			Code:     notifyqtype.ProblemLinkMissing,
+			Level:    notifyqtype.HealthWarning,
 			Category: name,
 			Text: "Jobs of the " + name + " category are not being sent, " +
 				"because they have the unsubscribe placeholder and no policy gives them a link.",
-			Advice: enableLinks(name),
+			Do:      advice.Do,
+			Command: advice.Command,
 		})
 	}
 
 	for _, name := range slices.Compact(names[category.WaitUnusable]) {
-		problems = append(problems, Problem{
-			Code:   ProblemPolicyUnusable,
-			Level:  LevelWarning,
-			Text:   "Jobs of the " + name + " category are not being sent, because a worker cannot apply its policy.",
-			Advice: searchPolicyLogs,
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemPolicyUnusable,
+			Level: notifyqtype.HealthWarning,
+			Text:  "Jobs of the " + name + " category are not being sent, because a worker cannot apply its policy.",
+			Do:    searchPolicyLogs.Do,
 		})
 	}
 	return problems
 }
 
-func (s *snapshot) resultProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) resultProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, result := range s.results {
 		result = weighMissingAccounts(result)
 		failing := result.Failed + result.Retrying
@@ -491,12 +511,12 @@ func (s *snapshot) resultProblems() []Problem {
 			continue
 		}
 
-		problem := Problem{
-			Code:    ProblemChannelFailing,
-			Level:   LevelWarning,
-			Channel: result.Channel,
+		problem := notifyqtype.Problem{
+			Code:    notifyqtype.ProblemChannelFailing,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(result.Channel),
 			Count:   failing,
-			Advice:  Advice{Do: "Check the jobs' last errors."},
+			Do:      "Check the jobs' last errors.",
 			JobID:   result.RetryingJob,
 			Text: fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.",
 				result.Channel, result.Failed, result.Retrying, result.Sent),
@@ -508,7 +528,7 @@ func (s *snapshot) resultProblems() []Problem {
 			problem.Text += " " + usesOwnAccount
 		}
 		if critical {
-			problem.Level = LevelCritical
+			problem.Level = notifyqtype.HealthCritical
 		}
 
 		problems = append(problems, problem)
@@ -519,10 +539,10 @@ func (s *snapshot) resultProblems() []Problem {
 
 // unexplainedRefusals reports account errors on a channel that has sent nothing and has no other problem. They may concern
 // single recipients, so a few of them open no circuit.
-func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
-	var problems []Problem
+func (s *snapshot) unexplainedRefusals(others []notifyqtype.Problem) []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, result := range s.results {
-		explained := slices.ContainsFunc(others, func(problem Problem) bool { return problem.Channel == result.Channel })
+		explained := slices.ContainsFunc(others, func(problem notifyqtype.Problem) bool { return string(problem.Channel) == result.Channel })
 		if result.Refused == 0 || result.Sent > 0 || explained {
 			continue
 		}
@@ -534,14 +554,15 @@ func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
 			advice = checkOwnAccount
 		}
 
-		problems = append(problems, Problem{
-			Code:    ProblemChannelFailing,
-			Level:   LevelWarning,
-			Channel: result.Channel,
+		problems = append(problems, notifyqtype.Problem{
+			Code:    notifyqtype.ProblemChannelFailing,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(result.Channel),
 			Count:   result.Refused,
 			JobID:   result.RetryingJob,
 			Text:    refuser + " has refused " + countNoun(result.Refused, result.Channel+" job") + ", and no recent job was sent.",
-			Advice:  advice,
+			Do:      advice.Do,
+			Command: advice.Command,
 		})
 	}
 
@@ -549,29 +570,30 @@ func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
 }
 
 // optOutProblems finds the faults that keep recipients' opt-outs from arriving.
-func (s *snapshot) optOutProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) optOutProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, r := range s.rejected {
-		problems = append(problems, Problem{
-			Code:   ProblemReportsRejected,
-			Level:  LevelWarning,
+		problems = append(problems, notifyqtype.Problem{
+			Code:   notifyqtype.ProblemReportsRejected,
+			Level:  notifyqtype.HealthWarning,
 			Tenant: r.Tenant,
 			Since:  r.Since,
 			Text:   "Requests to the " + r.Provider + " report webhook fail authentication, and no authentic report has arrived since.",
-			Advice: Advice{Do: "Compare the webhook's key or token with the vendor's. " +
-				"Bounces and opt-outs are lost when the vendor stops retrying."},
+			Do: "Compare the webhook's key or token with the vendor's. " +
+				"Bounces and opt-outs are lost when the vendor stops retrying.",
 		})
 	}
 
 	for _, result := range s.results {
 		if result.Unlinked > 0 {
-			problems = append(problems, Problem{
-				Code:    ProblemLinkMissing,
-				Level:   LevelWarning,
-				Channel: result.Channel,
+			problems = append(problems, notifyqtype.Problem{
+				Code:    notifyqtype.ProblemLinkMissing,
+				Level:   notifyqtype.HealthWarning,
+				Channel: notifyqtype.Channel(result.Channel),
 				Count:   result.Unlinked,
-				Text:    "The unsubscribe placeholder was sent as text in " + countNoun(result.Unlinked, "recent "+result.Channel+" job") + ".",
-				Advice:  Advice{Do: "Give the jobs a category whose policy enables unsubscribe links, or remove the placeholder."},
+				Text: "The unsubscribe placeholder was sent as text in " +
+					countNoun(result.Unlinked, "recent "+result.Channel+" job") + ".",
+				Do: "Give the jobs a category whose policy enables unsubscribe links, or remove the placeholder.",
 			})
 		}
 	}
@@ -579,21 +601,19 @@ func (s *snapshot) optOutProblems() []Problem {
 	return problems
 }
 
-func (s *snapshot) redriveProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) redriveProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for i := range s.redrives {
 		r := &s.redrives[i]
-		if r.State == redriveFailed {
-			problems = append(problems, Problem{
-				Code:    ProblemRedriveFailed,
-				Level:   LevelWarning,
-				Channel: r.Channel,
+		if r.State == string(notifyqtype.RedriveFailed) {
+			problems = append(problems, notifyqtype.Problem{
+				Code:    notifyqtype.ProblemRedriveFailed,
+				Level:   notifyqtype.HealthWarning,
+				Channel: notifyqtype.Channel(r.Channel),
 				Count:   r.Total - r.Done,
 				Text:    "A redrive stopped at a job that could not be requeued.",
-				Advice: Advice{
-					Do:      "To skip that job, resume the redrive.",
-					Command: commandLine(r.ID.String(), "redrives", "resume"),
-				},
+				Do:      "To skip that job, resume the redrive.",
+				Command: commandLine(r.ID.String(), "redrives", "resume"),
 			})
 		}
 	}
@@ -601,10 +621,14 @@ func (s *snapshot) redriveProblems() []Problem {
 	return problems
 }
 
-type failureKind struct{ Status, Channel, Error string }
+type failureKind struct {
+	Status  notifyqtype.Status
+	Channel string
+	Error   string
+}
 
 // failureProblems reports the largest groups of recent failures.
-func (s *snapshot) failureProblems() []Problem {
+func (s *snapshot) failureProblems() []notifyqtype.Problem {
 	groups := map[failureKind][]*store.FailureRow{}
 	for i := range s.failures {
 		failure := &s.failures[i]
@@ -612,32 +636,32 @@ func (s *snapshot) failureProblems() []Problem {
 			continue
 		}
 
-		kind := failureKind{Status: "FAILED", Channel: failure.Channel, Error: errorkind.Of(failure.Error)}
+		kind := failureKind{Status: notifyqtype.StatusFailed, Channel: failure.Channel, Error: errorkind.Of(failure.Error)}
 		if failure.Status == store.StatusDeadLettered {
-			kind.Status = "DEAD_LETTERED"
+			kind.Status = notifyqtype.StatusDeadLettered
 		}
 		groups[kind] = append(groups[kind], failure)
 	}
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	for kind, rows := range groups {
 		if problem := failureProblem(kind, rows); problem.Count > 0 {
 			problems = append(problems, problem)
 		}
 	}
 
-	slices.SortFunc(problems, func(a, b Problem) int {
+	slices.SortFunc(problems, func(a, b notifyqtype.Problem) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Text, b.Text))
 	})
 	return problems[:min(len(problems), maxFailureGroups)]
 }
 
 // failureProblem counts the failures that are their request's outcome.
-func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
-	problem := Problem{
-		Code:    ProblemJobsFailed,
-		Level:   LevelWarning,
-		Channel: kind.Channel,
+func failureProblem(kind failureKind, rows []*store.FailureRow) notifyqtype.Problem {
+	problem := notifyqtype.Problem{
+		Code:    notifyqtype.ProblemJobsFailed,
+		Level:   notifyqtype.HealthWarning,
+		Channel: notifyqtype.Channel(kind.Channel),
 		Status:  kind.Status,
 		Error:   kind.Error,
 	}
@@ -650,18 +674,18 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		}
 	}
 
-	state := strings.ToLower(strings.ReplaceAll(kind.Status, "_", "-"))
+	state := strings.ToLower(strings.ReplaceAll(string(kind.Status), "_", "-"))
 	problem.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, countNoun(problem.Count, state+" job"), kind.Channel, kind.Error)
 	if slices.ContainsFunc(rows, func(failure *store.FailureRow) bool { return failure.OwnAccount }) {
 		problem.Text += " " + usesOwnAccount
 	}
 
-	problem.Advice = failureAdvice(&problem, rows)
+	adviseProblem(&problem, failureAdvice(&problem, rows))
 	return problem
 }
 
 // failureAdvice accounts for every job that its command would requeue, including those that problem does not count.
-func failureAdvice(problem *Problem, rows []*store.FailureRow) Advice {
+func failureAdvice(problem *notifyqtype.Problem, rows []*store.FailureRow) Advice {
 	// The command's -since flag has whole seconds, so the jobs are counted from the same rounded time.
 	since := problem.Since.UTC().Truncate(time.Second)
 
@@ -692,44 +716,45 @@ func failureAdvice(problem *Problem, rows []*store.FailureRow) Advice {
 		do += " The redrive also requeues " + countNoun(others, "job") + " with a fallback or primary, but sends only one job of each pair."
 	}
 
-	words := []string{"notifyq", "redrive", "-status", problem.Status, "-channel", problem.Channel, "-since", since.Format(time.RFC3339)}
+	words := []string{"notifyq", "redrive", "-status", string(problem.Status), "-channel", string(problem.Channel)}
+	words = append(words, "-since", since.Format(time.RFC3339))
 	words = append(words, flagWith("error", problem.Error)...)
 	return Advice{Do: do, Command: shell.Join(words...)}
 }
 
-func (s *snapshot) eventProblems() []Problem {
+func (s *snapshot) eventProblems() []notifyqtype.Problem {
 	problems := append(s.endpointProblems(), s.failingTopicProblems()...)
 
 	for _, n := range s.outbox.Failing { // the samples of the topics can miss these events
 		if n > 0 && len(problems) == 0 {
-			problems = append(problems, Problem{
-				Code:   ProblemEventsFailing,
-				Level:  LevelWarning,
-				Count:  int(n),
-				Text:   "Publishing has failed repeatedly for " + countEvents(n, "event") + ".",
-				Advice: Advice{Do: "Check the webhook endpoint or message broker."},
+			problems = append(problems, notifyqtype.Problem{
+				Code:  notifyqtype.ProblemEventsFailing,
+				Level: notifyqtype.HealthWarning,
+				Count: int(n),
+				Text:  "Publishing has failed repeatedly for " + countEvents(n, "event") + ".",
+				Do:    "Check the webhook endpoint or message broker.",
 			})
 		}
 	}
 
 	if lag := s.eventLag(); lag >= s.eventLagWarning() {
-		problems = append(problems, Problem{
-			Code:   ProblemEventsLagging,
-			Level:  LevelWarning,
-			Count:  int(s.outbox.Pending),
-			Since:  s.now.Add(-lag),
-			Text:   "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
-			Advice: Advice{Do: "Check that a relay is running and can reach its destination."},
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemEventsLagging,
+			Level: notifyqtype.HealthWarning,
+			Count: int(s.outbox.Pending),
+			Since: s.now.Add(-lag),
+			Text:  "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
+			Do:    "Check that a relay is running and can reach its destination.",
 		})
 	}
 
 	if s.requestsOverdue {
-		problems = append(problems, Problem{
-			Code:  ProblemEventsLagging,
-			Level: LevelWarning,
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemEventsLagging,
+			Level: notifyqtype.HealthWarning,
 			Text:  "Finished requests are waiting for their events.",
-			Advice: Advice{Do: "Check that a worker with RequestEvents is running. " +
-				"Without one, the events are discarded after an hour."},
+			Do: "Check that a worker with RequestEvents is running. " +
+				"Without one, the events are discarded after an hour.",
 		})
 	}
 
@@ -738,15 +763,13 @@ func (s *snapshot) eventProblems() []Problem {
 		parked -= s.outbox.Disabled // endpointProblems reports them
 	}
 	if parked > 0 {
-		problems = append(problems, Problem{
-			Code:  ProblemEventsParked,
-			Level: LevelWarning,
-			Count: int(parked),
-			Text:  countEvents(parked, "parked event") + " will not be retried." + s.parkedTopicsText(),
-			Advice: Advice{
-				Do:      "Fix the cause, then redrive the events.",
-				Command: "notifyq events redrive -all",
-			},
+		problems = append(problems, notifyqtype.Problem{
+			Code:    notifyqtype.ProblemEventsParked,
+			Level:   notifyqtype.HealthWarning,
+			Count:   int(parked),
+			Text:    countEvents(parked, "parked event") + " will not be retried." + s.parkedTopicsText(),
+			Do:      "Fix the cause, then redrive the events.",
+			Command: "notifyq events redrive -all",
 		})
 	}
 
@@ -754,28 +777,30 @@ func (s *snapshot) eventProblems() []Problem {
 }
 
 // endpointProblems covers the operator's webhook endpoints.
-func (s *snapshot) endpointProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) endpointProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, endpoint := range s.endpoints {
 		switch {
 		case !endpoint.DisabledAt.IsZero():
-			problems = append(problems, Problem{
-				Code:     ProblemEndpointDisabled,
-				Level:    LevelWarning,
+			advice := enableEndpoint(endpoint.Name)
+			problems = append(problems, notifyqtype.Problem{
+				Code:     notifyqtype.ProblemEndpointDisabled,
+				Level:    notifyqtype.HealthWarning,
 				Endpoint: endpoint.Name,
 				Since:    endpoint.DisabledAt,
 				Text:     endpointDisabledText(endpoint.Name),
-				Advice:   enableEndpoint(endpoint.Name),
+				Do:       advice.Do,
+				Command:  advice.Command,
 			})
 		case endpoint.Failures >= repeatedFailures:
-			problems = append(problems, Problem{
-				Code:     ProblemEventsFailing,
-				Level:    LevelWarning,
+			problems = append(problems, notifyqtype.Problem{
+				Code:     notifyqtype.ProblemEventsFailing,
+				Level:    notifyqtype.HealthWarning,
 				Endpoint: endpoint.Name,
 				Since:    endpoint.FailingSince,
 				Text:     endpointFailingText(endpoint.Name, endpoint.Failures),
-				Advice: Advice{Do: "Check its logs and the webhook.failed log events. " +
-					"If it has a private address, add its range to WEBHOOK_ALLOW_CIDRS (AllowCIDRs in Go)."},
+				Do: "Check its logs and the webhook.failed log events. " +
+					"If it has a private address, add its range to WEBHOOK_ALLOW_CIDRS (AllowCIDRs in Go).",
 			})
 		}
 	}
@@ -800,40 +825,40 @@ func countEvents(n int64, what string) string {
 
 // webhookProblems covers tenants' webhooks. An operator sees whether deliveries are claimed, and a tenant sees its own
 // endpoints, so that one tenant's broken endpoint does not raise a warning for the operator.
-func (s *snapshot) webhookProblems() []Problem {
+func (s *snapshot) webhookProblems() []notifyqtype.Problem {
 	problems := s.secretProblems()
 	if lag := s.outbox.DeliveryLag; lag > 0 && s.webhooksHeld() {
-		problems = append(problems, Problem{
-			Code:  ProblemWebhooksHeld,
-			Level: LevelWarning,
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemWebhooksHeld,
+			Level: notifyqtype.HealthWarning,
 			Since: s.now.Add(-lag),
 			Text: "Deliveries to tenants' webhook endpoints are held back, " +
 				"because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
-			Advice: Advice{Do: "On a copy of production, this is intended. In production, use a list for each channel instead."},
+			Do: "On a copy of production, this is intended. In production, use a list for each channel instead.",
 		})
 	} else if lag >= s.eventLagWarning() {
-		problems = append(problems, Problem{
-			Code:   ProblemEventsLagging,
-			Level:  LevelWarning,
-			Since:  s.now.Add(-lag),
-			Text:   "Deliveries to tenants' webhook endpoints are lagging.",
-			Advice: Advice{Do: "Check that a worker is running with ENCRYPTION_KEYS or WorkerConfig.TenantWebhooks."},
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemEventsLagging,
+			Level: notifyqtype.HealthWarning,
+			Since: s.now.Add(-lag),
+			Text:  "Deliveries to tenants' webhook endpoints are lagging.",
+			Do:    "Check that a worker is running with ENCRYPTION_KEYS or WorkerConfig.TenantWebhooks.",
 		})
 	}
 
 	for i := range s.webhooks {
 		endpoint := &s.webhooks[i]
-		problem := Problem{Level: LevelWarning, Tenant: endpoint.Tenant, Endpoint: endpoint.Name}
+		problem := notifyqtype.Problem{Level: notifyqtype.HealthWarning, Tenant: endpoint.Tenant, Endpoint: endpoint.Name}
 		disabled := !endpoint.DisabledAt.IsZero()
 		switch {
 		case disabled && endpoint.Reason != disabledManually:
-			problem.Code = ProblemEndpointDisabled
+			problem.Code = notifyqtype.ProblemEndpointDisabled
 			problem.Since = endpoint.DisabledAt
 			problem.Text = endpointDisabledText(endpoint.Name)
 			problem.Do = "Enable the endpoint once it has recovered."
 			problem.Command = commandLine(endpoint.Name, "webhooks", "enable")
 		case !disabled && endpoint.Failures >= repeatedFailures:
-			problem.Code = ProblemEventsFailing
+			problem.Code = notifyqtype.ProblemEventsFailing
 			problem.Since = endpoint.FailingSince
 			problem.Do = "Check the errors in its delivery log."
 			problem.Text = endpointFailingText(endpoint.Name, endpoint.Failures)

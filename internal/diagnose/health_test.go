@@ -21,8 +21,8 @@ import (
 
 func healthyQueue() *snapshot {
 	return &snapshot{
-		HealthParams: HealthParams{LagWarning: time.Minute, LagCritical: 10 * time.Minute},
-		now:          now, workers: []store.KnownWorker{runningWorker()}, channels: []Channel{{ChannelRow: store.ChannelRow{Name: "SMS", Due: 2}}},
+		HealthRequest: HealthRequest{HealthParams: notifyqtype.HealthParams{LagWarning: time.Minute, LagCritical: 10 * time.Minute}},
+		now:           now, workers: []store.KnownWorker{runningWorker()}, channels: []Channel{{ChannelRow: store.ChannelRow{Name: "SMS", Due: 2}}},
 	}
 }
 
@@ -33,238 +33,240 @@ func withCircuit(failedOver bool) func(*snapshot) {
 }
 
 // problemCases has a snapshot with exactly one problem for each code.
-var problemCases = map[ProblemCode]struct {
+var problemCases = map[notifyqtype.ProblemCode]struct {
 	change        func(*snapshot)
-	level         Level
+	level         notifyqtype.HealthLevel
 	tenant        visibility
 	text, command string
 }{
-	ProblemUnchecked: {
+	notifyqtype.ProblemUnchecked: {
 		func(s *snapshot) {
 			s.unchecked, s.err = []string{"holds"}, fmt.Errorf("secret host: %w", context.DeadlineExceeded)
 		},
-		LevelUnknown, withoutAdvice, "Some checks did not complete because the database did not respond in time: holds.", "",
+		notifyqtype.HealthUnknown, withoutAdvice, "Some checks did not complete because the database did not respond in time: holds.", "",
 	},
-	ProblemWritesBlocked: {
+	notifyqtype.ProblemWritesBlocked: {
 		func(s *snapshot) { s.database.Locked = []string{"secret_table"} },
-		LevelWarning, withoutAdvice, "A table lock is blocking writes to secret_table.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "A table lock is blocking writes to secret_table.", "",
 	},
-	ProblemNoWorker: {
+	notifyqtype.ProblemNoWorker: {
 		func(s *snapshot) { s.workers[0].Draining = true },
-		LevelCritical, withoutAdvice, "No running worker is registered for SMS. 2 jobs are due.", "",
+		notifyqtype.HealthCritical, withoutAdvice, "No running worker is registered for SMS. 2 jobs are due.", "",
 	},
-	ProblemChannelPaused: {
+	notifyqtype.ProblemChannelPaused: {
 		func(s *snapshot) { s.channels[0].PausedAt = now },
-		LevelWarning, withoutAdvice, "SMS was paused. 2 jobs are due.", "notifyq resume SMS",
+		notifyqtype.HealthWarning, withoutAdvice, "SMS was paused. 2 jobs are due.", "notifyq resume SMS",
 	},
-	ProblemChannelLagging: {
+	notifyqtype.ProblemChannelLagging: {
 		func(s *snapshot) { s.channels[0].ReadyLag = 10 * time.Minute },
-		LevelCritical, withoutAdvice, "SMS is lagging. 2 jobs are due.", "",
+		notifyqtype.HealthCritical, withoutAdvice, "SMS is lagging. 2 jobs are due.", "",
 	},
-	ProblemJobsHeld: {withCircuit(false), LevelWarning, withoutAdvice, `The circuit is open for SMS jobs of tenant "acme".`, ""},
-	ProblemJobsStalled: {
+	notifyqtype.ProblemJobsHeld: {withCircuit(false), notifyqtype.HealthWarning, withoutAdvice, `The circuit is open for SMS jobs of tenant "acme".`, ""},
+	notifyqtype.ProblemJobsStalled: {
 		func(s *snapshot) { s.stalled = []store.Stalled{{Channel: "SMS", Jobs: 2, Since: now}} },
-		LevelWarning, withoutAdvice, "Workers claimed 2 SMS jobs but have recorded no result.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "Workers claimed 2 SMS jobs but have recorded no result.", "",
 	},
-	ProblemTenantPaused: {
+	notifyqtype.ProblemTenantPaused: {
 		func(s *snapshot) { s.limitWaits = []tenant.Wait{{Tenant: "acme", Paused: true, For: time.Second}} },
-		LevelWarning, withoutAdvice, "Tenant acme is paused and has due jobs.", "notifyq limits resume acme",
+		notifyqtype.HealthWarning, withoutAdvice, "Tenant acme is paused and has due jobs.", "notifyq limits resume acme",
 	},
-	ProblemTenantLimited: {
+	notifyqtype.ProblemTenantLimited: {
 		func(s *snapshot) {
 			s.limitWaits = []tenant.Wait{{Tenant: "acme", Channel: "SMS", Quota: true, For: time.Minute}}
 		},
-		LevelWarning, withoutAdvice, "Tenant acme has used its SMS quota and has due jobs.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "Tenant acme has used its SMS quota and has due jobs.", "",
 	},
-	ProblemBudgetLow: {
+	notifyqtype.ProblemBudgetLow: {
 		func(s *snapshot) {
 			s.budgets = []budgetAlert{{Channel: Channel{ChannelRow: store.ChannelRow{Name: "SMS", Budget: store.Quota{Daily: 10}}, BudgetUsed: 8}}}
 		},
-		LevelWarning, operatorOnly, "SMS has used 8 of its daily budget of 10.", "",
+		notifyqtype.HealthWarning, operatorOnly, "SMS has used 8 of its daily budget of 10.", "",
 	},
-	ProblemBudgetExhausted: {
+	notifyqtype.ProblemBudgetExhausted: {
 		func(s *snapshot) {
 			s.budgets = []budgetAlert{{Channel: Channel{ChannelRow: store.ChannelRow{Name: "SMS", Budget: store.Quota{Daily: 10}}, BudgetUsed: 10}}}
 		},
-		LevelWarning, withoutAdvice, "SMS has used 10 of its daily budget of 10. Further jobs wait until midnight UTC.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "SMS has used 10 of its daily budget of 10. Further jobs wait until midnight UTC.", "",
 	},
-	ProblemPolicyUnusable: {
+	notifyqtype.ProblemPolicyUnusable: {
 		func(s *snapshot) { s.policyWaits = []string{"category news unusable 1 acme"} },
-		LevelWarning, withoutAdvice, "Jobs of the news category are not being sent, because a worker cannot apply its policy.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "Jobs of the news category are not being sent, because a worker cannot apply its policy.", "",
 	},
-	ProblemUnresolved: {
+	notifyqtype.ProblemUnresolved: {
 		func(s *snapshot) { s.hookWaits = []hookWait{{channel: "SMS", hook: store.HookResolve}} },
-		LevelWarning, withoutAdvice, "SMS jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "SMS jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", "",
 	},
-	ProblemTemplateMissing: {
+	notifyqtype.ProblemTemplateMissing: {
 		func(s *snapshot) { s.missingFiles = []core.MissingFile{{Category: "news", Channel: "PUSH"}} },
-		LevelWarning, operatorOnly, "The category news has the channel PUSH, but its template has no file for it in the default language.", "",
+		notifyqtype.HealthWarning, operatorOnly, "The category news has the channel PUSH, but its template has no file for it in the default language.", "",
 	},
-	ProblemUnrendered: {
+	notifyqtype.ProblemUnrendered: {
 		func(s *snapshot) { s.hookWaits = []hookWait{{channel: "SMS", hook: store.HookPrepare, missing: true}} },
-		LevelCritical, withoutAdvice, "No running worker of the SMS channel can render templates.", "",
+		notifyqtype.HealthCritical, withoutAdvice, "No running worker of the SMS channel can render templates.", "",
 	},
-	ProblemChannelFailing: {
+	notifyqtype.ProblemChannelFailing: {
 		func(s *snapshot) { s.results = []store.Results{{Channel: "SMS", Failed: 1, Retrying: 2, Sent: 2}} },
-		LevelWarning, withAdvice, "Most recent SMS jobs were not sent: 1 failed, 2 retrying, 2 sent.", "",
+		notifyqtype.HealthWarning, withAdvice, "Most recent SMS jobs were not sent: 1 failed, 2 retrying, 2 sent.", "",
 	},
-	ProblemJobsFailed: {
+	notifyqtype.ProblemJobsFailed: {
 		func(s *snapshot) {
 			s.failures = []store.FailureRow{{Status: store.StatusDeadLettered, Channel: "SMS", Error: "busy", EndedAt: now, Redrivable: true}}
 		},
-		LevelWarning, withAdvice, `1 dead-lettered job on SMS in the last hour: "busy".`,
+		notifyqtype.HealthWarning, withAdvice, `1 dead-lettered job on SMS in the last hour: "busy".`,
 		"notifyq redrive -status DEAD_LETTERED -channel SMS -since 2026-12-20T03:14:00Z -error busy",
 	},
-	ProblemRedriveFailed: {
-		func(s *snapshot) { s.redrives = []store.Redrive{{ID: relatedID, State: redriveFailed}} },
-		LevelWarning, withAdvice, "A redrive stopped at a job that could not be requeued.", "notifyq redrives resume {related}",
+	notifyqtype.ProblemRedriveFailed: {
+		func(s *snapshot) {
+			s.redrives = []store.Redrive{{ID: relatedID, State: string(notifyqtype.RedriveFailed)}}
+		},
+		notifyqtype.HealthWarning, withAdvice, "A redrive stopped at a job that could not be requeued.", "notifyq redrives resume {related}",
 	},
-	ProblemEndpointDisabled: {
+	notifyqtype.ProblemEndpointDisabled: {
 		func(s *snapshot) { s.webhooks = webhooksWith(notifyqtype.EndpointStatus{Name: "crm", DisabledAt: now}) },
-		LevelWarning, withAdvice, "Webhook endpoint crm is disabled. Its events are parked.", "notifyq webhooks enable crm",
+		notifyqtype.HealthWarning, withAdvice, "Webhook endpoint crm is disabled. Its events are parked.", "notifyq webhooks enable crm",
 	},
-	ProblemEventsFailing: {
+	notifyqtype.ProblemEventsFailing: {
 		func(s *snapshot) { s.webhooks = webhooksWith(notifyqtype.EndpointStatus{Name: "crm", Failures: 3}) },
-		LevelWarning, withAdvice, "Webhook endpoint crm has failed 3 times in a row.", "",
+		notifyqtype.HealthWarning, withAdvice, "Webhook endpoint crm has failed 3 times in a row.", "",
 	},
-	ProblemWorkersOffline: {
+	notifyqtype.ProblemWorkersOffline: {
 		func(s *snapshot) {
 			s.workers = append(s.workers, store.KnownWorker{WorkerRow: store.WorkerRow{Name: "w2"}})
 		},
-		LevelWarning, operatorOnly, "1 worker went offline unexpectedly: w2.", "",
+		notifyqtype.HealthWarning, operatorOnly, "1 worker went offline unexpectedly: w2.", "",
 	},
-	ProblemSettingsDiffer: {
+	notifyqtype.ProblemSettingsDiffer: {
 		func(s *snapshot) {
 			key := registration.Key{Name: "WEBHOOK_URL"}
 			s.processes = []store.Process{process("w1", registration.New(key, "a")), process("w2", registration.New(key, ""))}
 		},
-		LevelWarning, operatorOnly, "WEBHOOK_URL differs between processes: set on worker w1; not set on worker w2.", "",
+		notifyqtype.HealthWarning, operatorOnly, "WEBHOOK_URL differs between processes: set on worker w1; not set on worker w2.", "",
 	},
-	ProblemSecretUnreadable: {
+	notifyqtype.ProblemSecretUnreadable: {
 		func(s *snapshot) { s.unreadable = []store.UnreadableEndpoint{{Name: "crm", Deliveries: 2}} },
-		LevelWarning, withoutAdvice, "Deliveries to webhook endpoint crm are waiting, because a worker cannot decrypt its secret.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "Deliveries to webhook endpoint crm are waiting, because a worker cannot decrypt its secret.", "",
 	},
-	ProblemNotAllowed: {
+	notifyqtype.ProblemNotAllowed: {
 		func(s *snapshot) {
 			s.failures = []store.FailureRow{{Channel: "SMS", NotAllowed: true}, {Channel: "SMS", NotAllowed: true, Covered: true}}
 		},
-		LevelWarning, withoutAdvice, "The list of allowed recipients refused 2 SMS jobs in the last hour.", "",
+		notifyqtype.HealthWarning, withoutAdvice, "The list of allowed recipients refused 2 SMS jobs in the last hour.", "",
 	},
-	ProblemWebhooksHeld: {
+	notifyqtype.ProblemWebhooksHeld: {
 		func(s *snapshot) {
 			s.outbox.DeliveryLag, s.processes = time.Hour, []store.Process{process("w1", registration.New(allowlist.Key, "a"))}
 		},
-		LevelWarning, operatorOnly,
+		notifyqtype.HealthWarning, operatorOnly,
 		"Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).", "",
 	},
-	ProblemCircuitOpen: {
+	notifyqtype.ProblemCircuitOpen: {
 		func(s *snapshot) { s.channels[0].CircuitOpenedAt = now },
-		LevelWarning, operatorOnly, "The SMS provider is failing. Its circuit is open, so only probes are sent. 2 jobs are due.", "",
+		notifyqtype.HealthWarning, operatorOnly, "The SMS provider is failing. Its circuit is open, so only probes are sent. 2 jobs are due.", "",
 	},
-	ProblemFailedOver: {
-		withCircuit(true), LevelWarning, operatorOnly, `The circuit is open for SMS jobs of tenant "acme", so another provider is taking them.`, "",
+	notifyqtype.ProblemFailedOver: {
+		withCircuit(true), notifyqtype.HealthWarning, operatorOnly, `The circuit is open for SMS jobs of tenant "acme", so another provider is taking them.`, "",
 	},
-	ProblemEventsLagging: {
+	notifyqtype.ProblemEventsLagging: {
 		func(s *snapshot) { s.outbox.OldestDue, s.outbox.Pending = 2*time.Minute, 7 },
-		LevelWarning, operatorOnly, "Publishing is lagging, with 7 pending events.", "",
+		notifyqtype.HealthWarning, operatorOnly, "Publishing is lagging, with 7 pending events.", "",
 	},
-	ProblemEventsParked: {
+	notifyqtype.ProblemEventsParked: {
 		func(s *snapshot) { s.outbox.Parked = 2 },
-		LevelWarning, operatorOnly, "2 parked events will not be retried.", "notifyq events redrive -all",
+		notifyqtype.HealthWarning, operatorOnly, "2 parked events will not be retried.", "notifyq events redrive -all",
 	},
-	ProblemPublishersCompete: {
+	notifyqtype.ProblemPublishersCompete: {
 		func(s *snapshot) {
 			s.processes = []store.Process{currentRelay("a", "main.sqs", ""), currentRelay("b", "main.sns", "order.*")}
 		},
-		LevelWarning, operatorOnly,
+		notifyqtype.HealthWarning, operatorOnly,
 		`Different publishers compete for the same events: main.sqs on relay a takes all topics, and main.sns on relay b takes "order.*".`, "",
 	},
-	ProblemRequestsMisrouted: {
+	notifyqtype.ProblemRequestsMisrouted: {
 		func(s *snapshot) {
 			misrouted := registration.Misrouted("notifyq.forward.north.high", "missing")
 			s.processes = []store.Process{currentRelay("a", "main.nats", "*", misrouted), currentRelay("b", "main.nats", "*")}
 		},
-		LevelWarning, operatorOnly,
+		notifyqtype.HealthWarning, operatorOnly,
 		`On relay a, the forwarded requests of "notifyq.forward.north.high" go to a stream or topic that is not their own, ` +
 			"so they may never become jobs.", "",
 	},
-	ProblemNoRelay: {
+	notifyqtype.ProblemNoRelay: {
 		func(s *snapshot) { s.outbox.OldestPending, s.outbox.Pending = time.Minute, 7 },
-		LevelWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
+		notifyqtype.HealthWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
 	},
-	ProblemDatabaseCopied: {
+	notifyqtype.ProblemDatabaseCopied: {
 		func(s *snapshot) { s.origin = store.Origin{Recorded: true, CopiedAt: now} },
-		LevelCritical, withoutAdvice,
+		notifyqtype.HealthCritical, withoutAdvice,
 		"This database is a copy of another one. The jobs, notices and tenants' webhooks that came with it are not sent.", "notifyq copy release",
 	},
-	ProblemSuppressionKeyLost: {
+	notifyqtype.ProblemSuppressionKeyLost: {
 		func(s *snapshot) { s.secret = store.SecretState{Lost: true, Suppressions: true} },
-		LevelCritical, operatorOnly, "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.", "",
+		notifyqtype.HealthCritical, operatorOnly, "The key in suppression_secret is missing or was replaced, so suppressed addresses can get messages.", "",
 	},
-	ProblemNoticesWaiting: {
+	notifyqtype.ProblemNoticesWaiting: {
 		func(s *snapshot) {
 			s.notices = []store.NoticeGroup{{Category: "news", Count: 2, Age: time.Hour, Overdue: time.Hour}}
 		},
-		LevelCritical, withoutAdvice, "No worker has applied 2 notices from SQL in the category news. No running worker applies such notices.", "",
+		notifyqtype.HealthCritical, withoutAdvice, "No worker has applied 2 notices from SQL in the category news. No running worker applies such notices.", "",
 	},
-	ProblemNoticesRefused: {
+	notifyqtype.ProblemNoticesRefused: {
 		func(s *snapshot) {
 			s.notices = []store.NoticeGroup{
 				{Outcome: store.NoticeRefused, Category: "news", Count: 2, Error: "newUsers[0].addresses.EMAIL: secret@example.com is blocked"},
 				{Outcome: store.NoticeRefused, Category: "news", Count: 1, Error: "newUsers[1].addresses.EMAIL: bob@example.com is blocked"},
 			}
 		},
-		LevelWarning, withAdvice, `Workers refused 3 notices from SQL in the category news: "newUsers[*].addresses.EMAIL: * is blocked".`, "",
+		notifyqtype.HealthWarning, withAdvice, `Workers refused 3 notices from SQL in the category news: "newUsers[*].addresses.EMAIL: * is blocked".`, "",
 	},
-	ProblemNoticesUnreached: {
+	notifyqtype.ProblemNoticesUnreached: {
 		func(s *snapshot) {
 			s.notices = []store.NoticeGroup{{Outcome: store.NoticeUnreached, Tenant: "acme", Category: "news", Count: 1, Error: "to: is unknown"}}
 		},
-		LevelWarning, withAdvice, `1 notice from SQL in the category news of tenant acme missed users: "to: is unknown".`, "",
+		notifyqtype.HealthWarning, withAdvice, `1 notice from SQL in the category news of tenant acme missed users: "to: is unknown".`, "",
 	},
-	ProblemKeysBlocked: {
+	notifyqtype.ProblemKeysBlocked: {
 		func(s *snapshot) { s.blockedKeys.Count = 2 },
-		LevelWarning, operatorOnly, "Ordered events are blocked for 2 keys, whose first event is parked or keeps failing.", "notifyq events -blocked",
+		notifyqtype.HealthWarning, operatorOnly, "Ordered events are blocked for 2 keys, whose first event is parked or keeps failing.", "notifyq events -blocked",
 	},
-	ProblemWorkersOutdated: {
+	notifyqtype.ProblemWorkersOutdated: {
 		func(s *snapshot) { s.processes, s.usesHeadersOrOrder = []store.Process{olderRelay("a")}, true },
-		LevelWarning, operatorOnly, "The outbox uses topics, headers or order, which the earlier release on relay a ignores.", "",
+		notifyqtype.HealthWarning, operatorOnly, "The outbox uses topics, headers or order, which the earlier release on relay a ignores.", "",
 	},
-	ProblemBounceRate: {
+	notifyqtype.ProblemBounceRate: {
 		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 250, 10, 0)} },
-		LevelCritical, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a bounce rate of 4.00%: 10 of 250 sent.`,
+		notifyqtype.HealthCritical, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a bounce rate of 4.00%: 10 of 250 sent.`,
 		"notifyq group pause -tenant acme spring",
 	},
-	ProblemReportsRejected: {
+	notifyqtype.ProblemReportsRejected: {
 		func(s *snapshot) { s.rejected = []store.Rejection{{Provider: "postmark"}} },
-		LevelWarning, withAdvice, "Requests to the postmark report webhook fail authentication, and no authentic report has arrived since.", "",
+		notifyqtype.HealthWarning, withAdvice, "Requests to the postmark report webhook fail authentication, and no authentic report has arrived since.", "",
 	},
-	ProblemLinkMissing: {
+	notifyqtype.ProblemLinkMissing: {
 		func(s *snapshot) { s.results = []store.Results{{Channel: "EMAIL", Sent: 5, Unlinked: 2}} },
-		LevelWarning, withAdvice, "The unsubscribe placeholder was sent as text in 2 recent EMAIL jobs.", "",
+		notifyqtype.HealthWarning, withAdvice, "The unsubscribe placeholder was sent as text in 2 recent EMAIL jobs.", "",
 	},
-	ProblemPayloadIgnored: {
+	notifyqtype.ProblemPayloadIgnored: {
 		func(s *snapshot) {
 			s.results = []store.Results{{Channel: "EMAIL", Ignored: store.Warned{Jobs: 2, Warning: store.WarningIgnored + "AnnLee, htlm (did you mean html?)"}}}
 		},
-		LevelWarning, withAdvice, "The provider ignored misspelled payload members of 2 recent EMAIL jobs, such as htlm (did you mean html?).", "",
+		notifyqtype.HealthWarning, withAdvice, "The provider ignored misspelled payload members of 2 recent EMAIL jobs, such as htlm (did you mean html?).", "",
 	},
-	ProblemCategoryMismatch: {
+	notifyqtype.ProblemCategoryMismatch: {
 		func(s *snapshot) {
 			s.results = []store.Results{{Channel: "EMAIL", WrongCategory: store.Warned{Jobs: 1}}}
 		},
-		LevelWarning, withAdvice, "The policy did not apply in full, because the category has the wrong case in 1 recent EMAIL job.", "",
+		notifyqtype.HealthWarning, withAdvice, "The policy did not apply in full, because the category has the wrong case in 1 recent EMAIL job.", "",
 	},
-	ProblemComplaintRate: {
+	notifyqtype.ProblemComplaintRate: {
 		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 5000, 0, 3)} },
-		LevelWarning, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a complaint rate of 0.06%: 3 of 5000 sent.`,
+		notifyqtype.HealthWarning, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a complaint rate of 0.06%: 3 of 5000 sent.`,
 		"notifyq group pause -tenant acme spring",
 	},
 }
 
 func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 	t.Parallel()
-	require.Equal(t, LevelOK, healthyQueue().report().Level)
+	require.Equal(t, notifyqtype.HealthOK, healthyQueue().report().Level)
 	require.ElementsMatch(t, slices.Collect(maps.Keys(problemTable)), slices.Collect(maps.Keys(problemCases)))
 	for code, c := range problemCases {
 		t.Run(string(code), func(t *testing.T) {
@@ -287,11 +289,11 @@ func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 				return
 			}
 			if c.tenant == withoutAdvice {
-				p.Advice = contactOperator
+				adviseProblem(&p, contactOperator)
 			}
 			require.Len(t, own, 1)
-			require.Equal(t, p.Advice, own[0].Advice)
-			require.NotContains(t, strings.NewReplacer(string(ProblemSecretUnreadable), "", "its secret", "").Replace(fmt.Sprint(own)), "secret")
+			require.Equal(t, Advice{Do: p.Do, Command: p.Command}, Advice{Do: own[0].Do, Command: own[0].Command})
+			require.NotContains(t, strings.NewReplacer(string(notifyqtype.ProblemSecretUnreadable), "", "its secret", "").Replace(fmt.Sprint(own)), "secret")
 		})
 	}
 }

@@ -3,51 +3,41 @@ package diagnose
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/holdtext"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Hold is an open circuit or a lowered rate. The fields are documented on notifyq.Hold.
-type Hold struct {
-	holdtext.Hold
-	JobID   uuid.UUID
-	Since   time.Time
-	ProbeAt time.Time
-}
-
 // HoldFromRow converts a stored hold.
-func HoldFromRow(r *store.HoldRow) Hold {
-	hold := Hold{
-		JobID: r.Job,
-		Since: r.Since,
-		Hold: holdtext.Hold{
-			Channel:     r.Channel,
-			Scope:       breaker.KindName(r.Kind),
-			Tenant:      r.Tenant,
-			AllTenants:  r.Kind == store.ScopeDestination || r.Kind == store.ScopeProvider,
-			CircuitOpen: r.Open,
-			Cause:       r.Cause,
-			Provider:    r.Provider,
-			FailedOver:  r.FailedOver,
-		},
+func HoldFromRow(r *store.HoldRow) notifyqtype.Hold {
+	hold := notifyqtype.Hold{
+		Channel:     notifyqtype.Channel(r.Channel),
+		Scope:       notifyqtype.Scope(breaker.KindName(r.Kind)),
+		Tenant:      r.Tenant,
+		AllTenants:  r.Kind == store.ScopeDestination || r.Kind == store.ScopeProvider,
+		CircuitOpen: r.Open,
+		Cause:       r.Cause,
+		JobID:       r.Job,
+		Since:       r.Since.UTC(),
+		Provider:    r.Provider,
+		FailedOver:  r.FailedOver,
 	}
 
-	if hold.Scope == "destination" {
+	if hold.Scope == notifyqtype.ScopeDestination {
 		hold.Destination = r.Destination
 	}
 	if r.Open {
-		hold.ProbeAt = r.ProbeAt
+		hold.ProbeAt = r.ProbeAt.UTC()
 	}
 	return hold
 }
 
-// forTenant removes what a shared hold reveals about other tenants: its extent, its cause and the job that caused it.
-func (h Hold) forTenant(tenant string) Hold {
+// holdForTenant removes what a shared hold reveals about other tenants: its extent, its cause and the job that caused it.
+func holdForTenant(h notifyqtype.Hold, tenant string) notifyqtype.Hold {
 	if h.AllTenants {
 		h.AllTenants = false
 		h.Tenant = tenant
@@ -108,28 +98,28 @@ func providerFailingText(channel string) string {
 }
 
 // holdCauses explains the holds on a pending job. It reports a lowered rate only if no circuit is open.
-func (s *jobState) holdCauses() []Cause {
-	var causes []Cause
-	add := func(code CauseCode) {
+func (s *jobState) holdCauses() []notifyqtype.Cause {
+	var causes []notifyqtype.Cause
+	add := func(code notifyqtype.CauseCode) {
 		if s.widestHold(code) != nil {
 			causes = append(causes, s.cause(code))
 		}
 	}
 
-	add(CauseProviderFailing)
+	add(notifyqtype.CauseProviderLeftAlone)
 	if !s.isDue() && s.Job.LastError == "" {
 		return causes // the hold may end long before the job is due
 	}
 
-	add(CauseCircuitOpen)
+	add(notifyqtype.CauseCircuitOpen)
 	if len(causes) == 0 {
-		add(CauseThrottled)
+		add(notifyqtype.CauseThrottled)
 	}
 	return causes
 }
 
 // widestHold returns the job's widest hold with the given code, or nil.
-func (s *jobState) widestHold(code CauseCode) *store.HoldRow {
+func (s *jobState) widestHold(code notifyqtype.CauseCode) *store.HoldRow {
 	var widest *store.HoldRow
 	for i := range s.Holds {
 		hold := &s.Holds[i]
@@ -156,36 +146,36 @@ func (s *jobState) mayNeedProvider(hold *store.HoldRow) bool {
 	return len(s.providers) > 0 || hold.Kind != store.ScopeProvider || hold.Wide
 }
 
-func holdCode(hold *store.HoldRow) CauseCode {
+func holdCode(hold *store.HoldRow) notifyqtype.CauseCode {
 	switch {
 	case !hold.Open:
-		return CauseThrottled
+		return notifyqtype.CauseThrottled
 	case hold.Wide, hold.Kind == store.ScopeProvider:
-		return CauseProviderFailing
+		return notifyqtype.CauseProviderLeftAlone
 	}
-	return CauseCircuitOpen
+	return notifyqtype.CauseCircuitOpen
 }
 
-func describeThrottled(state *jobState) Cause {
-	row := state.widestHold(CauseThrottled)
-	cause := state.describeHold(row)
-	cause.Do = "The rate recovers automatically. If this persists, ask the provider for a higher limit."
-	cause.forTenants = row.Provider == store.TenantAccount
+const rateRecovers = "The rate recovers automatically. If this persists, ask the provider for a higher limit."
+
+func describeThrottled(state *jobState) notifyqtype.Cause {
+	cause := state.describeHold(state.widestHold(notifyqtype.CauseThrottled))
+	cause.Do = rateRecovers
 	return cause
 }
 
-func describeCircuitOpen(state *jobState) Cause {
-	row := state.widestHold(CauseCircuitOpen)
+func describeCircuitOpen(state *jobState) notifyqtype.Cause {
+	row := state.widestHold(notifyqtype.CauseCircuitOpen)
 	cause := state.describeCircuit(row)
 	cause.Do = state.circuitAdvice(cause.JobID, "")
 	if advice, ok := accountAdvice(row.Provider, row.Cause); ok {
-		cause.Advice = advice
+		adviseCause(&cause, advice)
 	}
 	return cause
 }
 
-func describeProviderFailing(state *jobState) Cause {
-	row := state.widestHold(CauseProviderFailing)
+func describeProviderFailing(state *jobState) notifyqtype.Cause {
+	row := state.widestHold(notifyqtype.CauseProviderLeftAlone)
 	cause := state.describeCircuit(row)
 	coversAllJobs := row.Tenant == "" && row.Destination == "" && row.Recipient == 0
 	if coversAllJobs {
@@ -196,24 +186,24 @@ func describeProviderFailing(state *jobState) Cause {
 	return cause
 }
 
-func (s *jobState) describeHold(row *store.HoldRow) Cause {
+func (s *jobState) describeHold(row *store.HoldRow) notifyqtype.Cause {
 	hold := HoldFromRow(row)
 	if s.ForTenant {
 		if hold.AllTenants && hold.Provider != s.Job.Provider && len(s.providers) == 0 {
 			hold.Provider = "" // it may be another tenant's account
 		}
-		hold = hold.forTenant(s.Job.Tenant)
+		hold = holdForTenant(hold, s.Job.Tenant)
 	}
 
 	hold.FailedOver = false // this job still waits for the provider
-	return Cause{Text: hold.Summary() + ".", JobID: hold.JobID}
+	return notifyqtype.Cause{Text: holdtext.Summary(hold) + ".", JobID: hold.JobID}
 }
 
-func (s *jobState) describeCircuit(row *store.HoldRow) Cause {
+func (s *jobState) describeCircuit(row *store.HoldRow) notifyqtype.Cause {
 	cause := s.describeHold(row)
 	probeAt := row.ProbeAt
 	switch {
-	case s.Job.Priority == priorityHigh: // only each worker knows whether its circuit holds HIGH jobs
+	case s.Job.Priority == store.HighPriority: // only each worker knows whether its circuit holds HIGH jobs
 		cause.Text += " This job has HIGH priority, so it bypasses the circuit unless a HIGH job has also failed, " +
 			"or the provider has rejected the credentials or requested a delay."
 	case s.Job.LastError != "":
@@ -240,12 +230,12 @@ func (s *jobState) circuitAdvice(failedJob uuid.UUID, also string) string {
 
 // holdProblems returns one problem for each group of a channel's open circuits with the same kind of scope and cause.
 // Lowered rates and failing recipients are routine.
-func (s *snapshot) holdProblems(channel string, circuitReported bool) []Problem {
-	var problems []Problem
-	var firsts []Hold // the first hold of each problem
+func (s *snapshot) holdProblems(channel string, circuitReported bool) []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
+	var firsts []notifyqtype.Hold // the first hold of each problem
 	for i := range s.holds {
 		hold := HoldFromRow(&s.holds[i])
-		if hold.Channel != channel || !hold.CircuitOpen || hold.Scope == "recipient" {
+		if string(hold.Channel) != channel || !hold.CircuitOpen || hold.Scope == notifyqtype.ScopeRecipient {
 			continue
 		}
 
@@ -260,54 +250,54 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []Problem 
 		}
 
 		// Count a hold that resembles an earlier one in that hold's problem.
-		if group := slices.IndexFunc(firsts, hold.resembles); group >= 0 {
-			if s.tenant == nil || hold.Scope != "provider" { // the others may be other tenants' accounts
+		if group := slices.IndexFunc(firsts, func(first notifyqtype.Hold) bool { return holdsResemble(first, hold) }); group >= 0 {
+			if s.tenant == nil || hold.Scope != notifyqtype.ScopeProvider { // the others may be other tenants' accounts
 				problems[group].Count++
 			}
 			continue
 		}
 
 		firsts = append(firsts, hold)
-		problems = append(problems, Problem{
-			Code:    ProblemJobsHeld,
-			Level:   LevelWarning,
-			Channel: channel,
+		problems = append(problems, notifyqtype.Problem{
+			Code:    notifyqtype.ProblemJobsHeld,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(channel),
 			Tenant:  hold.Tenant,
 			JobID:   hold.JobID,
 			Since:   hold.Since,
 			Count:   1,
-			Text:    hold.Summary() + ".",
-			Advice:  Advice{Do: "Check the last error. Delivery resumes when a probe succeeds."},
+			Text:    holdtext.Summary(hold) + ".",
+			Do:      "Check the last error. Delivery resumes when a probe succeeds.",
 		})
 	}
 
 	for i := range problems {
 		if firsts[i].FailedOver {
-			problems[i].Code = ProblemFailedOver
+			problems[i].Code = notifyqtype.ProblemFailedOver
 			problems[i].Do = "Check the provider's credentials and status page. It is used again when a probe succeeds."
 		}
 		if advice, ok := accountAdvice(firsts[i].Provider, firsts[i].Cause); ok {
-			problems[i].Advice = advice
+			adviseProblem(&problems[i], advice)
 		}
 		if others := problems[i].Count - 1; others > 0 {
-			problems[i].Text += " The same applies to " + countNoun(others, "other "+firsts[i].Scope) + "."
+			problems[i].Text += " The same applies to " + countNoun(others, "other "+string(firsts[i].Scope)) + "."
 		}
 	}
 	return problems
 }
 
 // visibleHold returns the hold as the report's reader may see it, or false if it does not concern that reader.
-func (s *snapshot) visibleHold(hold Hold) (Hold, bool) {
+func (s *snapshot) visibleHold(hold notifyqtype.Hold) (notifyqtype.Hold, bool) {
 	if s.tenant == nil {
 		return hold, true
 	}
 	if hold.FailedOver {
-		return Hold{}, false
+		return notifyqtype.Hold{}, false
 	}
 
-	if hold.Scope == "provider" {
+	if hold.Scope == notifyqtype.ScopeProvider {
 		// A tenant gets one problem for the whole channel.
-		hold = hold.forTenant(*s.tenant)
+		hold = holdForTenant(hold, *s.tenant)
 		hold.Tenant = ""
 		hold.Provider = ""
 		return hold, true
@@ -316,6 +306,6 @@ func (s *snapshot) visibleHold(hold Hold) (Hold, bool) {
 	return hold, !hold.AllTenants && hold.Tenant == *s.tenant
 }
 
-func (h Hold) resembles(other Hold) bool {
-	return h.Scope == other.Scope && h.Cause == other.Cause && h.Provider == other.Provider && h.FailedOver == other.FailedOver
+func holdsResemble(a, b notifyqtype.Hold) bool {
+	return a.Scope == b.Scope && a.Cause == b.Cause && a.Provider == b.Provider && a.FailedOver == b.FailedOver
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-func holdCausesOf(job store.Job, situation store.Situation) []Cause {
+func holdCausesOf(job store.Job, situation store.Situation) []notifyqtype.Cause {
 	situation.Job = job
 	return (&jobState{Situation: situation}).holdCauses()
 }
@@ -27,15 +27,15 @@ func TestHoldCauses(t *testing.T) {
 	for name, c := range map[string]struct {
 		job   store.Job
 		holds []store.HoldRow
-		code  CauseCode
+		code  notifyqtype.CauseCode
 		text  string
 		until time.Time
 	}{
-		"untried":  {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{rate, circuit}, CauseCircuitOpen, `SMS jobs of tenant "acme" because`, circuit.ProbeAt},
-		"retrying": {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, LastError: "503"}}, []store.HoldRow{circuit}, CauseCircuitOpen, "03:14:20", circuit.RetryAt},
-		"high":     {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, Priority: priorityHigh}}, []store.HoldRow{circuit}, CauseCircuitOpen, "bypasses the circuit unless", circuit.ProbeAt},
-		"rate":     {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{rate}, CauseThrottled, "The rate is lowered for all SMS jobs", time.Time{}},
-		"provider": {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{outage}, CauseProviderFailing, "The SMS provider is failing.", time.Time{}},
+		"untried":  {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{rate, circuit}, notifyqtype.CauseCircuitOpen, `SMS jobs of tenant "acme" because`, circuit.ProbeAt},
+		"retrying": {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, LastError: "503"}}, []store.HoldRow{circuit}, notifyqtype.CauseCircuitOpen, "03:14:20", circuit.RetryAt},
+		"high":     {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending, Priority: store.HighPriority}}, []store.HoldRow{circuit}, notifyqtype.CauseCircuitOpen, "bypasses the circuit unless", circuit.ProbeAt},
+		"rate":     {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{rate}, notifyqtype.CauseThrottled, "The rate is lowered for all SMS jobs", time.Time{}},
+		"provider": {store.Job{Job: notifyqtype.Job{Status: notifyqtype.StatusPending}}, []store.HoldRow{outage}, notifyqtype.CauseProviderLeftAlone, "The SMS provider is failing.", time.Time{}},
 	} {
 		causes := holdCausesOf(c.job, store.Situation{Now: now, Holds: c.holds})
 		require.Len(t, causes, 1, name)
@@ -63,14 +63,14 @@ func TestSharedHoldTellsATenantNothingAboutOthers(t *testing.T) {
 	s.Holds = []store.HoldRow{shared}
 	require.Equal(t, "The circuit is open for SMS jobs to example.com because of an account or configuration error.", s.explain()[0].Text)
 	s.ForTenant = true
-	require.Equal(t, []Cause{{Code: CauseCircuitOpen, Text: `The circuit is open for SMS jobs of tenant "acme" to example.com.`, Advice: contactOperator}}, s.explain())
+	require.Equal(t, []notifyqtype.Cause{{Code: notifyqtype.CauseCircuitOpen, Text: `The circuit is open for SMS jobs of tenant "acme" to example.com.`, Do: contactOperator.Do}}, s.explain())
 
 	outage, others := shared, shared
 	outage.Scope, outage.Provider = store.Scope{Kind: store.ScopeProvider}, "twilio"
 	others.Scope = store.Scope{Kind: store.ScopeTenant, Tenant: "bolt"}
 	queue := healthyQueue()
 	queue.tenant, queue.holds = new("acme"), []store.HoldRow{outage, shared, others}
-	require.Equal(t, []Problem{{
-		Code: ProblemJobsHeld, Level: LevelWarning, Channel: "SMS", Count: 1, Text: "The circuit is open for all SMS jobs.", Advice: contactOperator,
+	require.Equal(t, []notifyqtype.Problem{{
+		Code: notifyqtype.ProblemJobsHeld, Level: notifyqtype.HealthWarning, Channel: "SMS", Count: 1, Text: "The circuit is open for all SMS jobs.", Do: contactOperator.Do,
 	}}, queue.report().Problems)
 }

@@ -41,13 +41,13 @@ func (s *jobState) missingHook() store.Hooks {
 }
 
 // hookCode returns the cause for a pending job that waits for a hook, or "".
-func (s *jobState) hookCode() CauseCode {
+func (s *jobState) hookCode() notifyqtype.CauseCode {
 	missing := s.missingHook()
 	switch {
 	case missing == store.HookResolve, missing == 0 && s.waitsForUser():
-		return CauseUnresolved
+		return notifyqtype.CauseUnresolved
 	case missing == store.HookPrepare, s.Job.WaitsFor == store.WaitsForTemplate:
-		return CauseUnrendered
+		return notifyqtype.CauseUnrendered
 	}
 	return ""
 }
@@ -73,21 +73,21 @@ func describeMissingHook(hook store.Hooks, channel string) (string, Advice) {
 	return text, Advice{Do: "Render them in WorkerConfig.Prepare, or start the workers with TEMPLATES_DIR."}
 }
 
-func (s *jobState) describeHook(failure string, advice Advice) Cause {
+func (s *jobState) describeHook(failure string, advice Advice) notifyqtype.Cause {
 	if missing := s.missingHook(); missing != 0 {
 		text, remedy := describeMissingHook(missing, string(s.Job.Channel))
-		return Cause{Text: text, Advice: remedy}
+		return newCause(text, remedy)
 	}
 	if s.isDue() {
-		return Cause{Text: failure + " The job is due for another try.", Advice: advice}
+		return newCause(failure+" The job is due for another try.", advice)
 	}
 
 	cause := s.untilNextAttempt(failure + " The next try is at")
-	cause.Advice = advice
+	adviseCause(&cause, advice)
 	return cause
 }
 
-func describeUnresolved(state *jobState) Cause {
+func describeUnresolved(state *jobState) notifyqtype.Cause {
 	if state.Job.WaitsFor == store.WaitsForSignUp {
 		return state.describeHook("The job's user has signed up with notify_json, but could not be stored yet.", checkSignUp)
 	}
@@ -95,7 +95,7 @@ func describeUnresolved(state *jobState) Cause {
 		"or changed the job's address twice within seconds.", checkResolve)
 }
 
-func describeUnrendered(state *jobState) Cause {
+func describeUnrendered(state *jobState) notifyqtype.Cause {
 	return state.describeHook("A worker's Prepare hook did not render the job's template.", checkPrepare)
 }
 
@@ -187,34 +187,41 @@ func findMissingHooks(partitions []store.Backlog, workers []store.KnownWorker) (
 	return waits, served
 }
 
-func (s *snapshot) hookProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) hookProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, m := range s.missingFiles[:min(len(s.missingFiles), maxLimitProblems)] {
 		base, _, _ := strings.Cut(strings.ToLower(m.Channel), ".")
-		problems = append(problems, Problem{
-			Code:     ProblemTemplateMissing,
-			Level:    LevelWarning,
+		problems = append(problems, notifyqtype.Problem{
+			Code:     notifyqtype.ProblemTemplateMissing,
+			Level:    notifyqtype.HealthWarning,
 			Category: m.Category,
-			Channel:  m.Channel,
+			Channel:  notifyqtype.Channel(m.Channel),
 			Text: "The category " + m.Category + " has the channel " + m.Channel +
 				", but its template has no file for it in the default language" + m.Hint + ".",
-			Advice: Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
+			Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category.",
 		})
 	}
 
 	for _, wait := range s.hookWaits {
-		problem := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: wait.channel, JobID: wait.job}
+		problem := notifyqtype.Problem{
+			Code:    notifyqtype.ProblemUnresolved,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(wait.channel),
+			JobID:   wait.job,
+		}
 		problem.Text = wait.channel + " jobs with a user are waiting, because the Resolve hook fails or returns invalid results."
-		problem.Advice = checkResolve
+		adviseProblem(&problem, checkResolve)
 		if wait.hook == store.HookPrepare {
-			problem.Code = ProblemUnrendered
+			problem.Code = notifyqtype.ProblemUnrendered
 			problem.Text = wait.channel + " jobs are waiting, because a worker cannot render their templates."
-			problem.Advice = checkPrepare
+			adviseProblem(&problem, checkPrepare)
 		}
 
 		if wait.missing {
-			problem.Level = LevelCritical
-			problem.Text, problem.Advice = describeMissingHook(wait.hook, wait.channel)
+			problem.Level = notifyqtype.HealthCritical
+			text, advice := describeMissingHook(wait.hook, wait.channel)
+			problem.Text = text
+			adviseProblem(&problem, advice)
 		}
 
 		problems = append(problems, problem)

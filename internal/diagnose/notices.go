@@ -7,14 +7,15 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const maxNoticeProblems = 20 // for each code
 
 // noticeProblems reports the requests of the SQL function notify_json.
-func (s *snapshot) noticeProblems() []Problem {
-	var problems []Problem
-	counts := map[ProblemCode]int{}
+func (s *snapshot) noticeProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
+	counts := map[notifyqtype.ProblemCode]int{}
 	for _, group := range maskNoticeErrors(s.notices) {
 		problem, found := s.noticeProblem(group)
 		if !found || counts[problem.Code] == maxNoticeProblems {
@@ -47,9 +48,9 @@ func maskNoticeErrors(groups []store.NoticeGroup) []store.NoticeGroup {
 	return merged
 }
 
-func (s *snapshot) noticeProblem(group store.NoticeGroup) (Problem, bool) {
-	problem := Problem{
-		Level:    LevelWarning,
+func (s *snapshot) noticeProblem(group store.NoticeGroup) (notifyqtype.Problem, bool) {
+	problem := notifyqtype.Problem{
+		Level:    notifyqtype.HealthWarning,
 		Since:    s.now.Add(-group.Age),
 		Count:    group.Count,
 		Tenant:   group.Tenant,
@@ -64,21 +65,21 @@ func (s *snapshot) noticeProblem(group store.NoticeGroup) (Problem, bool) {
 
 	switch {
 	case group.Outcome == store.NoticeRefused:
-		problem.Code = ProblemNoticesRefused
+		problem.Code = notifyqtype.ProblemNoticesRefused
 		problem.Text = "Workers refused " + subject + `: "` + group.Error + `".`
 		problem.Do = "Correct the cause. Then retry or discard the refused rows of notice_requests."
 	case group.Outcome == store.NoticeUnreached:
-		problem.Code = ProblemNoticesUnreached
+		problem.Code = notifyqtype.ProblemNoticesUnreached
 		problem.Text = subject + ` missed users: "` + group.Error + `".`
 		problem.Do = "Check that the requests name the right tenant, and that their users are stored with addresses or are in newUsers."
 	case group.Age >= s.LagWarning, group.Failures >= repeatedFailures:
-		problem.Code = ProblemNoticesWaiting
+		problem.Code = notifyqtype.ProblemNoticesWaiting
 		problem.Text, problem.Do = s.describeWaitingNotices(group, subject)
 		if group.Overdue >= s.LagCritical { // a postponed request is not overdue
-			problem.Level = LevelCritical
+			problem.Level = notifyqtype.HealthCritical
 		}
 	default:
-		return Problem{}, false
+		return notifyqtype.Problem{}, false
 	}
 
 	return problem, true

@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/routing"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const maxCompetitionProblems = 5
@@ -192,7 +193,7 @@ func (s *snapshot) eventLag() time.Duration {
 	return s.now.Sub(s.firstWrittenDue)
 }
 
-func (s *snapshot) relayProblems() []Problem {
+func (s *snapshot) relayProblems() []notifyqtype.Problem {
 	relays := s.relays()
 	return slices.Concat(
 		competitionProblems(relays),
@@ -206,21 +207,21 @@ func (s *snapshot) relayProblems() []Problem {
 	)
 }
 
-func competitionProblems(relays []relayGroup) []Problem {
-	var problems []Problem
+func competitionProblems(relays []relayGroup) []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for i, a := range relays {
 		for _, b := range relays[i+1:] {
 			if !a.publishesElsewhere(b) || !a.topics.Overlaps(b.topics) {
 				continue
 			}
 
-			problem := Problem{
-				Code:  ProblemPublishersCompete,
-				Level: LevelWarning,
+			problem := notifyqtype.Problem{
+				Code:  notifyqtype.ProblemPublishersCompete,
+				Level: notifyqtype.HealthWarning,
 				Count: len(a.processes) + len(b.processes),
 				Text:  "Different publishers compete for the same events: " + a.describe() + ", and " + b.describe() + ".",
-				Advice: Advice{Do: "Each event reaches only one of them. " +
-					"Give their relays topics that do not overlap " + topicSettings + ", or the same publisher."},
+				Do: "Each event reaches only one of them. " +
+					"Give their relays topics that do not overlap " + topicSettings + ", or the same publisher.",
 			}
 			if a.publisher == b.publisher && len(a.addresses) > 0 {
 				problem.Text += " Their addresses differ."
@@ -235,27 +236,27 @@ func competitionProblems(relays []relayGroup) []Problem {
 	return problems
 }
 
-func (s *snapshot) noRelayProblems(relays []relayGroup) []Problem {
+func (s *snapshot) noRelayProblems(relays []relayGroup) []notifyqtype.Problem {
 	if !s.relaysKnown() {
 		return nil
 	}
 
 	// The delay lets the only relay restart without a warning.
 	if len(relays) == 0 && s.outbox.OldestPending >= s.LagWarning {
-		return []Problem{{
-			Code:   ProblemNoRelay,
-			Level:  LevelWarning,
-			Count:  int(s.outbox.Pending),
-			Since:  s.now.Add(-s.outbox.OldestPending),
-			Text:   "No relay is running, with " + countEvents(s.outbox.Pending, "pending event") + ".",
-			Advice: Advice{Do: "Start a relay, or a worker with a webhook or a broker."},
+		return []notifyqtype.Problem{{
+			Code:  notifyqtype.ProblemNoRelay,
+			Level: notifyqtype.HealthWarning,
+			Count: int(s.outbox.Pending),
+			Since: s.now.Add(-s.outbox.OldestPending),
+			Text:  "No relay is running, with " + countEvents(s.outbox.Pending, "pending event") + ".",
+			Do:    "Start a relay, or a worker with a webhook or a broker.",
 		}}
 	}
 
-	problem := Problem{
-		Code:   ProblemNoRelay,
-		Level:  LevelWarning,
-		Advice: Advice{Do: "Start a relay for these topics, or add them to a relay's topics " + topicSettings + "."},
+	problem := notifyqtype.Problem{
+		Code:  notifyqtype.ProblemNoRelay,
+		Level: notifyqtype.HealthWarning,
+		Do:    "Start a relay for these topics, or add them to a relay's topics " + topicSettings + ".",
 	}
 
 	var names []string
@@ -274,20 +275,20 @@ func (s *snapshot) noRelayProblems(relays []relayGroup) []Problem {
 	}
 
 	if hasApplications && slices.ContainsFunc(relays, func(g relayGroup) bool { return g.hasEndpoint }) {
-		problem.Advice.Do += ` By default, WEBHOOK_URL does not take your application's events. If they belong there and not in` +
+		problem.Do += ` By default, WEBHOOK_URL does not take your application's events. If they belong there and not in` +
 			` a broker, set WEBHOOK_TOPICS to "*".`
 	}
 	if hasRequests {
-		problem.Advice.Do += ` Forwarded notifications match "@forward" but not "*", and must reach a forward.Receiver.` +
+		problem.Do += ` Forwarded notifications match "@forward" but not "*", and must reach a forward.Receiver.` +
 			" If a database's name is misspelled, relay that name to the intended database, or discard the topic's events."
 	}
 
 	slices.Sort(names)
 	problem.Text = "No running relay takes the pending events of " + workerNames(slices.Compact(names)) + "."
-	return []Problem{problem}
+	return []notifyqtype.Problem{problem}
 }
 
-func (s *snapshot) outdatedProblems(relays []relayGroup) []Problem {
+func (s *snapshot) outdatedProblems(relays []relayGroup) []notifyqtype.Problem {
 	usesTopics := slices.ContainsFunc(relays, func(g relayGroup) bool { return !g.topics.IsZero() })
 	inUse := usesTopics || s.usesHeadersOrOrder || s.outbox.HasOrdered
 	outdated := s.outdatedProcesses()
@@ -295,18 +296,18 @@ func (s *snapshot) outdatedProblems(relays []relayGroup) []Problem {
 		return nil
 	}
 
-	return []Problem{{
-		Code:  ProblemWorkersOutdated,
-		Level: LevelWarning,
+	return []notifyqtype.Problem{{
+		Code:  notifyqtype.ProblemWorkersOutdated,
+		Level: notifyqtype.HealthWarning,
 		Count: len(outdated),
 		Text:  "The outbox uses topics, headers or order, which the earlier release on " + processNames(outdated) + " ignores.",
-		Advice: Advice{Do: "Upgrade or stop these processes. Their relays take every topic and drop headers, " +
-			"and their retention can delete a parked ordered event."},
+		Do: "Upgrade or stop these processes. Their relays take every topic and drop headers, " +
+			"and their retention can delete a parked ordered event.",
 	}}
 }
 
 // earlierRelayProblems reports the relays whose claims fail on forwarded requests.
-func (s *snapshot) earlierRelayProblems(relays []relayGroup) []Problem {
+func (s *snapshot) earlierRelayProblems(relays []relayGroup) []notifyqtype.Problem {
 	inUse := slices.ContainsFunc(slices.Collect(maps.Keys(s.dueTopics)), topics.Topic.IsForwarded)
 
 	var earlier []processValue
@@ -321,16 +322,16 @@ func (s *snapshot) earlierRelayProblems(relays []relayGroup) []Problem {
 		return nil
 	}
 
-	return []Problem{{
-		Code:   ProblemWorkersOutdated,
-		Level:  LevelCritical,
-		Count:  len(earlier),
-		Text:   "The outbox forwards notifications, which the earlier release on " + processNames(earlier) + " cannot claim.",
-		Advice: Advice{Do: "Upgrade these processes. While a request is due, their relays may publish no event."},
+	return []notifyqtype.Problem{{
+		Code:  notifyqtype.ProblemWorkersOutdated,
+		Level: notifyqtype.HealthCritical,
+		Count: len(earlier),
+		Text:  "The outbox forwards notifications, which the earlier release on " + processNames(earlier) + " cannot claim.",
+		Do:    "Upgrade these processes. While a request is due, their relays may publish no event.",
 	}}
 }
 
-func (s *snapshot) misroutingProblems() []Problem {
+func (s *snapshot) misroutingProblems() []notifyqtype.Problem {
 	reporters := map[registration.Misrouting][]processValue{}
 	for i := range s.processes {
 		for _, setting := range s.processes[i].Settings {
@@ -344,23 +345,23 @@ func (s *snapshot) misroutingProblems() []Problem {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Cause, b.Cause))
 	})
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	for _, m := range all[:min(len(all), maxTopicProblems)] {
 		const format = "On %s, the forwarded requests of %q go to a stream or topic that is not their own, so they may never become jobs."
-		problems = append(problems, Problem{
-			Code:   ProblemRequestsMisrouted,
-			Level:  LevelWarning,
-			Count:  len(reporters[m]),
-			Topic:  m.Topic,
-			Text:   fmt.Sprintf(format, processNames(reporters[m]), m.Topic),
-			Advice: Advice{Do: routing.Cause(m.Cause).Remedy() + " Republish the requests that no consumer has read."},
+		problems = append(problems, notifyqtype.Problem{
+			Code:  notifyqtype.ProblemRequestsMisrouted,
+			Level: notifyqtype.HealthWarning,
+			Count: len(reporters[m]),
+			Topic: m.Topic,
+			Text:  fmt.Sprintf(format, processNames(reporters[m]), m.Topic),
+			Do:    routing.Cause(m.Cause).Remedy() + " Republish the requests that no consumer has read.",
 		})
 	}
 	return problems
 }
 
 // blockedKeyProblems names no key, because keys may be personal and monitors store the report.
-func blockedKeyProblems(keys store.BlockedKeys, cause, advice string) []Problem {
+func blockedKeyProblems(keys store.BlockedKeys, cause, advice string) []notifyqtype.Problem {
 	if keys.Count == 0 {
 		return nil
 	}
@@ -370,16 +371,14 @@ func blockedKeyProblems(keys store.BlockedKeys, cause, advice string) []Problem 
 		count = "at least " + count
 	}
 
-	return []Problem{{
-		Code:  ProblemKeysBlocked,
-		Level: LevelWarning,
-		Count: keys.Count,
-		Since: keys.Since,
-		Text:  "Ordered events are blocked for " + count + ", whose first event " + cause + ".",
-		Advice: Advice{
-			Do:      advice,
-			Command: "notifyq events -blocked",
-		},
+	return []notifyqtype.Problem{{
+		Code:    notifyqtype.ProblemKeysBlocked,
+		Level:   notifyqtype.HealthWarning,
+		Count:   keys.Count,
+		Since:   keys.Since,
+		Text:    "Ordered events are blocked for " + count + ", whose first event " + cause + ".",
+		Do:      advice,
+		Command: "notifyq events -blocked",
 	}}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // olderRelay has what a relay of 0.6.0 registers.
@@ -34,25 +35,25 @@ func TestProblemsOfRunningRelays(t *testing.T) {
 	}
 
 	type processes = []store.Process
-	type codes = []ProblemCode
+	type codes = []notifyqtype.ProblemCode
 	for name, c := range map[string]struct {
 		processes processes
 		want      codes
 	}{
 		"same custom publisher":  {processes{currentRelay("a", "p", ""), currentRelay("b", "p", "order.*")}, nil},
-		"two custom publishers":  {processes{currentRelay("a", "p", "order.*"), currentRelay("b", "q", "order.paid")}, codes{ProblemPublishersCompete}},
+		"two custom publishers":  {processes{currentRelay("a", "p", "order.*"), currentRelay("b", "q", "order.paid")}, codes{notifyqtype.ProblemPublishersCompete}},
 		"divided topics":         {processes{currentRelay("a", "p", "order.*"), currentRelay("b", "q", "*,-order.*")}, nil},
-		"webhook and broker":     {processes{currentRelay("a", "w", "", hook("x")), currentRelay("b", "n", "", nats("x"))}, codes{ProblemPublishersCompete}},
+		"webhook and broker":     {processes{currentRelay("a", "w", "", hook("x")), currentRelay("b", "n", "", nats("x"))}, codes{notifyqtype.ProblemPublishersCompete}},
 		"one server in common":   {processes{currentRelay("a", "n", "", nats("x", "y")), currentRelay("b", "wrapper", "", nats("y"))}, nil},
-		"two clusters":           {processes{currentRelay("a", "n", "", nats("x")), currentRelay("b", "n", "", nats("y"))}, codes{ProblemPublishersCompete}},
+		"two clusters":           {processes{currentRelay("a", "n", "", nats("x")), currentRelay("b", "n", "", nats("y"))}, codes{notifyqtype.ProblemPublishersCompete}},
 		"divided webhooks":       {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "@application", hook("y"))}, nil},
-		"overlapping webhooks":   {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "", hook("y"))}, codes{ProblemSettingsDiffer}},
+		"overlapping webhooks":   {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "", hook("y"))}, codes{notifyqtype.ProblemSettingsDiffer}},
 		"a filter takes nothing": {processes{currentRelay("a", "w", "*,-*", hook("x")), currentRelay("b", "w", "", hook("y"))}, nil},
 		"upgrade of a broker":    {processes{olderRelay("a"), currentRelay("b", "n", "", nats("x"))}, nil},
 		"upgrade of a webhook":   {processes{olderRelay("a", hook("x")), currentRelay("b", "w", "", hook("x"))}, nil},
 		"older webhook": {
 			processes{olderRelay("a", hook("x")), currentRelay("b", "n", "@application", nats("x"))},
-			codes{ProblemPublishersCompete, ProblemWorkersOutdated},
+			codes{notifyqtype.ProblemPublishersCompete, notifyqtype.ProblemWorkersOutdated},
 		},
 		"older API": {processes{{Role: store.RoleAPI, Settings: []registration.Setting{}}, currentRelay("b", "p", "order.*")}, nil},
 	} {
@@ -85,6 +86,6 @@ func TestAdviceForFailingRequestsIsNotToDiscardThem(t *testing.T) {
 
 	problems := s.failingTopicProblems()
 	require.Len(t, problems, 2)
-	require.Contains(t, problems[0].Advice.Do, "Do not discard")
-	require.Contains(t, problems[1].Advice.Do, "or discard them")
+	require.Contains(t, problems[0].Do, "Do not discard")
+	require.Contains(t, problems[1].Do, "or discard them")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -15,18 +16,15 @@ const (
 	largeHistory    = 1_000_000 // rows
 )
 
-// Reminder is a task that is not urgent yet. The fields are documented on notifyq.Reminder.
-type Reminder struct{ Code, Text, Do string }
-
-func (s *snapshot) reminders() []Reminder {
+func (s *snapshot) reminders() []notifyqtype.Reminder {
 	return append(s.keyReminders(), s.retentionReminders()...)
 }
 
-func (s *snapshot) keyReminders() []Reminder {
-	var all []Reminder
+func (s *snapshot) keyReminders() []notifyqtype.Reminder {
+	var all []notifyqtype.Reminder
 	for _, k := range s.upkeep.ExpiringKeys {
 		expires := " expires at " + k.ExpiresAt.UTC().Format("2006-01-02 15:04 MST") + "."
-		r := Reminder{
+		r := notifyqtype.Reminder{
 			Code: "key_expiring",
 			Text: "API key " + k.Name + expires,
 			Do:   "Replace it with: notifyq-api keys rotate " + k.Name,
@@ -41,7 +39,7 @@ func (s *snapshot) keyReminders() []Reminder {
 	return all
 }
 
-func (s *snapshot) retentionReminders() []Reminder {
+func (s *snapshot) retentionReminders() []notifyqtype.Reminder {
 	if !slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Role == store.RoleWorker }) {
 		return nil // the retention periods are unknown, as they always are to a tenant
 	}
@@ -57,7 +55,7 @@ func (s *snapshot) retentionReminders() []Reminder {
 		{s.upkeep.AuditEntries, "audit entries", "AUDIT_RETENTION_DAYS", "AuditRetention"},
 	}
 
-	var all []Reminder
+	var all []notifyqtype.Reminder
 	for _, history := range histories {
 		mayDelete := func(p store.Process) bool { return p.Settings == nil || hasSetting(p, history.setting) }
 		if history.rows < largeHistory || slices.ContainsFunc(s.processes, mayDelete) {
@@ -70,7 +68,7 @@ func (s *snapshot) retentionReminders() []Reminder {
 			text += " The whole schema takes " + formatSize(s.schemaBytes) + "."
 		}
 
-		all = append(all, Reminder{
+		all = append(all, notifyqtype.Reminder{
 			Code: "no_retention",
 			Text: text,
 			Do:   "Set " + history.setting + " (" + history.field + " in Go).",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 // reputationRule uses the thresholds of the alert rules. They are below the rates at which vendors review an account:
 // 5% for bounces and 0.1% for complaints.
 type reputationRule struct {
-	code         ProblemCode
+	code         notifyqtype.ProblemCode
 	name         string
 	state        string
 	fix          string
@@ -34,7 +35,7 @@ type reputationRule struct {
 }
 
 var reputationRules = []reputationRule{{
-	code:         ProblemBounceRate,
+	code:         notifyqtype.ProblemBounceRate,
 	name:         "bounce",
 	state:        "bounced",
 	fix:          "find the source of the invalid addresses",
@@ -42,7 +43,7 @@ var reputationRules = []reputationRule{{
 	warningRate:  0.02,
 	criticalRate: 0.04,
 }, {
-	code:         ProblemComplaintRate,
+	code:         notifyqtype.ProblemComplaintRate,
 	name:         "complaint",
 	state:        "complained",
 	fix:          "check that the recipients opted in",
@@ -52,35 +53,35 @@ var reputationRules = []reputationRule{{
 }}
 
 // RateLevel returns the level that a bounce or complaint rate reaches, however few reports it has.
-func RateLevel(code ProblemCode, rate float64) Level {
+func RateLevel(code notifyqtype.ProblemCode, rate float64) notifyqtype.HealthLevel {
 	i := slices.IndexFunc(reputationRules, func(r reputationRule) bool { return r.code == code })
 	r := &reputationRules[i]
 
 	switch {
 	case rate >= r.criticalRate:
-		return LevelCritical
+		return notifyqtype.HealthCritical
 	case rate >= r.warningRate:
-		return LevelWarning
+		return notifyqtype.HealthWarning
 	}
-	return LevelOK
+	return notifyqtype.HealthOK
 }
 
 // evaluate returns a problem without text, and whether the rate is high enough to report it.
-func (r *reputationRule) evaluate(channel string, c store.DeliveryCounts) (problem Problem, percent float64, high bool) {
-	problem = Problem{Code: r.code, Channel: channel, Count: c.HardBounced}
-	if r.code == ProblemComplaintRate {
+func (r *reputationRule) evaluate(channel string, c store.DeliveryCounts) (problem notifyqtype.Problem, percent float64, high bool) {
+	problem = notifyqtype.Problem{Code: r.code, Channel: notifyqtype.Channel(channel), Count: c.HardBounced}
+	if r.code == notifyqtype.ProblemComplaintRate {
 		problem.Count = c.Complained
 	}
 
 	rate := float64(problem.Count) / float64(max(c.Sent, 1))
 	problem.Level = RateLevel(r.code, rate)
-	high = problem.Count >= r.minReports && problem.Level != LevelOK
+	high = problem.Count >= r.minReports && problem.Level != notifyqtype.HealthOK
 	return problem, 100 * rate, high
 }
 
 // reputationProblems judges each group, category and tenant by its own jobs, so that other traffic cannot dilute its rate.
-func (s *snapshot) reputationProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) reputationProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for i := range reputationRules {
 		rule := &reputationRules[i]
 		named := s.limitAlarms(rule.alarms(s.reputations))
@@ -112,23 +113,23 @@ func scopeWidth(r *store.Reputation) int {
 
 // alarms returns a problem for each scope with a high rate, unless the alarms of narrower scopes account for its reports. For
 // example, if one group caused 95 of a tenant's 100 bounces, only the group is reported.
-func (r *reputationRule) alarms(scopes []store.Reputation) []Problem {
+func (r *reputationRule) alarms(scopes []store.Reputation) []notifyqtype.Problem {
 	scopes = slices.Clone(scopes)
 	slices.SortStableFunc(scopes, func(a, b store.Reputation) int { return cmp.Compare(scopeWidth(&a), scopeWidth(&b)) })
 
 	type sender struct{ tenant, channel string }
 	explained := map[sender][widthTenant + 1]int{} // the reports that earlier alarms account for, by width
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	for _, scope := range scopes {
 		problem, percent, high := r.evaluate(*scope.Channel, scope.DeliveryCounts)
-		key := sender{tenant: *scope.Tenant, channel: problem.Channel}
+		key := sender{tenant: *scope.Tenant, channel: string(problem.Channel)}
 		counts := explained[key]
 		w := scopeWidth(&scope)
 
 		unexplained := problem.Count
 		if w > widthGroup { // the alarms of groups say nothing about jobs without a group
-			grouped, _, _ := r.evaluate(problem.Channel, scope.InGroups)
+			grouped, _, _ := r.evaluate(string(problem.Channel), scope.InGroups)
 			unexplained -= min(counts[widthGroup], grouped.Count)
 		}
 		if w > widthCategory {
@@ -148,7 +149,7 @@ func (r *reputationRule) alarms(scopes []store.Reputation) []Problem {
 	return problems
 }
 
-func (r *reputationRule) describe(problem Problem, scope *store.Reputation, percent float64) Problem {
+func (r *reputationRule) describe(problem notifyqtype.Problem, scope *store.Reputation, percent float64) notifyqtype.Problem {
 	problem.Tenant = *scope.Tenant
 	if scope.Group != nil {
 		problem.Group = *scope.Group
@@ -157,9 +158,9 @@ func (r *reputationRule) describe(problem Problem, scope *store.Reputation, perc
 		problem.Category = *scope.Category
 	}
 
-	jobs := problem.Channel + " jobs of the default tenant"
+	jobs := string(problem.Channel) + " jobs of the default tenant"
 	if problem.Tenant != "" {
-		jobs = problem.Channel + ` jobs of tenant "` + problem.Tenant + `"`
+		jobs = string(problem.Channel) + ` jobs of tenant "` + problem.Tenant + `"`
 	}
 
 	switch {
@@ -177,12 +178,12 @@ func (r *reputationRule) describe(problem Problem, scope *store.Reputation, perc
 	}
 
 	problem.Text = fmt.Sprintf("%s have a %s rate of %.2f%%: %d of %d %s.", jobs, r.name, percent, problem.Count, scope.Sent, base)
-	problem.Advice = r.advice(&problem, scope.Created.Since)
+	adviseProblem(&problem, r.advice(&problem, scope.Created.Since))
 	return problem
 }
 
 // advice suggests pausing the problem's group. If there is none, or no command can name it, it suggests listing the jobs.
-func (r *reputationRule) advice(problem *Problem, since time.Time) Advice {
+func (r *reputationRule) advice(problem *notifyqtype.Problem, since time.Time) Advice {
 	if problem.Group != "" {
 		words := append([]string{"group", "pause"}, tenantFlag(problem.Tenant)...)
 		if pause := pathCommand(problem.Group, words...); pause != "" {
@@ -191,7 +192,7 @@ func (r *reputationRule) advice(problem *Problem, since time.Time) Advice {
 	}
 
 	words := slices.Concat(
-		[]string{"notifyq", "list", "-delivery-state", r.state, "-channel", problem.Channel},
+		[]string{"notifyq", "list", "-delivery-state", r.state, "-channel", string(problem.Channel)},
 		optionalFlag("tenant", problem.Tenant),
 		optionalFlag("category", problem.Category),
 		optionalFlag("since", since.Format(time.RFC3339)),
@@ -200,10 +201,12 @@ func (r *reputationRule) advice(problem *Problem, since time.Time) Advice {
 }
 
 // limitAlarms keeps the worst alarms. The last one says how many it omits.
-func (s *snapshot) limitAlarms(problems []Problem) []Problem {
-	slices.SortStableFunc(problems, func(a, b Problem) int { return cmp.Or(b.Level.rank()-a.Level.rank(), b.Count-a.Count) })
+func (s *snapshot) limitAlarms(problems []notifyqtype.Problem) []notifyqtype.Problem {
+	slices.SortStableFunc(problems, func(a, b notifyqtype.Problem) int {
+		return cmp.Or(severity(b.Level)-severity(a.Level), b.Count-a.Count)
+	})
 
-	var kept []Problem
+	var kept []notifyqtype.Problem
 	ofTenant := map[string]int{}
 	for _, problem := range problems {
 		ofTenant[problem.Tenant]++
@@ -237,8 +240,8 @@ func (s *snapshot) countedSent(channel string) int {
 }
 
 // channelAlarms covers the reports that the named alarms do not, such as those without a job or those of many small senders.
-func (r *reputationRule) channelAlarms(snap *snapshot, named []Problem) []Problem {
-	var problems []Problem
+func (r *reputationRule) channelAlarms(snap *snapshot, named []notifyqtype.Problem) []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for i := range snap.channels {
 		name := snap.channels[i].Name
 		rates := store.SharedReports(snap.channels[i].Reports, snap.channels[i].AccountReports)
@@ -251,17 +254,17 @@ func (r *reputationRule) channelAlarms(snap *snapshot, named []Problem) []Proble
 
 		unexplained := problem.Count
 		for j := range named {
-			if named[j].Channel == name {
+			if string(named[j].Channel) == name {
 				unexplained -= named[j].Count
 			}
 		}
 
 		if high && unexplained >= r.minReports {
 			problem.Text = fmt.Sprintf("The %s channel's %s rate over the last day is %.2f%%.", name, r.name, percent)
-			problem.Advice = Advice{
+			adviseProblem(&problem, Advice{
 				Do:      "Compare the tenants, and " + r.fix + ".",
 				Command: shell.Join("notifyq", "deliverability", "-channel", name, "-since", "2d"),
-			}
+			})
 			problems = append(problems, problem)
 		}
 	}

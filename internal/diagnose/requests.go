@@ -66,7 +66,7 @@ func expiresBy(j *store.Job, t time.Time) bool {
 }
 
 func isUndelivered(j *store.Job) bool {
-	return CauseCode(j.DeliveryState) == CauseBounced || CauseCode(j.DeliveryState) == CauseDropped
+	return j.DeliveryState == notifyqtype.DeliveryBounced || j.DeliveryState == notifyqtype.DeliveryDropped
 }
 
 // isParked reports whether the job was dead-lettered because it may have been sent.
@@ -134,7 +134,7 @@ func (s *jobState) inDoubt() bool {
 }
 
 // withRequest completes the cause of a job that has finished or expired.
-func (s *jobState) withRequest(cause Cause) Cause {
+func (s *jobState) withRequest(cause notifyqtype.Cause) notifyqtype.Cause {
 	job := &s.Job
 	switch {
 	case job.Status == notifyqtype.StatusSent:
@@ -148,13 +148,13 @@ func (s *jobState) withRequest(cause Cause) Cause {
 
 	switch {
 	case s.Proven:
-		cause.Advice = Advice{}
-		return cause.withFirstSentence("A delivery report shows that an attempt sent the notification.")
+		adviseCause(&cause, Advice{})
+		return withFirstSentence(cause, "A delivery report shows that an attempt sent the notification.")
 	case job.Withdrawn != "" && job.Status != notifyqtype.StatusCancelled:
-		cause.Advice = Advice{}
-		return cause.withFirstSentence("The job cannot be redriven, because " + whyWithdrawn(job.Withdrawn) + " after it failed.")
+		adviseCause(&cause, Advice{})
+		return withFirstSentence(cause, "The job cannot be redriven, because "+whyWithdrawn(job.Withdrawn)+" after it failed.")
 	case s.inDoubt() && !isParked(job):
-		return cause.withFirstSentence("An attempt may have sent the notification.")
+		return withFirstSentence(cause, "An attempt may have sent the notification.")
 	}
 
 	return cause
@@ -203,27 +203,27 @@ func reportDeadline(fallback *store.Job) time.Time {
 }
 
 // withFallback describes the fallback of a primary that ended without being sent.
-func (s *jobState) withFallback(cause Cause) Cause {
+func (s *jobState) withFallback(cause notifyqtype.Cause) notifyqtype.Cause {
 	job := &s.Job
 	fallback := s.related
 	subject := "The job's " + s.fallbackPhrase() + " "
 	switch {
 	case fallback == nil && job.FallbackStarted: // retention has deleted it, or it is paired with another device's job
-		cause.Advice = Advice{}
-		return cause.withFirstSentence(subject + "took its place.")
+		adviseCause(&cause, Advice{})
+		return withFirstSentence(cause, subject+"took its place.")
 	case fallback == nil:
 		return cause
 	case job.FallbackStarted:
-		cause.Advice = s.checkRelatedAdvice()
-		return cause.withFirstSentence(subject + "took its place and " + s.relatedProgress() + ".")
+		adviseCause(&cause, s.checkRelatedAdvice())
+		return withFirstSentence(cause, subject+"took its place and "+s.relatedProgress()+".")
 	case s.relatedMayBeSent() && (!isParked(job) || isUndelivered(job)):
-		cause.Advice = s.checkRelatedAdvice()
-		return cause.withFirstSentence(subject + "has not been sent yet.")
+		adviseCause(&cause, s.checkRelatedAdvice())
+		return withFirstSentence(cause, subject+"has not been sent yet.")
 	case fallback.Reason == notifyqtype.ReasonFallbackUnused && job.SharedFallback != uuid.Nil:
-		return cause.withFirstSentence(subject + "was not used." + sharedFallbackNote)
+		return withFirstSentence(cause, subject+"was not used."+sharedFallbackNote)
 	case fallback.Reason == notifyqtype.ReasonFallbackUnused && refusedForOptOut(job):
-		cause.Advice = Advice{Do: "Send the notification again only if the recipient asks for it."}
-		return cause.withFirstSentence(subject + "was not sent, because the recipient may have opted out.")
+		adviseCause(&cause, Advice{Do: "Send the notification again only if the recipient asks for it."})
+		return withFirstSentence(cause, subject+"was not sent, because the recipient may have opted out.")
 	}
 
 	return cause
@@ -243,37 +243,37 @@ func (s *jobState) fallbackForText() string {
 }
 
 // withPrimary describes the primary of a fallback that ended without being sent.
-func (s *jobState) withPrimary(cause Cause) Cause {
+func (s *jobState) withPrimary(cause notifyqtype.Cause) notifyqtype.Cause {
 	job := &s.Job
 	primary := s.related
 	if primary == nil {
-		return cause.withFirstSentence(s.fallbackForText() + ".")
+		return withFirstSentence(cause, s.fallbackForText()+".")
 	}
 
 	progress := s.relatedProgress()
 	unused := job.Reason == notifyqtype.ReasonFallbackUnused
 	switch {
 	case s.relatedDecided(store.RequestSent) && !isUndelivered(primary):
-		cause.Advice = Advice{}
+		adviseCause(&cause, Advice{})
 	case job.FallbackStarted:
 		// The fallback stands for the request and keeps its own advice. The primary matters only if it may have been sent.
 		if !s.relatedDecided(store.RequestUnknown) {
-			return cause.withFirstSentence(s.fallbackForText() + ".")
+			return withFirstSentence(cause, s.fallbackForText()+".")
 		}
 	case unused && primary.SharedFallback != uuid.Nil:
-		cause.Advice = Advice{}
-		return cause.withFirstSentence(s.fallbackForText() + ", which " + progress + "." + sharedFallbackNote)
+		adviseCause(&cause, Advice{})
+		return withFirstSentence(cause, s.fallbackForText()+", which "+progress+"."+sharedFallbackNote)
 	case unused && (refusedForOptOut(primary) || primary.Reason == notifyqtype.ReasonSuppressed):
 		progress = "was not sent because its recipient may have opted out"
-		cause.Advice = s.checkRelatedAdvice()
+		adviseCause(&cause, s.checkRelatedAdvice())
 	case unused && primary.Reason == notifyqtype.ReasonUnreachable && primary.ErrorCode != "":
 		progress = "was cancelled because " + whyUnreachable(primary.ErrorCode)
-		cause.Advice = Advice{}
+		adviseCause(&cause, Advice{})
 	case unused, job.Reason == notifyqtype.ReasonExpired, job.Status == notifyqtype.StatusPending:
-		cause.Advice = s.checkRelatedAdvice()
+		adviseCause(&cause, s.checkRelatedAdvice())
 	}
 
-	return cause.withFirstSentence(s.fallbackForText() + ", which " + progress + ".")
+	return withFirstSentence(cause, s.fallbackForText()+", which "+progress+".")
 }
 
 // waitsForPrimary reports whether the job is a fallback that is not needed, or not yet. Its channel's state is then irrelevant.
@@ -294,7 +294,7 @@ func (s *jobState) primaryAccepted() bool {
 	return primary != nil && (s.relatedDecided(store.RequestSent) || isParked(primary)) && !isUndelivered(primary)
 }
 
-func describeFallback(state *jobState) Cause {
+func describeFallback(state *jobState) notifyqtype.Cause {
 	job := &state.Job
 	primary := state.related
 	text := state.fallbackForText()
@@ -303,23 +303,23 @@ func describeFallback(state *jobState) Cause {
 	postponed := state.primaryIs(notifyqtype.StatusPending) && job.UpdatedAt.After(job.CreatedAt)
 	switch {
 	case state.primaryAccepted() && state.isDue():
-		return Cause{Text: text + ", which " + state.relatedProgress() + ". It is not needed, and a worker will cancel it."}
+		return notifyqtype.Cause{Text: text + ", which " + state.relatedProgress() + ". It is not needed, and a worker will cancel it."}
 	case state.primaryAccepted():
 		until := reportDeadline(job)
 		text += ", which " + state.relatedProgress() + ". It is sent only if that message is reported undelivered by "
-		return Cause{Text: text + formatTime(until) + ".", Until: until}
+		return notifyqtype.Cause{Text: text + formatTime(until) + ".", Until: until}
 	case primary != nil && primary.SharedFallback != uuid.Nil && primary.Status.Terminal():
 		return state.untilNextAttempt(text + ", which " + state.relatedProgress() +
 			". It waits for the jobs of the user's other devices, and is checked again at")
 	case state.primaryIs(notifyqtype.StatusProcessing) && (state.isDue() || job.UpdatedAt.After(job.CreatedAt)):
-		return Cause{Text: text + ", whose attempt is in progress. It is sent if that attempt fails."}
+		return notifyqtype.Cause{Text: text + ", whose attempt is in progress. It is sent if that attempt fails."}
 	case state.isDue():
-		return Cause{Text: text + ", which has missed its deadline. That job stays pending until the fallback starts."}
-	case postponed && waitCode(primary.WaitsFor) == CauseCategoryLimit:
+		return notifyqtype.Cause{Text: text + ", which has missed its deadline. That job stays pending until the fallback starts."}
+	case postponed && waitCode(primary.WaitsFor) == notifyqtype.CauseCategoryLimit:
 		return state.untilNextAttempt(text + ", which waits for a limit of the " + job.Category + " category. " +
 			"The fallback waits with it until")
-	case job.NextAttemptAt.Sub(job.UpdatedAt) >= horizon, expiresBy(job, job.NextAttemptAt):
-		return Cause{Text: text + ". It is sent if that job fails."}
+	case job.NextAttemptAt.Sub(job.UpdatedAt) >= notifyqtype.Horizon, expiresBy(job, job.NextAttemptAt):
+		return notifyqtype.Cause{Text: text + ". It is sent if that job fails."}
 	case postponed && primary.AttemptCount == 0 && primary.LastError == "":
 		return state.untilNextAttempt(text + ". Both were held past the deadline, so that job goes first. " +
 			"The fallback is sent if it fails or is still pending at")
@@ -329,13 +329,13 @@ func describeFallback(state *jobState) Cause {
 }
 
 // cutShort amends a cause whose text ends with cause.Until, if the job expires or its fallback is due before then.
-func (s *jobState) cutShort(cause Cause) Cause {
+func (s *jobState) cutShort(cause notifyqtype.Cause) notifyqtype.Cause {
 	if expiresBy(&s.Job, cause.Until) {
 		return s.cutShortByExpiry(cause)
 	}
 
 	fallbackDueFirst := s.fallbackMayBeSent() && s.related.NextAttemptAt.Before(cause.Until)
-	if fallbackDueFirst && cause.Code != CauseUserTiming {
+	if fallbackDueFirst && cause.Code != notifyqtype.CauseUserTiming {
 		return s.cutShortByFallback(cause)
 	}
 	return cause
@@ -345,23 +345,24 @@ func (s *jobState) fallbackMayBeSent() bool {
 	return s.Job.FallbackID != uuid.Nil && s.relatedMayBeSent()
 }
 
-func (s *jobState) cutShortByExpiry(cause Cause) Cause {
+func (s *jobState) cutShortByExpiry(cause notifyqtype.Cause) notifyqtype.Cause {
 	cause.Until = s.Job.ExpiresAt
 	cause.Text = strings.TrimSuffix(cause.Text, ".") + ", but the job expires before that, at " + formatTime(s.Job.ExpiresAt) + "."
 	if s.fallbackMayBeSent() {
 		cause.Text += " Its " + s.fallbackPhrase() + " can still be sent."
 	}
 
-	newJobWouldWait := cause.Code == CauseTenantQuota || cause.Code == CauseTenantRate || cause.Code == CauseChannelBudget
+	newJobWouldWait := cause.Code == notifyqtype.CauseTenantQuota || cause.Code == notifyqtype.CauseTenantRate ||
+		cause.Code == notifyqtype.CauseChannelBudget
 	if !newJobWouldWait {
-		cause.Advice = s.sendAgainAdvice()
+		adviseCause(&cause, s.sendAgainAdvice())
 	}
 	return cause
 }
 
-func (s *jobState) cutShortByFallback(cause Cause) Cause {
+func (s *jobState) cutShortByFallback(cause notifyqtype.Cause) notifyqtype.Cause {
 	// A fallback shares the category's quiet hours and limits, unless they are for one channel, and then lets its primary go first.
-	byCategory := cause.Code == CauseQuietHours || cause.Code == CauseCategoryLimit
+	byCategory := cause.Code == notifyqtype.CauseQuietHours || cause.Code == notifyqtype.CauseCategoryLimit
 
 	due := s.related.NextAttemptAt
 	when := "already due"

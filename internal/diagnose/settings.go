@@ -8,6 +8,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const maxSettingProblems = 20
@@ -20,7 +21,7 @@ type processValue struct {
 }
 
 // settingProblems reports each setting on which running processes disagree, once.
-func (s *snapshot) settingProblems() []Problem {
+func (s *snapshot) settingProblems() []notifyqtype.Problem {
 	byKey := map[registration.Key][]processValue{}
 	for i := range s.processes {
 		for _, setting := range s.processes[i].Settings {
@@ -33,7 +34,7 @@ func (s *snapshot) settingProblems() []Problem {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Field, b.Field), cmp.Compare(a.Channel, b.Channel))
 	})
 
-	var problems []Problem
+	var problems []notifyqtype.Problem
 	reported := map[string]bool{}
 	for _, key := range keys {
 		values, how, do := s.firstDisagreement(key.Rule, byKey[key])
@@ -42,10 +43,10 @@ func (s *snapshot) settingProblems() []Problem {
 		}
 
 		reported[key.Name] = true
-		problem := Problem{
-			Code:    ProblemSettingsDiffer,
-			Level:   LevelWarning,
-			Channel: key.Channel,
+		problem := notifyqtype.Problem{
+			Code:    notifyqtype.ProblemSettingsDiffer,
+			Level:   notifyqtype.HealthWarning,
+			Channel: notifyqtype.Channel(key.Channel),
 			Count:   len(values),
 			Text:    key.Name,
 		}
@@ -174,24 +175,24 @@ func processNames(values []processValue) string {
 }
 
 // secretProblems reports tenants' endpoints whose deliveries wait because a worker could not decrypt their secret.
-func (s *snapshot) secretProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) secretProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, e := range s.unreadable {
 		endpoint := "webhook endpoint " + e.Name
 		if s.tenant == nil && e.Tenant != "" {
 			endpoint += " of tenant " + e.Tenant
 		}
 
-		problems = append(problems, Problem{
-			Code:     ProblemSecretUnreadable,
-			Level:    LevelWarning,
+		problems = append(problems, notifyqtype.Problem{
+			Code:     notifyqtype.ProblemSecretUnreadable,
+			Level:    notifyqtype.HealthWarning,
 			Tenant:   e.Tenant,
 			Endpoint: e.Name,
 			Count:    e.Deliveries,
 			Since:    e.Since,
 			Text:     "Deliveries to " + endpoint + " are waiting, because a worker cannot decrypt its secret.",
-			Advice: Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. " +
-				"If that key is lost, rotate the endpoint's secret."},
+			Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. " +
+				"If that key is lost, rotate the endpoint's secret.",
 		})
 	}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Limits on the rows that a health check reads.
@@ -27,10 +28,9 @@ const (
 	maxQuotedErrors = 10
 )
 
-// HealthParams configures [Reader.Health]. Both durations are required.
-type HealthParams struct {
-	LagWarning  time.Duration
-	LagCritical time.Duration
+// HealthRequest configures [Reader.Health]. Both lags are required. The caller applies the timeout.
+type HealthRequest struct {
+	notifyqtype.HealthParams
 
 	// Own holds settings of the caller that are compared even though it is not registered.
 	Own []registration.Setting
@@ -40,7 +40,7 @@ type HealthParams struct {
 }
 
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
-func (r Reader) Health(ctx context.Context, params HealthParams) (Health, error) {
+func (r Reader) Health(ctx context.Context, params HealthRequest) (notifyqtype.Health, error) {
 	snap, err := r.loadSnapshot(ctx, params) // snap is usable even after an error
 	if len(snap.unchecked) == 0 {
 		snap.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyExpiryNotice, maxKeyReminders) // reminders never change the level
@@ -60,8 +60,8 @@ func (r Reader) Health(ctx context.Context, params HealthParams) (Health, error)
 
 // quoteErrors adds the example job's last error to the problems of a failing provider, because it often names the remedy.
 // A problem stays as it is if its job cannot be read.
-func (r Reader) quoteErrors(ctx context.Context, problems []Problem) {
-	var failing []*Problem
+func (r Reader) quoteErrors(ctx context.Context, problems []notifyqtype.Problem) {
+	var failing []*notifyqtype.Problem
 	var ids []uuid.UUID
 	for i := range problems {
 		problem := &problems[i]
@@ -84,11 +84,16 @@ func (r Reader) quoteErrors(ctx context.Context, problems []Problem) {
 	}
 }
 
-var providerProblems = []ProblemCode{ProblemCircuitOpen, ProblemJobsHeld, ProblemFailedOver, ProblemChannelFailing}
+var providerProblems = []notifyqtype.ProblemCode{
+	notifyqtype.ProblemCircuitOpen,
+	notifyqtype.ProblemJobsHeld,
+	notifyqtype.ProblemFailedOver,
+	notifyqtype.ProblemChannelFailing,
+}
 
 // snapshot is the input to the health rules. The rules do no I/O.
 type snapshot struct {
-	HealthParams
+	HealthRequest
 	tenant    *string
 	now       time.Time
 	unchecked []string
@@ -146,8 +151,8 @@ type healthCheck struct {
 }
 
 // loadSnapshot runs the health checks. It returns an error only if all of them failed.
-func (r Reader) loadSnapshot(ctx context.Context, params HealthParams) (*snapshot, error) {
-	snap := &snapshot{HealthParams: params, tenant: r.Tenant, now: time.Now().UTC()}
+func (r Reader) loadSnapshot(ctx context.Context, params HealthRequest) (*snapshot, error) {
+	snap := &snapshot{HealthRequest: params, tenant: r.Tenant, now: time.Now().UTC()}
 	others, queue := r.healthChecks(params)
 
 	// The database check runs first, because it reads the clock and can explain why later checks block.
@@ -191,7 +196,7 @@ func (s *snapshot) runChecks(ctx context.Context, checks []healthCheck) {
 }
 
 // healthChecks separates the checks that read the queue table, so that a lock on it does not block the others.
-func (r Reader) healthChecks(params HealthParams) (others, queue []healthCheck) {
+func (r Reader) healthChecks(params HealthRequest) (others, queue []healthCheck) {
 	others = []healthCheck{
 		{name: "database", load: r.checkWritable},
 		{name: "workers", load: r.checkWorkers},

@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
@@ -92,8 +93,8 @@ func (r Reader) UntakenTopics(ctx context.Context, name string) ([]topics.Topic,
 }
 
 // failingTopicProblems starts with the topics that have the most failed events.
-func (s *snapshot) failingTopicProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) failingTopicProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for _, topic := range largestFirst(s.retriedTopics) {
 		count := topic.Repeated
 		failed := "failed repeatedly"
@@ -110,24 +111,22 @@ func (s *snapshot) failingTopicProblems() []Problem {
 			events = "at least " + events
 		}
 
-		problem := Problem{
-			Code:  ProblemEventsFailing,
-			Level: LevelWarning,
-			Count: count,
-			Since: topic.Since,
-			Topic: topic.Name,
-			Error: errorkind.Of(topic.LastError),
-			Text:  fmt.Sprintf("Publishing has %s for %s of topic %q.", failed, events, topic.Name),
-			Advice: Advice{
-				Do:      "Check the webhook endpoint or message broker. Then redrive the topic's failing events, or discard them.",
-				Command: "notifyq events " + shell.Join(flagWith("topic", topic.Name)...),
-			},
+		problem := notifyqtype.Problem{
+			Code:    notifyqtype.ProblemEventsFailing,
+			Level:   notifyqtype.HealthWarning,
+			Count:   count,
+			Since:   topic.Since,
+			Topic:   topic.Name,
+			Error:   errorkind.Of(topic.LastError),
+			Text:    fmt.Sprintf("Publishing has %s for %s of topic %q.", failed, events, topic.Name),
+			Do:      "Check the webhook endpoint or message broker. Then redrive the topic's failing events, or discard them.",
+			Command: "notifyq events " + shell.Join(flagWith("topic", topic.Name)...),
 		}
 		if problem.Error != "" {
 			problem.Text += ` Last error: "` + problem.Error + `".`
 		}
 		if strings.HasPrefix(topic.Name, topics.ForwardPrefix) {
-			problem.Advice.Do = "Check the receiving database or message broker. Do not discard requests that wait for a tenant's " +
+			problem.Do = "Check the receiving database or message broker. Do not discard requests that wait for a tenant's " +
 				"backlog or cap, because they are valid and will be retried."
 		}
 		problems = append(problems, problem)

@@ -17,7 +17,7 @@ import (
 
 // Wait is the main reason why an unfinished job has not been sent.
 type Wait struct {
-	Code string    // a notifyq.CauseCode
+	Code notifyqtype.CauseCode
 	Due  time.Time // zero if the job is due, or if no time decides when it is
 }
 
@@ -64,12 +64,14 @@ func (s *jobState) mainWait() Wait {
 	causes := s.explain()
 
 	// A budget or quota follows the job's due time among the causes, but it is the reason that a list cannot show otherwise.
-	i := slices.IndexFunc(causes, func(cause Cause) bool { return cause.Code != CauseNotDue && cause.Code != CauseRetry })
-	w := Wait{Code: string(causes[max(i, 0)].Code)}
+	i := slices.IndexFunc(causes, func(cause notifyqtype.Cause) bool {
+		return cause.Code != notifyqtype.CauseNotDue && cause.Code != notifyqtype.CauseRetry
+	})
+	w := Wait{Code: causes[max(i, 0)].Code}
 
 	due := s.Job.NextAttemptAt
-	endsWhenDue := slices.ContainsFunc(causes, func(cause Cause) bool {
-		return cause.Code != CauseFallback && cause.Until.Equal(due)
+	endsWhenDue := slices.ContainsFunc(causes, func(cause notifyqtype.Cause) bool {
+		return cause.Code != notifyqtype.CauseFallback && cause.Until.Equal(due)
 	})
 	if !s.isDue() && endsWhenDue && !store.IsWaitlistEnd(due) {
 		w.Due = due
@@ -249,7 +251,7 @@ const maxPositionReads = 10
 // the later jobs of its partition wait too.
 func (l *waitLoader) applyRate(ctx context.Context, state *jobState) error {
 	job := &state.Job
-	if state.limits.Rate <= 0 || l.positionReads == maxPositionReads || CauseCode(state.mainWait().Code) != CauseNext {
+	if state.limits.Rate <= 0 || l.positionReads == maxPositionReads || state.mainWait().Code != notifyqtype.CauseNext {
 		return nil
 	}
 

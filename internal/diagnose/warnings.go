@@ -564,36 +564,36 @@ var misspellingPattern = regexp.MustCompile(
 )
 
 // warningProblems reports the recent jobs that were sent despite a probable mistake.
-func (s *snapshot) warningProblems() []Problem {
-	var problems []Problem
+func (s *snapshot) warningProblems() []notifyqtype.Problem {
+	var problems []notifyqtype.Problem
 	for i := range s.results {
 		result := &s.results[i]
 
 		if result.Ignored.Jobs > 0 {
 			jobs := describeWarnedJobs(result.Channel, result.Ignored, store.WarningIgnored)
-			problems = append(problems, Problem{
-				Code:    ProblemPayloadIgnored,
-				Level:   LevelWarning,
-				Channel: result.Channel,
+			problems = append(problems, notifyqtype.Problem{
+				Code:    notifyqtype.ProblemPayloadIgnored,
+				Level:   notifyqtype.HealthWarning,
+				Channel: notifyqtype.Channel(result.Channel),
 				Count:   result.Ignored.Jobs,
 				JobID:   result.Ignored.Job,
 				Text:    "The provider ignored misspelled payload members of " + jobs + ".",
-				Advice: Advice{Do: "Correct the members that the jobs' warnings name. " +
-					"If such a member is your own, start its name with an underscore."},
+				Do: "Correct the members that the jobs' warnings name. " +
+					"If such a member is your own, start its name with an underscore.",
 			})
 		}
 
 		if result.WrongCategory.Jobs > 0 {
 			jobs := describeWarnedJobs(result.Channel, result.WrongCategory, store.WarningCategory)
-			problems = append(problems, Problem{
-				Code:    ProblemCategoryMismatch,
-				Level:   LevelWarning,
-				Channel: result.Channel,
+			problems = append(problems, notifyqtype.Problem{
+				Code:    notifyqtype.ProblemCategoryMismatch,
+				Level:   notifyqtype.HealthWarning,
+				Channel: notifyqtype.Channel(result.Channel),
 				Count:   result.WrongCategory.Jobs,
 				JobID:   result.WrongCategory.Job,
 				Text:    "The policy did not apply in full, because the category has the wrong case in " + jobs + ".",
-				Advice: Advice{Do: "Spell the category as in its policy. " +
-					"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links."},
+				Do: "Spell the category as in its policy. " +
+					"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links.",
 			})
 		}
 	}

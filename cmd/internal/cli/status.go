@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/holdtext"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 func statusCommand() command {
@@ -430,15 +431,15 @@ func (s *session) printHolds(holds []api.Hold) {
 			state += ", failed over"
 		}
 
-		scope := holdtext.Hold{
-			Channel:     h.Channel,
-			Scope:       h.Scope,
+		scope := notifyqtype.Hold{
+			Channel:     notifyqtype.Channel(h.Channel),
+			Scope:       notifyqtype.Scope(h.Scope),
 			Tenant:      h.Tenant,
 			AllTenants:  h.AllTenants,
 			Destination: string(h.Destination),
 		}
 
-		rows[i] = []string{scope.Jobs(), state, h.Cause, formatDuration(s.now().Sub(h.Since.Time))}
+		rows[i] = []string{holdtext.Jobs(scope), state, h.Cause, formatDuration(s.now().Sub(h.Since.Time))}
 	}
 
 	s.printTable([]column{

@@ -28,13 +28,9 @@ func Health(ctx context.Context, c *action.Client, p notifyqtype.HealthParams) (
 	p.LagCritical = cmp.Or(p.LagCritical, defaultLagCritical)
 	p.LagWarning = min(cmp.Or(p.LagWarning, defaultLagWarning), p.LagCritical)
 
-	params := diagnose.HealthParams{
-		LagWarning:   p.LagWarning,
-		LagCritical:  p.LagCritical,
-		MissingFiles: c.Users.Get().MissingFiles,
-	}
+	request := diagnose.HealthRequest{HealthParams: p, MissingFiles: c.Users.Get().MissingFiles}
 	if c.WebhookKeys != nil && c.Registrations.Load() == 0 {
-		params.Own = []registration.Setting{c.WebhookKeys.Setting()}
+		request.Own = []registration.Setting{c.WebhookKeys.Setting()}
 	}
 
 	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
@@ -42,38 +38,7 @@ func Health(ctx context.Context, c *action.Client, p notifyqtype.HealthParams) (
 	defer cancel()
 
 	// The report is valid even with an error: it names the checks that did not complete.
-	report, err := c.DiagnosticReader().Health(ctx, params)
-
-	health := notifyqtype.Health{Level: notifyqtype.HealthLevel(report.Level), CheckedAt: action.UTC(report.CheckedAt), Unchecked: report.Unchecked}
-	if report.Channels != nil {
-		health.Channels = channelStates(report.Channels)
-	}
-
-	for _, r := range report.Reminders {
-		health.Reminders = append(health.Reminders, notifyqtype.Reminder(r))
-	}
-
-	for _, p := range report.Problems {
-		health.Problems = append(health.Problems, notifyqtype.Problem{
-			Code:     notifyqtype.ProblemCode(p.Code),
-			Level:    notifyqtype.HealthLevel(p.Level),
-			Text:     p.Text,
-			Do:       p.Do,
-			Command:  p.Command,
-			Since:    action.UTC(p.Since),
-			Count:    p.Count,
-			Channel:  notifyqtype.Channel(p.Channel),
-			Tenant:   p.Tenant,
-			Endpoint: p.Endpoint,
-			Status:   notifyqtype.Status(p.Status),
-			Error:    p.Error,
-			JobID:    p.JobID,
-			Group:    p.Group,
-			Category: p.Category,
-			Topic:    p.Topic,
-		})
-	}
-
+	health, err := c.DiagnosticReader().Health(ctx, request)
 	return health, action.DatabaseError("health", err)
 }
 
@@ -129,39 +94,6 @@ func ChannelStates(ctx context.Context, c *action.Client) ([]notifyqtype.Channel
 		return nil, err
 	}
 
-	channels, err := c.DiagnosticReader().Channels(ctx)
-	if err != nil {
-		return nil, action.DatabaseError("channels", err)
-	}
-
-	return channelStates(channels), nil
-}
-
-func channelStates(channels []diagnose.Channel) []notifyqtype.ChannelState {
-	states := make([]notifyqtype.ChannelState, len(channels))
-	for i := range channels {
-		c := &channels[i]
-		states[i] = notifyqtype.ChannelState{
-			Channel:    notifyqtype.Channel(c.Name),
-			PausedAt:   action.UTC(c.PausedAt),
-			PausedBy:   c.PausedBy.Actor,
-			PausedFor:  c.PausedBy.Reason,
-			DoubtedAt:  action.UTC(c.CircuitOpenedAt),
-			ProbeAt:    action.UTC(c.ProbeAt),
-			Workers:    c.Workers,
-			Due:        c.Due,
-			Lag:        c.Lag,
-			ReadyLag:   c.ReadyLag,
-			Limited:    c.Limited,
-			Reports:    c.Reports,
-			PausedWith: notifyqtype.Channel(c.PausedWith),
-			Budget:     notifyqtype.Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve},
-			BudgetUsed: c.BudgetUsed,
-
-			AccountReports: c.AccountReports,
-			AccountsDown:   c.AccountOutage.Accounts,
-		}
-	}
-
-	return states
+	states, err := c.DiagnosticReader().Channels(ctx)
+	return states, action.DatabaseError("channels", err)
 }

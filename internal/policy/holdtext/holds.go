@@ -1,26 +1,16 @@
 // Package holdtext describes holds in the same words for the library, the CLI and the console.
 package holdtext
 
-import "github.com/notifyq/notifyq/internal/store"
-
-// Hold is a scope whose circuit is open or whose rate is lowered. The fields match those of notifyq.Hold.
-type Hold struct {
-	Channel     string
-	Scope       string
-	Tenant      string
-	Destination string
-	Provider    string
-	Cause       string
-	AllTenants  bool
-	CircuitOpen bool
-	FailedOver  bool
-}
+import (
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
 
 // Jobs names the held jobs, as in `EMAIL jobs of tenant "acme" to example.com`.
-func (h Hold) Jobs() string {
-	jobs := h.Channel + " jobs"
+func Jobs(h notifyqtype.Hold) string {
+	jobs := string(h.Channel) + " jobs"
 	switch {
-	case h.Scope == "provider":
+	case h.Scope == notifyqtype.ScopeProvider:
 		return "all " + jobs
 	case h.Tenant != "":
 		jobs += ` of tenant "` + h.Tenant + `"`
@@ -29,10 +19,11 @@ func (h Hold) Jobs() string {
 	}
 
 	switch h.Scope {
-	case "recipient":
+	case notifyqtype.ScopeRecipient:
 		jobs += " to one recipient"
-	case "destination":
+	case notifyqtype.ScopeDestination:
 		jobs += " to " + h.Destination
+	case notifyqtype.ScopeMessage, notifyqtype.ScopeTenant, notifyqtype.ScopeProvider:
 	}
 	return jobs
 }
@@ -46,10 +37,10 @@ func ProviderName(provider string) string {
 }
 
 // Summary describes the hold in a sentence without a final period. It omits an empty or unknown cause.
-func (h Hold) Summary() string {
-	text := "The rate is lowered for " + h.Jobs()
+func Summary(h notifyqtype.Hold) string {
+	text := "The rate is lowered for " + Jobs(h)
 	if h.CircuitOpen {
-		text = "The circuit is open for " + h.Jobs()
+		text = "The circuit is open for " + Jobs(h)
 	}
 	switch h.Provider {
 	case "":
