@@ -205,7 +205,7 @@ select count(*) from (select id, tenant from notifyq.notifications where $1 in (
 			rows, _ := p.pool.Query(t.Context(), p.store.tenantStatsText(tenant), tenant, CountCap+1, sample+1)
 			stats, err := collectCounts(rows)
 			require.NoError(t, err)
-			require.Equal(t, want, stats.ByStatus[StatusSent], "the latest %d jobs of %q", sample, tenant)
+			require.Equal(t, want, stats.Jobs[notifyqtype.StatusSent], "the latest %d jobs of %q", sample, tenant)
 		}
 	}
 }

@@ -16,18 +16,6 @@ import (
 // CountCap is the limit above which a count is an estimate or a lower bound.
 const CountCap = 1_000_000
 
-// Stats are counts by status and the wait of the oldest due job.
-type Stats struct {
-	ByStatus  map[int16]int64
-	Estimated bool
-	Lag       time.Duration
-
-	// DeadRows counts queue rows awaiting vacuum. SnapshotAge is the age, in transactions, of the oldest snapshot that
-	// may block their removal. Both are zero in a tenant's statistics.
-	DeadRows    int64
-	SnapshotAge int64
-}
-
 // Each count stops at $1. Unfinished and failed jobs are counted without reading other rows. Sent jobs dominate the history, so
 // above the cap their count is the planner's estimate. Below it, they are the outcomes that remain, which the primary key can count.
 var statsSQL = register(`
@@ -84,11 +72,11 @@ select pg_catalog.pg_stat_get_dead_tuples('@notification_queue'::regclass),
                 union all select xmin from pg_catalog.pg_replication_slots
                 union all select transaction from pg_catalog.pg_prepared_xacts where database = current_database()) as held(xmin))`)
 
-// Stats counts the jobs of all tenants.
-func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
+// Stats counts the jobs of all tenants. It omits the outbox, and its lag includes the waits for limits.
+func (s *Store) Stats(ctx context.Context, q Querier) (notifyqtype.Stats, error) {
 	rows, err := q.Query(ctx, s.sql(statsSQL), CountCap+1)
 	if err != nil {
-		return Stats{}, err
+		return notifyqtype.Stats{}, err
 	}
 
 	stats, err := collectCounts(rows)
@@ -101,22 +89,28 @@ func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
 		return stats, err
 	}
 
-	stats.Lag = fromMicros(lagMicros)
+	stats.QueueLag = fromMicros(lagMicros)
 	stats.DeadRows, stats.SnapshotAge, err = s.Dead(ctx, q)
 	return stats, err
 }
 
 // collectCounts scans rows of status, count, whether the count was capped, and optional lag.
-func collectCounts(rows pgx.Rows) (Stats, error) {
-	stats := Stats{ByStatus: make(map[int16]int64, 6)}
+func collectCounts(rows pgx.Rows) (notifyqtype.Stats, error) {
+	stats := notifyqtype.Stats{Jobs: make(map[notifyqtype.Status]int64, len(Statuses))}
+	for _, status := range Statuses {
+		stats.Jobs[status] = 0
+	}
+
 	var status int16
 	var n, lagMicros int64
 	var capped bool
 
 	_, err := pgx.ForEachRow(rows, []any{&status, &n, &capped, &lagMicros}, func() error {
-		stats.ByStatus[status] = n
+		if known := StatusOf(status); known != "" {
+			stats.Jobs[known] = n
+		}
 		stats.Estimated = stats.Estimated || capped
-		stats.Lag = max(stats.Lag, fromMicros(lagMicros))
+		stats.QueueLag = max(stats.QueueLag, fromMicros(lagMicros))
 		return nil
 	})
 	return stats, err
@@ -185,8 +179,8 @@ var (
 )
 
 // TenantStats is Stats for the jobs of a tenant.
-func (s *Store) TenantStats(ctx context.Context, pool *pgxpool.Pool, tenant string) (Stats, error) {
-	var stats Stats
+func (s *Store) TenantStats(ctx context.Context, pool *pgxpool.Pool, tenant string) (notifyqtype.Stats, error) {
+	var stats notifyqtype.Stats
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.tenantStatsText(tenant), tenant, CountCap+1, TenantCap+1).Query(func(rows pgx.Rows) (err error) {
 			stats, err = collectCounts(rows)

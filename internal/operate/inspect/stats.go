@@ -19,19 +19,19 @@ import (
 
 // Stats implements notifyq.Client.Stats.
 func Stats(ctx context.Context, c *action.Client) (notifyqtype.Stats, error) {
-	var rows store.Stats
+	var stats notifyqtype.Stats
 	var outbox store.Outbox
 	err := c.Read(ctx, action.StatsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		if c.Tenant != nil {
-			rows, err = c.Store.TenantStats(ctx, from.Pool, *c.Tenant)
+			stats, err = c.Store.TenantStats(ctx, from.Pool, *c.Tenant)
 		} else {
-			rows, err = c.Store.Stats(ctx, from.Pool)
+			stats, err = c.Store.Stats(ctx, from.Pool)
 		}
 		if err != nil {
 			return true, err
 		}
 
-		rows.Lag, err = lagWithoutLimits(ctx, c, from.Pool, rows.Lag)
+		stats.QueueLag, err = lagWithoutLimits(ctx, c, from.Pool, stats.QueueLag)
 		if err != nil {
 			return true, err
 		}
@@ -40,7 +40,7 @@ func Stats(ctx context.Context, c *action.Client) (notifyqtype.Stats, error) {
 		}
 
 		if from.Standby { // only the primary has vacuum statistics
-			rows.DeadRows, rows.SnapshotAge = deadRows(ctx, c)
+			stats.DeadRows, stats.SnapshotAge = deadRows(ctx, c)
 		}
 
 		outbox, err = c.Store.Outbox(ctx, from.Pool, FailureThresholds())
@@ -48,18 +48,6 @@ func Stats(ctx context.Context, c *action.Client) (notifyqtype.Stats, error) {
 	})
 	if err != nil {
 		return notifyqtype.Stats{}, action.DatabaseError("stats", err)
-	}
-
-	stats := notifyqtype.Stats{
-		Jobs:        make(map[notifyqtype.Status]int64, len(store.Statuses)),
-		Estimated:   rows.Estimated,
-		QueueLag:    rows.Lag,
-		DeadRows:    rows.DeadRows,
-		SnapshotAge: rows.SnapshotAge,
-	}
-
-	for i, status := range store.Statuses {
-		stats.Jobs[status] = rows.ByStatus[int16(i)]
 	}
 
 	if c.Tenant == nil {
