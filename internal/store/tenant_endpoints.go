@@ -60,7 +60,7 @@ func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
 		timeScanner{&endpoint.DisabledAt},
 		timeScanner{&endpoint.EnabledAt},
 		&endpoint.Reason,
-		&endpoint.ReadAt,
+		timeScanner{&endpoint.ReadAt},
 	)
 	return endpoint, err
 }
@@ -138,7 +138,7 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *T
 		endpoint.Events,
 		endpoint.Secret,
 	)
-	return row.Scan(&endpoint.CreatedAt)
+	return row.Scan(timeScanner{&endpoint.CreatedAt})
 }
 
 var saveTenantEndpointSQL = register(`
