@@ -269,7 +269,8 @@ func copiesWarning(jobs []uuid.UUID, complete bool) string {
 		}
 		sentences = append(sentences,
 			"The address is also in other people's jobs: "+strings.Join(names, ", ")+".",
-			"Erasure removes it only from the cc and bcc of unsent mail. Erase the recipients of those jobs, or wait until retention deletes them.")
+			"Erasure removes it only from the cc and bcc of unsent mail. "+
+				"Erase the recipients of those jobs, or wait until retention deletes them.")
 	}
 
 	if !complete {

@@ -13,7 +13,8 @@ import (
 
 // DiscardEvents implements notifyq.Client.DiscardEvents.
 func DiscardEvents(ctx context.Context, c *action.Client, p notifyqtype.DiscardEventsParams) (notifyqtype.DiscardedEvents, error) {
-	if err := cmp.Or(checkOutboxAccess(c), action.CheckName("Topic", p.Topic, notifyqtype.MaxTopicBytes), action.CheckOperation(p.Operation)); err != nil {
+	topicErr := action.CheckName("Topic", p.Topic, notifyqtype.MaxTopicBytes)
+	if err := cmp.Or(checkOutboxAccess(c), topicErr, action.CheckOperation(p.Operation)); err != nil {
 		return notifyqtype.DiscardedEvents{}, err
 	}
 	if p.DryRun && p.Confirmation != "" {

@@ -188,7 +188,8 @@ func checkTopicRedrive(p *notifyqtype.RedriveEventsParams) error {
 
 // changeEvents applies change to all of ids, and adds what it has committed to total.
 func changeEvents(
-	ctx context.Context, c *action.Client, ids []uuid.UUID, total *store.TopicChange, change func(store.Querier, []uuid.UUID) (store.TopicChange, error),
+	ctx context.Context, c *action.Client, ids []uuid.UUID, total *store.TopicChange,
+	change func(store.Querier, []uuid.UUID) (store.TopicChange, error),
 ) error {
 	size := len(ids)
 	for len(ids) > 0 {

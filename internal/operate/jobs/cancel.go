@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Cancel implements notifyq.Client.Cancel and its variants for transactions.
 func Cancel(ctx context.Context, c *action.Client, tx action.Tx, id uuid.UUID, op notifyqtype.Operation) (notifyqtype.Job, error) {
 	return action.Perform(ctx, c, tx, action.Action[notifyqtype.Job]{
 		Name:      "cancel",
@@ -112,6 +113,7 @@ func CancelByKey(ctx context.Context, c *action.Client, key string, op notifyqty
 
 var errNoticeKey = fmt.Errorf("%w: the key belongs to a notice; use Retract of package users", notifyqtype.ErrNotFound)
 
+// CancelByKeyInTx is CancelByKey in a transaction, without its warnings.
 func CancelByKeyInTx(ctx context.Context, c *action.Client, tx action.Tx, key string, op notifyqtype.Operation) (notifyqtype.Job, error) {
 	return action.Perform(ctx, c, tx, action.Action[notifyqtype.Job]{
 		Name:          "cancel",
@@ -153,7 +155,8 @@ func unknownKeyError(ctx context.Context, c *action.Client, q store.Querier, key
 
 // mayHaveArrived reports whether job was sent and no report says that it was not delivered.
 func mayHaveArrived(job *notifyqtype.Job) bool {
-	return job.Status == notifyqtype.StatusSent && job.DeliveryState != notifyqtype.DeliveryBounced && job.DeliveryState != notifyqtype.DeliveryDropped
+	undelivered := job.DeliveryState == notifyqtype.DeliveryBounced || job.DeliveryState == notifyqtype.DeliveryDropped
+	return job.Status == notifyqtype.StatusSent && !undelivered
 }
 
 // cancelClaimed is like cancelJob, but marks a job that is in flight.
@@ -176,7 +179,8 @@ func cancelRemainingFallback(
 	ctx context.Context, c *action.Client, q store.Querier, primary *notifyqtype.Job, op notifyqtype.Operation,
 ) (notifyqtype.Job, error) {
 	fallback, err := cancelClaimed(ctx, c, q, primary.FallbackID, op)
-	if errors.Is(err, notifyqtype.ErrNotCancellable) || errors.Is(err, notifyqtype.ErrNotFound) || fallback.Reason == notifyqtype.ReasonFallbackUnused {
+	tooLate := errors.Is(err, notifyqtype.ErrNotCancellable) || errors.Is(err, notifyqtype.ErrNotFound)
+	if tooLate || fallback.Reason == notifyqtype.ReasonFallbackUnused {
 		return *primary, notifyqtype.ErrNotCancellable
 	}
 	if err != nil {
@@ -230,7 +234,7 @@ func LogJob(c *action.Client, event string, op notifyqtype.Operation) func(notif
 }
 
 // reportJob is like LogJob, but also warns if the job's notice has an inbox item that still waits.
-func reportJob(ctx context.Context, c *action.Client, action, event string, op notifyqtype.Operation) func(notifyqtype.Job) {
+func reportJob(ctx context.Context, c *action.Client, name, event string, op notifyqtype.Operation) func(notifyqtype.Job) {
 	return func(job notifyqtype.Job) {
 		LogJob(c, event, op)(job)
 
@@ -239,14 +243,16 @@ func reportJob(ctx context.Context, c *action.Client, action, event string, op n
 			return
 		}
 
-		c.Warn(ctx, action, diagnose.Target{
+		c.Warn(ctx, name, diagnose.Target{
 			Items: store.ItemFilter{
 				GroupKey: store.GroupKey{Tenant: job.Tenant},
 				User:     job.User,
 				Key:      job.IdempotencyKey[:end],
 			},
 			ItemsWarning: "The notice's scheduled inbox item is unchanged, and will still appear at its own time. " +
-				warn.Advice(ctx, "Retract the notice to remove it.", "To remove it, cancel its group, or have the application retract the notice."),
+				warn.Advice(ctx,
+					"Retract the notice to remove it.",
+					"To remove it, cancel its group, or have the application retract the notice."),
 		})
 	}
 }

@@ -117,6 +117,7 @@ func uncancelledRequests(ctx context.Context, c *action.Client, p *notifyqtype.C
 	return WaitingRequests(ctx, c, requests)
 }
 
+// WaitingRequests counts the matching requests of notify_json that have yet to create their jobs.
 func WaitingRequests(ctx context.Context, c *action.Client, filter store.RequestFilter) diagnose.WaitingRequests {
 	return diagnose.Reader{Store: c.Store, Pool: c.Pool}.CountRequests(ctx, filter, c.Margins.Warning)
 }
@@ -124,7 +125,8 @@ func WaitingRequests(ctx context.Context, c *action.Client, filter store.Request
 // cancelPages cancels or counts jobs, and then a whole group's inbox items, until its time runs out. It adds their numbers to
 // done. The returned page says where the next call continues.
 func cancelPages(
-	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, filter store.Filter, before uuid.UUID, onePage bool, done *notifyqtype.Cancelled,
+	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, filter store.Filter, before uuid.UUID, onePage bool,
+	done *notifyqtype.Cancelled,
 ) (store.Page, error) {
 	began := time.Now()
 	audit := store.NewBulkAction(p.Operation, cancelDetails(&p.Filter))
@@ -220,7 +222,8 @@ func isWholeGroup(p *notifyqtype.ListParams) bool {
 
 // cancelItems removes or counts a group's waiting inbox items, and reports whether its time ran out first.
 func cancelItems(
-	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, g store.GroupKey, began time.Time, audit store.BulkAction, done *notifyqtype.Cancelled,
+	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, g store.GroupKey, began time.Time, audit store.BulkAction,
+	done *notifyqtype.Cancelled,
 ) (more bool, err error) {
 	if p.DryRun {
 		filter := store.ItemFilter{GroupKey: g, StoredBefore: done.Until}
@@ -278,6 +281,7 @@ func warnOfItems(
 	c.Warn(ctx, "cancel", target)
 }
 
+// FilterTarget says what to check for a probable mistake, after a filter has matched the given number of jobs.
 func FilterTarget(c *action.Client, filter *notifyqtype.ListParams, matched int) diagnose.Target {
 	target := c.WarningTarget(filter.Tenant, filter.Channel)
 	if matched > 0 { // cancelling the jobs of a misspelled channel is no mistake
@@ -342,7 +346,8 @@ func warnOfFutureJobs(ctx context.Context, c *action.Client, f *notifyqtype.List
 
 // cancelJobs cancels or counts jobs, and adds their number to done.
 func cancelJobs(
-	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, tenant *string, jobs []store.Job, audit store.BulkAction, done *notifyqtype.Cancelled,
+	ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, tenant *string, jobs []store.Job, audit store.BulkAction,
+	done *notifyqtype.Cancelled,
 ) error {
 	warnOfFutureJobs(ctx, c, &p.Filter, jobs)
 	if p.DryRun {

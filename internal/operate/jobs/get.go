@@ -37,6 +37,7 @@ func Get(ctx context.Context, c *action.Client, id uuid.UUID) (notifyqtype.Job, 
 
 type readCall = groupcommit.Call[uuid.UUID, action.FoundJob]
 
+// NewReads returns the group that combines concurrent calls of Get into one statement.
 func NewReads(c *action.Client) action.Reads {
 	return &groupcommit.Group[uuid.UUID, action.FoundJob]{
 		Run:      func(ctx context.Context, calls []*readCall) []*readCall { return readBatch(ctx, c, calls) },
@@ -136,7 +137,7 @@ func allVisible(c *action.Client, rows []store.Job) []notifyqtype.Job {
 	return action.FromRows(rows, func(row *store.Job) notifyqtype.Job { return Visible(c, row) })
 }
 
-// Single converts the result of a query for one job.
+// Single returns the job that a query for one job has found, as this client sees it, or ErrNotFound.
 func Single(c *action.Client, rows []store.Job, err error) (notifyqtype.Job, error) {
 	if err != nil {
 		return notifyqtype.Job{}, action.DatabaseError("read", err)

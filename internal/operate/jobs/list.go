@@ -189,13 +189,19 @@ func checkSource(p *notifyqtype.ListParams, clientTenant string) error {
 }
 
 func checkDelivery(p *notifyqtype.ListParams) error {
-	states := []notifyqtype.DeliveryState{notifyqtype.DeliveryDelivered, notifyqtype.DeliveryBounced, notifyqtype.DeliveryComplained, notifyqtype.DeliveryDropped}
+	states := []notifyqtype.DeliveryState{
+		notifyqtype.DeliveryDelivered,
+		notifyqtype.DeliveryBounced,
+		notifyqtype.DeliveryComplained,
+		notifyqtype.DeliveryDropped,
+	}
 	if p.DeliveryState != "" && !slices.Contains(states, p.DeliveryState) {
 		return action.Invalid("DeliveryState", "must be delivered, bounced, complained or dropped")
 	}
 	return action.CheckOptionalName("Category", p.Category)
 }
 
+// ParsePeriod validates a time range. Its errors name the given fields.
 func ParsePeriod(sinceField, untilField string, since, until time.Time) (store.Period, error) {
 	if err := cmp.Or(action.CheckTime(sinceField, since), action.CheckTime(untilField, until)); err != nil {
 		return store.Period{}, err
@@ -206,6 +212,7 @@ func ParsePeriod(sinceField, untilField string, since, until time.Time) (store.P
 	return store.Period{Since: action.UTC(since), Until: action.UTC(until)}, nil
 }
 
+// ErrorFilter validates the filters for jobs whose error is similar to one text, or contains another.
 func ErrorFilter(similar, contains string) (store.ErrorFilter, error) {
 	f := store.ErrorFilter{
 		Kind:     errorkind.Of(similar),

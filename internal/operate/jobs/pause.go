@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// SetChannelPaused implements notifyq.Client.PauseChannel and ResumeChannel.
 func SetChannelPaused(ctx context.Context, c *action.Client, channel notifyqtype.Channel, paused bool, op notifyqtype.Operation) error {
 	a := action.Action[action.None]{
 		Name:          "pause",

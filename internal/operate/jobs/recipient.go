@@ -93,6 +93,7 @@ func emailChannelsOf(
 	return action.FromRows(names, func(name *string) notifyqtype.Channel { return notifyqtype.Channel(*name) }), nil
 }
 
+// RecipientKeys is a set of the keys under which jobs are stored.
 type RecipientKeys []store.RecipientKey
 
 // Add adds a key for one channel, or for all if channel is empty. Keys are per channel because two strings can be the
@@ -201,6 +202,7 @@ func (s *Spellings) Filter() store.Filter {
 	return store.Filter{Tenant: s.tenant, RecipientKeys: s.Keys, Addresses: s.Addresses}
 }
 
+// FindSpellings finds the spellings of a recipient in stored jobs. Its arguments are those of FindRecipientKeys.
 func FindSpellings(
 	ctx context.Context, c *action.Client, server *pgxpool.Pool, tenant *string, recipient string, steps int,
 ) (*Spellings, error) {

@@ -178,8 +178,10 @@ func List(ctx context.Context, c *action.Client) ([]notifyqtype.Redrive, error) 
 	return action.FromRows(rows, convert), action.DatabaseError("list redrives", err)
 }
 
+// Change pauses, resumes or cancels a redrive that is in one of the states from.
 func Change(
-	ctx context.Context, c *action.Client, id uuid.UUID, to notifyqtype.RedriveState, op notifyqtype.Operation, from ...notifyqtype.RedriveState,
+	ctx context.Context, c *action.Client, id uuid.UUID, to notifyqtype.RedriveState, op notifyqtype.Operation,
+	from ...notifyqtype.RedriveState,
 ) (notifyqtype.Redrive, error) {
 	states := make([]string, len(from))
 	for i, state := range from {

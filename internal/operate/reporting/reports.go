@@ -235,6 +235,7 @@ func commitReports(ctx context.Context, c *action.Client, batch []deliveryreport
 
 type reportCall = groupcommit.Call[[]deliveryreport.Report, []deliveryreport.Report]
 
+// NewCommits returns the group that combines concurrent calls of Record into one transaction.
 func NewCommits(c *action.Client) action.ReportCommits {
 	return &groupcommit.Group[[]deliveryreport.Report, []deliveryreport.Report]{
 		Run:      func(ctx context.Context, calls []*reportCall) []*reportCall { return commitReportCalls(ctx, c, calls) },

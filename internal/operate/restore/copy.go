@@ -8,6 +8,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// DecideCopy implements notifyq.Client.ReleaseCopy and CancelCopy. It logs the decision as event.
 func DecideCopy(ctx context.Context, c *action.Client, decision store.CopyDecision, event string, op notifyqtype.Operation) error {
 	_, err := action.Perform(ctx, c, action.OwnTx, action.Action[action.None]{
 		Name:          string(decision) + " copy",

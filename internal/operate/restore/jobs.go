@@ -163,7 +163,15 @@ func (r *replay) findCalls() replayedCalls {
 
 // isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
 func isCancellation(event *journal.Event) bool {
-	failures := []string{notifyqtype.ReasonExpired, notifyqtype.ReasonRefused, notifyqtype.ReasonNotAllowed, notifyqtype.ReasonStateLost, notifyqtype.ReasonExhausted, notifyqtype.ReasonLeaseExpired, notifyqtype.ReasonAmbiguous}
+	failures := []string{
+		notifyqtype.ReasonExpired,
+		notifyqtype.ReasonRefused,
+		notifyqtype.ReasonNotAllowed,
+		notifyqtype.ReasonStateLost,
+		notifyqtype.ReasonExhausted,
+		notifyqtype.ReasonLeaseExpired,
+		notifyqtype.ReasonAmbiguous,
+	}
 	return event.Outcome == store.RequestCancelled || (event.Outcome == store.RequestUnknown && !slices.Contains(failures, event.Reason))
 }
 
@@ -414,7 +422,14 @@ func (r *replay) findEventsOfRequests(ctx context.Context) (missing map[uuid.UUI
 
 // withoutOperatorsReason removes text that may name a person, because no erasure would find it in a request.
 func withoutOperatorsReason(event *journal.Event) *journal.Event {
-	known := []string{store.OmittedRead, notifyqtype.ReasonRetracted, notifyqtype.ReasonReplaced, notifyqtype.ReasonGroupCancelled, notifyqtype.ReasonFallbackUnused, notifyqtype.ReasonCategoryLimit}
+	known := []string{
+		store.OmittedRead,
+		notifyqtype.ReasonRetracted,
+		notifyqtype.ReasonReplaced,
+		notifyqtype.ReasonGroupCancelled,
+		notifyqtype.ReasonFallbackUnused,
+		notifyqtype.ReasonCategoryLimit,
+	}
 	if !isCancellation(event) || isAutomatic(event.Reason) || slices.Contains(known, event.Reason) {
 		return event
 	}

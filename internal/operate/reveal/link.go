@@ -13,6 +13,7 @@ import (
 // shownLink replaces the unsubscribe link. Its top-level domain is reserved, and never resolves.
 const shownLink = "https://unsubscribe.invalid/link"
 
+// WithShownLink replaces each spelling of a working unsubscribe link with ShownLink.
 func WithShownLink(payload []byte, link string) []byte {
 	if link == "" {
 		return payload
@@ -59,4 +60,5 @@ func replaceLink(payload, link []byte) []byte {
 	return append(out, payload...)
 }
 
+// Checksum is stored with a sent message, to tell whether rendering it again gives the same text.
 func Checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)) }

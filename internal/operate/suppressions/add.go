@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Add implements notifyq.Suppressions.Add and its variants for transactions.
 func Add(
 	ctx context.Context, c *action.Client, tx action.Tx, s notifyqtype.Suppression, op notifyqtype.Operation,
 ) (notifyqtype.Suppression, error) {
@@ -199,6 +200,7 @@ func toEntry(c *action.Client, s *notifyqtype.Suppression) (store.Suppression, e
 	return entry, action.CheckRecipient("Address", s.Channel, entry.Address)
 }
 
+// CheckReason returns an error unless r is known or empty.
 func CheckReason(r notifyqtype.SuppressionReason) error {
 	switch r {
 	case "", notifyqtype.SuppressionBounce, notifyqtype.SuppressionInvalid, notifyqtype.SuppressionComplaint,

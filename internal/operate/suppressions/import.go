@@ -119,7 +119,8 @@ func (w *suppressionWriter) flush(ctx context.Context) error {
 
 // addAll skips the entries that do not fit into the cap, and counts them in refused.
 func addAll(
-	ctx context.Context, c *action.Client, q store.Querier, secret *store.Secret, entries iter.Seq2[notifyqtype.Suppression, error], op notifyqtype.Operation,
+	ctx context.Context, c *action.Client, q store.Querier, secret *store.Secret,
+	entries iter.Seq2[notifyqtype.Suppression, error], op notifyqtype.Operation,
 ) (added, refused int, err error) {
 	writer := suppressionWriter{client: c, tx: q, secret: secret}
 

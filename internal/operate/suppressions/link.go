@@ -257,5 +257,10 @@ func optOutsLike(entry *store.Suppression) store.SuppressionFilter {
 }
 
 func subscriptionOf(entry *store.Suppression, unsubscribed bool) notifyqtype.Subscription {
-	return notifyqtype.Subscription{Tenant: entry.Tenant, Channel: notifyqtype.Channel(entry.Channel), Category: entry.Category, Unsubscribed: unsubscribed}
+	return notifyqtype.Subscription{
+		Tenant:       entry.Tenant,
+		Channel:      notifyqtype.Channel(entry.Channel),
+		Category:     entry.Category,
+		Unsubscribed: unsubscribed,
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Remove implements notifyq.Suppressions.Remove and its variants for transactions.
 func Remove(ctx context.Context, c *action.Client, tx action.Tx, f *notifyqtype.SuppressionFilter, op notifyqtype.Operation) (int, error) {
 	filter, err := storeFilter(c, f)
 	if err != nil {

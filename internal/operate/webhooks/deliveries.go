@@ -17,9 +17,10 @@ import (
 // SendTest implements notifyq.WebhookEndpoints.SendTest.
 func SendTest(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (uuid.UUID, error) {
 	id := uuid.New()
-	_, err := changeEndpoint(ctx, c, "test_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
 		return c.Store.InsertTestDelivery(ctx, q, endpoint, id, notifyqtype.TopicWebhookTest)
-	})
+	}
+	_, err := changeEndpoint(ctx, c, "test_webhook", name, op, change)
 	if err != nil {
 		return uuid.Nil, err
 	}
@@ -59,13 +60,14 @@ func Replay(
 		return 0, "", action.Invalid("Since", "is required unless an event ID or a state is given")
 	}
 
-	_, err = changeEndpoint(ctx, c, "replay_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) (err error) {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) (err error) {
 		replayed, next, err = replayPage(ctx, c, q, endpoint, filter)
 		entry.Affected = replayed
 		entry.BulkID = c.Options.AuditID
 		entry.Details = audittext.OfReplay(f.EventID, string(f.State)).WithTime("since", f.Since).WithTime("until", f.Until)
 		return err
-	})
+	}
+	_, err = changeEndpoint(ctx, c, "replay_webhook", name, op, change)
 	if err != nil {
 		return 0, "", err
 	}
@@ -104,6 +106,7 @@ func logPage(
 // EndOfLog is later than every delivery.
 var EndOfLog = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 
+// ParseDeliveryFilter validates f and fills in its defaults.
 func ParseDeliveryFilter(f *notifyqtype.WebhookDeliveryFilter, defaultLimit int) (store.DeliveryFilter, error) {
 	out := store.DeliveryFilter{
 		States:  []int32{store.DeliveryPending, store.DeliveryPublished, store.DeliveryParked},

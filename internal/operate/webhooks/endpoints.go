@@ -156,8 +156,10 @@ func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqt
 	return page, next, action.DatabaseError("list webhook endpoints", err)
 }
 
+// EndpointKey is a position in the list of endpoints.
 type EndpointKey struct{ Tenant, Name string }
 
+// EndpointCursor is the cursor of the list of endpoints.
 var EndpointCursor = action.CursorFormat[EndpointKey]{
 	Marshal: func(k EndpointKey) []byte { return []byte(k.Name + " " + k.Tenant) },
 	Unmarshal: func(b []byte) (k EndpointKey, ok bool) {
@@ -176,7 +178,7 @@ func Update(
 		}
 	}
 
-	updated, err := changeEndpoint(ctx, c, "update_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
 		if s.URL != "" && s.URL != endpoint.URL {
 			entry.Details = entry.Details.WithHidden("url", true) // it can contain a secret
 			endpoint.URL = s.URL
@@ -200,7 +202,8 @@ func Update(
 		}
 
 		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
-	})
+	}
+	updated, err := changeEndpoint(ctx, c, "update_webhook", name, op, change)
 	if err != nil {
 		return notifyqtype.WebhookEndpoint{}, err
 	}
@@ -213,12 +216,13 @@ func Update(
 
 // Disable implements notifyq.WebhookEndpoints.Disable.
 func Disable(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (notifyqtype.WebhookEndpoint, error) {
-	return changeEndpoint(ctx, c, "disable_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
 		if !endpoint.DisabledAt.IsZero() {
 			entry.Affected = 0
 		}
 		return disableEndpoint(ctx, c, q, endpoint)
-	})
+	}
+	return changeEndpoint(ctx, c, "disable_webhook", name, op, change)
 }
 
 func disableEndpoint(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) error {
@@ -238,7 +242,7 @@ func Enable(ctx context.Context, c *action.Client, name string, op notifyqtype.O
 	}
 
 	var next string
-	_, err = changeEndpoint(ctx, c, "enable_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) (err error) {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) (err error) {
 		wasHealthy := endpoint.DisabledAt.IsZero() && endpoint.Failures == 0
 		endpoint.EnabledAt = endpoint.ReadAt
 		endpoint.DisabledAt = time.Time{}
@@ -257,7 +261,8 @@ func Enable(ctx context.Context, c *action.Client, name string, op notifyqtype.O
 		}
 
 		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
-	})
+	}
+	_, err = changeEndpoint(ctx, c, "enable_webhook", name, op, change)
 	if err != nil {
 		return 0, false, err
 	}
@@ -268,14 +273,15 @@ func Enable(ctx context.Context, c *action.Client, name string, op notifyqtype.O
 // Delete implements notifyq.WebhookEndpoints.Delete.
 func Delete(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) error {
 	var deleted bool
-	first, err := changeEndpoint(ctx, c, "delete_webhook", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) (err error) {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) (err error) {
 		if err := disableEndpoint(ctx, c, q, endpoint); err != nil {
 			return err
 		}
 
 		deleted, err = c.Store.DeleteTenantEndpoint(ctx, q, endpoint.ID)
 		return err
-	})
+	}
+	first, err := changeEndpoint(ctx, c, "delete_webhook", name, op, change)
 	if err != nil {
 		return err
 	}
@@ -382,7 +388,7 @@ func RotateSecret(
 	}
 
 	secret = newWebhookSecret()
-	_, err = changeEndpoint(ctx, c, "rotate_webhook_secret", name, op, func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
+	change := func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
 		endpoint.PreviousSecret = nil
 		endpoint.PreviousUntil = time.Time{}
 		if overlap > 0 {
@@ -396,7 +402,8 @@ func RotateSecret(
 		}
 
 		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
-	})
+	}
+	_, err = changeEndpoint(ctx, c, "rotate_webhook_secret", name, op, change)
 	if err != nil {
 		return "", err
 	}

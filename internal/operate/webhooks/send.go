@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Send stores an application's event for the client's tenant. It returns the event's ID and the number of deliveries.
 func Send(ctx context.Context, c *action.Client, tx action.Tx, e *notifyqtype.WebhookEvent) (uuid.UUID, int, error) {
 	sent, err := action.Perform(ctx, c, tx, action.Action[store.SentWebhook]{
 		Name:          "send webhook",

@@ -150,7 +150,8 @@ func (h *History) Sort() {
 	}
 
 	before := len(h.Events)
-	h.Events = slices.DeleteFunc(h.Events, func(e Event) bool { return e.Type == notifyqtype.TopicContactChanged && last[e.contact()] != e.ID })
+	isOutdated := func(e Event) bool { return e.Type == notifyqtype.TopicContactChanged && last[e.contact()] != e.ID }
+	h.Events = slices.DeleteFunc(h.Events, isOutdated)
 	h.Ignored += before - len(h.Events)
 }
 
@@ -415,9 +416,12 @@ func replayedTopic(body []byte) (string, error) {
 	_ = json.Unmarshal(body, &kind) // an application's event can have any members
 
 	switch kind.Type {
-	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, RequestFinished, notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved:
+	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, RequestFinished,
+		notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved:
 		return kind.Type, nil
-	case notifyqtype.TopicSuppressionChanged, notifyqtype.TopicPreferenceChanged, notifyqtype.TopicTimingChanged, notifyqtype.TopicRecipientErased, notifyqtype.TopicTenantPurged, notifyqtype.TopicNoticeWithdrawn, WithdrawnForUser, notifyqtype.TopicContactChanged:
+	case notifyqtype.TopicSuppressionChanged, notifyqtype.TopicPreferenceChanged, notifyqtype.TopicTimingChanged,
+		notifyqtype.TopicRecipientErased, notifyqtype.TopicTenantPurged,
+		notifyqtype.TopicNoticeWithdrawn, WithdrawnForUser, notifyqtype.TopicContactChanged:
 		if !bytes.Contains(body, []byte("Hash")) { // an application may use the same topic
 			return "", nil
 		}
