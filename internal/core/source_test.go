@@ -49,7 +49,6 @@ func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
 		"internal/server/httpserver routeKey", // its route, for metrics
 
 		// The state of a delivery. It crosses the application's hook, which passes on only the context.
-		"internal/core s",                   // UserStages.Begin: the stages are already running
 		"internal/wire/content memoryKey",   // its worker's budget
 		"internal/wire/content unreadKey",   // its user's unread items
 		"internal/wire/content warningsKey", // what is recorded about its rendering
