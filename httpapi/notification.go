@@ -53,12 +53,6 @@ func (a *apiHandler) documentNotification() {
 	}
 }
 
-var priorities = map[string]notifyq.Priority{
-	notifyq.PriorityLow.String():    notifyq.PriorityLow,
-	notifyq.PriorityNormal.String(): notifyq.PriorityNormal,
-	notifyq.PriorityHigh.String():   notifyq.PriorityHigh,
-}
-
 // decodeNotification decodes one notification, which errors refer to as field. The payload aliases value.
 func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Notification, error) {
 	var req api.Notification
@@ -70,7 +64,7 @@ func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Not
 		Recipient:      req.Recipient,
 		Channel:        a.channels().Normalize(req.Channel),
 		Payload:        req.Payload.RawMessage,
-		Priority:       priorities[req.Priority],
+		Priority:       api.Priorities[req.Priority],
 		SendAt:         timeOf(req.SendAt),
 		Delay:          api.Duration(req.DelaySeconds),
 		ExpiresAt:      timeOf(req.ExpiresAt),

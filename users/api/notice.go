@@ -138,7 +138,7 @@ func (s server) notify(ctx context.Context, call *route.Call) (route.Reply, erro
 		SendAt:    body.SendAt.Time,
 		ExpiresAt: body.ExpiresAt.Time,
 		Local:     body.Local,
-		Priority:  categoryjson.Priorities[body.Priority],
+		Priority:  wire.Priorities[body.Priority],
 		Group:     body.Group,
 		Replace:   body.Replace,
 		Sensitive: body.Sensitive,
@@ -262,7 +262,7 @@ func (s server) setCategory(ctx context.Context, call *route.Call) (route.Reply,
 		Title:       body.Title,
 		Description: body.Description,
 		Via:         categoryjson.DecodeVias(body.Via),
-		Priority:    categoryjson.Priorities[body.Priority],
+		Priority:    wire.Priorities[body.Priority],
 		Sensitive:   body.Sensitive,
 	}
 	if err := s.users.SetCategory(action.WithActor(ctx, call.Actor), name, cat); err != nil {

@@ -18,13 +18,6 @@ type Category struct {
 	Warning     string `json:"warning,omitempty" readOnly:"true"`
 }
 
-// Priorities has the priorities of categories and notices by name. An omitted one is zero.
-var Priorities = map[string]notifyq.Priority{
-	"LOW":    notifyq.PriorityLow,
-	"NORMAL": notifyq.PriorityNormal,
-	"HIGH":   notifyq.PriorityHigh,
-}
-
 // Via is one channel of a category.
 type Via struct {
 	_                    struct{}        `additionalProperties:"true"` // it is also in responses

@@ -67,7 +67,7 @@ func (e *entry) declaration() users.Declaration {
 		Title:       e.Title,
 		Description: e.Description,
 		Via:         DecodeVias(e.Via),
-		Priority:    Priorities[e.Priority],
+		Priority:    api.Priorities[e.Priority],
 		Sensitive:   e.Sensitive,
 		Templates:   e.Templates,
 	}

@@ -6,6 +6,13 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Priorities has the priorities by name. An omitted one is zero.
+var Priorities = map[string]notifyqtype.Priority{
+	"LOW":    notifyqtype.PriorityLow,
+	"NORMAL": notifyqtype.PriorityNormal,
+	"HIGH":   notifyqtype.PriorityHigh,
+}
+
 // NewJob converts a job. It leaves out the lease, and the members that only some bodies have.
 func NewJob(job *notifyqtype.Job) Job {
 	body := Job{
