@@ -50,6 +50,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -253,6 +254,9 @@ func invalid(field, rule string) error { return &notifyq.InvalidError{Field: fie
 func atLine(line int, err error) error {
 	if e, ok := errors.AsType[*spreadsheet.SyntaxError](err); ok {
 		return invalid(fmt.Sprint("line ", e.Line), e.Rule)
+	}
+	if rule, ok := errors.AsType[textfile.EncodingError](err); ok {
+		return invalid("file", string(rule))
 	}
 
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok && line > 0 {

@@ -104,7 +104,7 @@ func openFile(r io.Reader, o Options) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(bytes.Trim(head, " \t\r\n"+spreadsheet.BOM)) == 0 {
+	if len(bytes.TrimSpace(head)) == 0 {
 		return nil, invalid("file", "must not be empty")
 	}
 

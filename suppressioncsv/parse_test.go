@@ -90,7 +90,7 @@ func TestOnlyAnInvalidAddressIsImportedAsABounce(t *testing.T) {
 
 func TestEncodingsDelimitersAndLineBreaks(t *testing.T) {
 	for _, e := range []encoding.Encoding{
-		utf.UTF8BOM, charmap.Windows1252, utf.UTF16(utf.LittleEndian, utf.UseBOM), utf.UTF16(utf.BigEndian, utf.IgnoreBOM),
+		utf.UTF8BOM, charmap.Windows1252, utf.UTF16(utf.LittleEndian, utf.UseBOM), utf.UTF16(utf.BigEndian, utf.UseBOM),
 	} {
 		for _, delimiter := range ",;\t|" {
 			for _, end := range []string{"\n", "\r\n", "\r"} {
@@ -107,6 +107,9 @@ func TestEncodingsDelimitersAndLineBreaks(t *testing.T) {
 func TestErrorsNameTheLineButNotTheAddress(t *testing.T) {
 	for _, c := range [][2]string{
 		{"", "must not be empty"},
+		{"a\x00@\x00x\x00.\x00t\x00", "file.*UTF-16 without a byte order mark"},
+		{"\xff\xfea\x00@", "file.*incomplete character"},
+		{"email,type\n" + strings.Repeat("a@x.test,spam\n", headBytes/8) + "\x00", "file.*NUL bytes"},
 		{"PK\x03\x04", "save the workbook as CSV"},
 		{"name,contact\nAnn,a@x.test", "line 1.*needs a header"},
 		{"email,note\r\na@x.test,\"open\r\nb@x.test,\"closed\"", "line 2.*quoted cell"},

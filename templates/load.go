@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -177,12 +178,11 @@ func readEntry(fsys fs.FS, name string, into map[string]string) error {
 		return err
 	}
 
-	source := string(data)
-	if isTemplate(name) { // a catalogue may be UTF-16
-		source = strings.TrimPrefix(source, "\uFEFF")
-		source = strings.ReplaceAll(source, "\r\n", "\n")
+	// Invalid text stays as it is, so that it becomes a mistake of only this file.
+	into[name] = string(data)
+	if text, err := textfile.Decode(data); err == nil && isTemplate(name) {
+		into[name] = strings.ReplaceAll(string(text), "\r\n", "\n")
 	}
-	into[name] = source
 	return nil
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 	"github.com/notifyq/notifyq/internal/cloud/credentials"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -142,7 +143,7 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 		return found, nil
 	}
 
-	text, err := secret.ReadFile(path) // the library rejects a byte order mark
+	text, err := secretfile.Read(path) // the library rejects a byte order mark
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", variable, err)
 	}

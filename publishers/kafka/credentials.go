@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
-	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 )
 
 // loginFailureLasts exceeds the pause between a client's attempts to connect.
@@ -227,7 +227,7 @@ func (a *address) certificates() ([]tls.Certificate, error) {
 }
 
 func (a *address) readFile(param string) ([]byte, error) {
-	text, err := secret.ReadFile(a.params.Get(param))
+	text, err := secretfile.Read(a.params.Get(param))
 	if err != nil {
 		return nil, invalidParam(param, "must name a readable file: "+err.Error())
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
 )
 
@@ -78,7 +78,7 @@ func (c *credentials) read() (*pgx.ConnConfig, error) {
 	text := c.url.text
 	if c.url.file != "" {
 		var err error
-		text, err = secret.ReadFile(c.url.file)
+		text, err = secretfile.Read(c.url.file)
 		if err != nil {
 			return nil, err
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
 )
@@ -44,7 +44,7 @@ func (u databaseURL) changeDetector() func() bool {
 
 	last := u.text
 	return func() bool {
-		text, err := secret.ReadFile(u.file)
+		text, err := secretfile.Read(u.file)
 		if err != nil {
 			return false // the next login logs it
 		}

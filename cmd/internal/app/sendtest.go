@@ -1,7 +1,6 @@
 package app
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,7 +13,6 @@ import (
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -23,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -185,8 +184,11 @@ func readTestPayload(given string) (json.RawMessage, error) {
 		return nil, fmt.Errorf("must be at most %d MiB", content.MaxBytes>>20)
 	}
 
-	payload = bytes.TrimPrefix(payload, []byte("\ufeff"))
-	if !utf8.Valid(payload) || !json.Valid(payload) {
+	payload, err := textfile.Decode(payload)
+	if err != nil {
+		return nil, err
+	}
+	if !json.Valid(payload) {
 		return nil, errors.New("must be JSON in UTF-8, or @FILE to read a file")
 	}
 	return payload, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 	awspublisher "github.com/notifyq/notifyq/publishers/aws"
 )
 
@@ -80,7 +81,7 @@ func awsSetting(name string) (string, error) {
 		return value, nil
 	}
 
-	value, err := secret.ReadFile(path)
+	value, err := secretfile.Read(path)
 	if err != nil {
 		return "", fmt.Errorf("%s_FILE must name a readable file: %w", name, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
@@ -252,7 +252,7 @@ func (r *rotating) refresh(ctx context.Context, file string) {
 
 // load accepts only a new login. Another destination would split a key's events, and a truncated URL can still be valid.
 func (r *rotating) load(ctx context.Context, file string) error {
-	address, err := secret.ReadFile(file)
+	address, err := secretfile.Read(file)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 )
 
 // client calls the HTTP API.
@@ -105,6 +106,11 @@ func readKey(file string, env func(string) string) (key, from string, err error)
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return "", "", usageError("%s: %s", named, err)
+		}
+
+		text, err = textfile.Decode(text)
+		if err != nil {
+			return "", "", usageError("%s: the file %s", named, err)
 		}
 
 		key = string(text)

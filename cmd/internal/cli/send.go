@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -14,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -129,12 +129,17 @@ func (s *session) readPayload(given string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxPayloadBytes || !utf8.Valid(text) {
-		return nil, fmt.Errorf("must be UTF-8 and at most %d MiB", maxPayloadBytes>>20)
+	if len(text) > maxPayloadBytes {
+		return nil, fmt.Errorf("must be at most %d MiB", maxPayloadBytes>>20)
+	}
+
+	text, err = textfile.Decode(text)
+	if err != nil {
+		return nil, err
 	}
 
 	var payload json.RawMessage
-	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &payload); err != nil {
+	if err := json.Unmarshal(text, &payload); err != nil {
 		return nil, fmt.Errorf("must be JSON, or @FILE to read a file: %w", err)
 	}
 	return payload, nil

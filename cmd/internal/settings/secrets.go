@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	secrets "github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 )
 
 // fileSuffix forms the name of the variable that gives a secret's file.
@@ -27,7 +28,7 @@ func (c *checker) readFile(name string) bool {
 		return true
 	}
 
-	text, err := secrets.ReadFile(secrets.Clean(path))
+	text, err := secretfile.Read(secrets.Clean(path))
 	if err != nil {
 		c.addProblem(name+fileSuffix, err.Error())
 		c.given[name] = path // so that it is not also reported as missing

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/secretfile"
 )
 
 // fileOrContents returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs
@@ -14,7 +14,7 @@ func fileOrContents(beginning string, fix func(contents string) string) func(giv
 		contents := strings.TrimSpace(given)
 		if !strings.HasPrefix(contents, beginning) {
 			var err error
-			contents, err = secret.ReadFile(given)
+			contents, err = secretfile.Read(given)
 			if err != nil {
 				return "", errors.New("must be a file path, or file contents beginning with " + beginning + "; " + err.Error())
 			}

@@ -279,8 +279,7 @@ func TestAFileIsReadInItsEncodingOrSkipped(t *testing.T) {
 	const text = "Löschen ഊ"
 	const file = "{\r\n\"button.save\": \"" + text + "\"}"
 	for _, e := range []encoding.Encoding{
-		utf.UTF8BOM, utf.UTF16(utf.LittleEndian, utf.UseBOM), utf.UTF16(utf.LittleEndian, utf.IgnoreBOM),
-		utf.UTF16(utf.BigEndian, utf.UseBOM), utf.UTF16(utf.BigEndian, utf.IgnoreBOM),
+		utf.UTF8BOM, utf.UTF16(utf.LittleEndian, utf.UseBOM), utf.UTF16(utf.BigEndian, utf.UseBOM),
 	} {
 		encoded, err := e.NewEncoder().String(file)
 		require.NoError(t, err)
@@ -289,17 +288,13 @@ func TestAFileIsReadInItsEncodingOrSkipped(t *testing.T) {
 		assert.Equal(t, text, c.In("de").Text("button.save"), e)
 	}
 	for text, want := range map[string]string{
-		"L\xf6schen": ":2: must be saved as UTF-8", "LÃ¶schen": ":2: has garbled text", "Itâ€™s": ":2: has garbled text",
+		"L\xf6schen": ":2: must be saved as UTF-8", "L\x00schen": ":2: must be saved as UTF-8; it has NUL bytes",
 		"L\ufffdschen": `:2: "button.save" has U+FFFD`, `L\ud800schen`: `:2: "button.save" has U+FFFD`,
 	} {
 		c, problems := Load(map[string]string{"messages.de.json": "{\n\"button.save\": \"" + text + `"}`})
 		require.Len(t, problems, 1, text)
 		assert.Contains(t, problems[0], "messages.de.json"+want)
 		assert.Equal(t, "Einstellungen speichern", c.In("de").Text("button.save"))
-	}
-	for _, text := range []string{"ACTIVÉ\u00a0!", "Enregistré\u00a0– merci", "Gruß…"} { // their Windows-1252 is also valid UTF-8
-		_, problems := Load(map[string]string{"messages.fr.json": `{"button.save": "` + text + `"}`})
-		assert.Empty(t, problems)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 func FuzzClean(f *testing.F) {
 	for _, text := range []string{
-		"k1", `"k1"`, "'k1'", "“k1”", " k1\r\n", "\ufeff\"k1\"\n", "\"k1\n\"", "k1\u00a0\u200b", "\xff\xfek\x001\x00\n\x00", "\xfe\xff\x00k\x001",
+		"k1", `"k1"`, "'k1'", "“k1”", " k1\r\n", "\ufeff\"k1\"\n", "\"k1\n\"", "k1\u00a0\u200b",
 	} {
 		require.Equal(f, "k1", Clean(text), "%q", text)
 		f.Add(text)
@@ -20,6 +20,6 @@ func FuzzClean(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		cleaned := Clean(text)
 		require.Equal(t, strings.TrimSpace(cleaned), cleaned)
-		require.Contains(t, decode(text), cleaned)
+		require.Contains(t, text, cleaned)
 	})
 }

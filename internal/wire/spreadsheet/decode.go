@@ -17,14 +17,11 @@ const (
 	gzipMagic = "\x1f\x8b"
 )
 
-// Decode converts UTF-16 and UTF-32 to UTF-8, and rejects formats that are commonly mistaken for CSV.
+// Decode reads r with [textfile.NewReader], and rejects formats that are commonly mistaken for CSV.
 func Decode(r io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(r)
 	peeked, err := in.Peek(4)
-	if errors.Is(err, io.EOF) {
-		return in, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 
@@ -33,5 +30,5 @@ func Decode(r io.Reader) (io.Reader, error) {
 		return nil, &SyntaxError{Line: 1, Rule: "must be text; save the workbook as CSV, or extract the archive"}
 	}
 
-	return textfile.Decode(in, start), nil
+	return textfile.NewReader(in), nil
 }

@@ -118,7 +118,7 @@ func (r *Reader) readCell() (text []byte, more bool, err error) {
 			return nil, false, r.unclosedQuoteError()
 		default:
 			text = append(text, c)
-			text = bytes.TrimPrefix(text, []byte(BOM))
+			text = bytes.TrimPrefix(text, []byte(BOM)) // joined files have one in each header
 			closed = false
 		}
 	}
