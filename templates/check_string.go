@@ -7,20 +7,14 @@ import (
 	"log/slog"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"text/template/parse"
-
-	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
 var (
 	quotedAction = regexp.MustCompile(`\{\{-?\s*([^{}]*?)\s*-?\}\}`)
 	// pathStart matches the .Data of .Data.id, the $order of $order.id, or a dot on its own.
-	pathStart     = regexp.MustCompile(`(?:^|[\s(|])(\$\w*|\.\pL\w*|\.(?:$|[\s)|]))`)
-	controlAction = regexp.MustCompile(`^(if|with|range|template)\b`)
-	// endsInQuery matches a text whose next value is in a link's query, where print would not encode it.
-	endsInQuery = lazyregexp.New(`(?:[?&#][^\s=]+=|/\S*\?)\S*$`)
+	pathStart = regexp.MustCompile(`(?:^|[\s(|])(\$\w*|\.\pL\w*|\.(?:$|[\s)|]))`)
 
 	// bracePrinters are the functions with which a template prints braces on purpose.
 	bracePrinters = append([]string{"raw"}, printers...)
@@ -67,46 +61,14 @@ func (l *library) eachUnprintedString(pipe *parse.PipeNode, printed bool, visit 
 
 // stringFault describes an action in a string that reads one of vars, or returns "".
 func stringFault(literal *parse.StringNode, vars bindings) string {
-	var args []string
-	addText := func(text string) {
-		if text != "" {
-			args = append(args, strconv.Quote(text))
+	const format = "%s: %.200q has an action inside a string, where it never runs; join values with print, and with urlquery in a link's query"
+
+	for _, match := range quotedAction.FindAllStringSubmatch(literal.Text, -1) {
+		if vars.areReadBy(match[1]) {
+			return fmt.Sprintf(format, location(nil, literal), literal.Text)
 		}
 	}
-
-	end := 0
-	for _, match := range quotedAction.FindAllStringSubmatchIndex(literal.Text, -1) {
-		action := literal.Text[match[2]:match[3]]
-		if !vars.areReadBy(action) {
-			continue
-		}
-		if controlAction.MatchString(action) {
-			return describeString(literal, `move it out, and join values as in (print "https://example.com/?q=" (urlquery .Data.q))`)
-		}
-
-		before := quotedAction.ReplaceAllString(literal.Text[:match[0]], "x")
-		needsEncoding := endsInQuery.MatchString(before) && !strings.Contains(action, "urlquery")
-		if strings.ContainsAny(action, " |") {
-			action = "(" + action + ")"
-		}
-		if needsEncoding {
-			action = "(urlquery " + action + ")"
-		}
-
-		addText(literal.Text[end:match[0]])
-		args = append(args, action)
-		end = match[1]
-	}
-	if len(args) == 0 {
-		return ""
-	}
-
-	addText(literal.Text[end:])
-	return describeString(literal, "write (print "+strings.Join(args, " ")+")")
-}
-
-func describeString(literal *parse.StringNode, advice string) string {
-	return fmt.Sprintf("%s: %.200q has an action inside a string, where it never runs; %s", location(nil, literal), literal.Text, advice)
+	return ""
 }
 
 // areReadBy reports whether an action reads something in scope. Placeholders such as {{unsubscribe_url}} and {{contact.name}} do not.

@@ -212,23 +212,23 @@ func TestDeliberateFilesGetNoWarning(t *testing.T) {
 
 func TestCheckFindsActionsInsideStrings(t *testing.T) {
 	t.Parallel()
-	for source, want := range map[string]string{
-		`{{template "b" dict "url" "https://a.example/{{.Data.id}}"}}`:              `(print "https://a.example/" .Data.id)`,
-		`{{template "b" dict "url" (print "https://a.example/{{ $.Data.id }}/x")}}`: `(print "https://a.example/" $.Data.id "/x")`,
-		`{{range .Data.list}}{{template "b" dict "url" "{{.id}}"}}{{end}}`:          `(print .id)`,
-		`{{$n := 1}}{{$s := "{{number $n}} {{name}}"}}{{$s}}`:                       `(print (number $n) " {{name}}")`,
-		`{{default "Hi {{.User.Name}}" .Data.id}}`:                                  `(print "Hi " .User.Name)`,
-		`{{$s := "/{{.Data.id}}?a={{ .Data.id }}&b={{number 1}}"}}`:                 `(print "/" .Data.id "?a=" (urlquery .Data.id) "&b={{number 1}}")`,
-		`{{$s := "{{.Data.id}}&a={{number .Data.id}}"}}`:                            `(print .Data.id "&a=" (urlquery (number .Data.id)))`,
-		`{{$s := "/?a={{urlquery .Data.id}}"}}`:                                     `(print "/?a=" (urlquery .Data.id))`,
-		`{{$s := "Ready?{{.Data.id}}"}}`:                                            `(print "Ready?" .Data.id)`,
-		`{{$s := "{{if .Data.id}}a{{end}}"}}`:                                       `move it out`,
+	for source, isWrong := range map[string]bool{
+		`{{template "b" dict "url" "https://a.example/{{.Data.id}}"}}`:              true,
+		`{{template "b" dict "url" (print "https://a.example/{{ $.Data.id }}/x")}}`: true,
+		`{{range .Data.list}}{{template "b" dict "url" "{{.id}}"}}{{end}}`:          true,
+		`{{$n := 1}}{{$s := "{{number $n}} {{name}}"}}{{$s}}`:                       true,
+		`{{default "Hi {{.User.Name}}" .Data.id}}`:                                  true,
+		`{{$s := "/{{.Data.id}}?a={{ .Data.id }}&b={{number 1}}"}}`:                 true,
+		`{{$s := "{{.Data.id}}&a={{number .Data.id}}"}}`:                            true,
+		`{{$s := "/?a={{urlquery .Data.id}}"}}`:                                     true,
+		`{{$s := "Ready?{{.Data.id}}"}}`:                                            true,
+		`{{$s := "{{if .Data.id}}a{{end}}"}}`:                                       true,
 
-		`{{template "b" dict "url" (print "https://a.example/" .Data.id)}}`:              "",
-		`{{default "{{.user}} {{.job}}" .Data.id}}`:                                      "",
-		`{{template "b" dict "url" "{{unsubscribe_url}}"}}`:                              "",
-		`{{default "{{contact.name}} {{1}} {{...}} {{$name}} {{ .SiteURL }}" .Data.id}}`: "",
-		`{{"{{.Data.id}}"}} {{"{{.Data.id}}" | raw}} {{printf "%s" "{{.Data.id}}"}}`:     "",
+		`{{template "b" dict "url" (print "https://a.example/" .Data.id)}}`:              false,
+		`{{default "{{.user}} {{.job}}" .Data.id}}`:                                      false,
+		`{{template "b" dict "url" "{{unsubscribe_url}}"}}`:                              false,
+		`{{default "{{contact.name}} {{1}} {{...}} {{$name}} {{ .SiteURL }}" .Data.id}}`: false,
+		`{{"{{.Data.id}}"}} {{"{{.Data.id}}" | raw}} {{printf "%s" "{{.Data.id}}"}}`:     false,
 	} {
 		set, err := directory{
 			"layout.tmpl":   `{{define "b"}}<a href="{{.url}}">Open</a>{{end}}`,
@@ -238,7 +238,7 @@ func TestCheckFindsActionsInsideStrings(t *testing.T) {
 		require.NoError(t, err)
 
 		found := slices.DeleteFunc(set.Check(), func(f templates.Finding) bool { return f.Severity == slog.LevelInfo })
-		if want == "" {
+		if !isWrong {
 			assert.Empty(t, found, source)
 			continue
 		}
@@ -246,7 +246,7 @@ func TestCheckFindsActionsInsideStrings(t *testing.T) {
 		require.Len(t, found, 1, source)
 		_, err = set.Render(notifyq.Notification{Channel: "EMAIL", Payload: payload("a", "", `{"id": 7, "list": []}`)})
 		assert.Equal(t, err != nil, found[0].Severity == slog.LevelError, source)
-		assert.Contains(t, found[0].Message, want)
+		assert.Contains(t, found[0].Message, "has an action inside a string")
 	}
 }
 

@@ -42,11 +42,6 @@ func layoutFault(layout string, hasStyles bool) string {
 		return ""
 	}
 
-	style = styleLike(meant)
-	if style != "" && hasStyles {
-		return fmt.Sprintf("%s; did you mean %q, or the style %q?", fault, meant, style)
-	}
-
 	return fmt.Sprintf("%s; did you mean %q?", fault, meant)
 }
 
@@ -55,38 +50,11 @@ func printsDifferently(layout string, other time.Time) bool {
 	return exampleTime.Format(layout) != other.Format(layout)
 }
 
-// Each of these changes one part. The weekday is the same in February, and in 2019.
-func showsYear(layout string) bool { return printsDifferently(layout, exampleTime.AddDate(-11, 0, 0)) }
-
+// Each of these changes one part. The weekday is the same in February.
 func showsMonth(layout string) bool { return printsDifferently(layout, exampleTime.AddDate(0, -1, 0)) }
 
 func showsDay(layout string) bool  { return printsDifferently(layout, exampleTime.AddDate(0, 0, 7)) }
 func showsHour(layout string) bool { return printsDifferently(layout, exampleTime.Add(time.Hour)) }
-
-// styleLike returns the style that shows the same as a layout, or "".
-func styleLike(layout string) string {
-	kind := "date"
-	width := "short "
-	switch {
-	case strings.HasPrefix(layout, "2006-") || strings.HasPrefix(layout, "200601"): // it is probably for a program
-		return ""
-	case showsHour(layout) && !showsDay(layout):
-		return "time"
-	case !showsDay(layout) || !showsYear(layout):
-		return ""
-	case strings.Contains(layout, "Monday"):
-		width = "full "
-	case strings.Contains(layout, "January"):
-		width = "long "
-	case strings.Contains(layout, "Jan"):
-		width = "medium "
-	}
-
-	if showsHour(layout) {
-		kind = "datetime"
-	}
-	return width + kind
-}
 
 // nearestStyle returns the style that a layout such as "Long Date" or "long" was meant to be, or "".
 func nearestStyle(layout string) string {

@@ -108,7 +108,7 @@ func TestCheckShowsTheLayoutThatWasMeant(t *testing.T) {
 		}
 	}
 	require.Equal(t,
-		[]string{`ERROR t/push.tmpl:1:27: the layout "DD.MM.YYYY" prints "DD.MM.YYYY" for 19 March 2030 at 16:45; did you mean "02.01.2006", or the style "short date"?`},
+		[]string{`ERROR t/push.tmpl:1:27: the layout "DD.MM.YYYY" prints "DD.MM.YYYY" for 19 March 2030 at 16:45; did you mean "02.01.2006"?`},
 		sourceFindings(t, `{{.Date "DD.MM.YYYY" .Data.v}}`))
 }
 

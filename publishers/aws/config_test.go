@@ -87,7 +87,7 @@ func TestMostSpecificRouteWins(t *testing.T) {
 	}
 
 	_, log := connect(t, queue+`?topic=order\..*:orders`)
-	assert.Contains(t, log.String(), "did you mean `order.*`?")
+	assert.Contains(t, log.String(), "is not read as a regular expression")
 }
 
 // recorder is a transport that connects to nothing.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
@@ -149,8 +147,7 @@ func (p Process) runKeys(ctx context.Context, args []string) int {
 
 	command, ok := keyCommands[action]
 	if !ok {
-		hint := typo.Hint(action, slices.Sorted(maps.Keys(keyCommands))...)
-		return p.keysUsageError("", errors.New("expected keys create, list, rotate, revoke or grant"+hint))
+		return p.keysUsageError("", errors.New("expected keys create, list, rotate, revoke or grant"))
 	}
 
 	var parsed keyArgs
@@ -183,7 +180,7 @@ func (c *keyCommand) parse(opts *keyArgs, args []string) error {
 	var names []string
 	for {
 		if err := flags.Parse(args); err != nil {
-			return fmt.Errorf("%w%s", err, typo.FlagHint(flags, args))
+			return err
 		}
 		if flags.NArg() == 0 {
 			break

@@ -14,7 +14,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
@@ -76,7 +75,7 @@ func (p Process) main(ctx context.Context) int {
 		return exitOK
 	}
 	if err != nil {
-		return p.usageError(err.Error() + typo.FlagHint(flags, p.Args))
+		return p.usageError(err.Error())
 	}
 
 	switch {
@@ -116,21 +115,8 @@ func (p Process) runCommand(ctx context.Context, flags *flag.FlagSet) int {
 		settingsHelp(p.Stdout)
 		return exitOK
 	default:
-		return p.usageError("unknown command: " + strings.Join(flags.Args(), " ") + p.commandHint(command, flags.Arg(1)))
+		return p.usageError("unknown command: " + strings.Join(flags.Args(), " "))
 	}
-}
-
-// commandHint suggests a correction for the first two words of an unknown command.
-func (p Process) commandHint(command, next string) string {
-	switch {
-	case command == "help":
-		return typo.Hint(next, "settings")
-	case command == "migrate":
-		return typo.Hint(next, migrateActions...)
-	case p.Role == settings.RoleAPI:
-		return typo.Hint(command, "migrate", "healthcheck", "help", "keys")
-	}
-	return typo.Hint(command, "migrate", "healthcheck", "help", "send-test")
 }
 
 // usageError prints a usage error and returns its exit code.

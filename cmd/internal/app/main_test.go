@@ -105,19 +105,17 @@ func TestHelpStartsWithTheCommonSettings(t *testing.T) {
 	}
 }
 
-func TestMisspelledCommandsAndFlagsGetASuggestion(t *testing.T) {
+func TestMisspelledCommandsAndFlagsAreRefused(t *testing.T) {
 	t.Parallel()
-	for role, lines := range map[settings.Role]map[string]string{
+	for role, lines := range map[settings.Role][]string{
 		settings.RoleAPI: {
-			"migarte up": "migrate", "migrate stauts": "status", "-verison": "-version", "help setings": "settings",
-			"keys lst": "list", "keys create ann -tenat=canary": "-tenant", "migrate sql -onlin": "-online",
+			"migarte up", "migrate stauts", "-verison", "help setings", "keys lst", "keys create ann -tenat=canary", "migrate sql -onlin",
 		},
-		settings.RoleWorker: {"sendtest": "send-test", "send-test -provder canary": "-provider"},
+		settings.RoleWorker: {"sendtest", "send-test -provder canary"},
 	} {
-		for line, meant := range lines {
+		for _, line := range lines {
 			var out strings.Builder
 			require.Equal(t, exitSettings, Main(Process{Role: role, Args: strings.Fields(line), Stdout: &out, Stderr: &out}), line)
-			require.Contains(t, out.String(), "; did you mean "+meant+"?\n", line)
 			require.NotContains(t, out.String(), "canary", line)
 		}
 	}

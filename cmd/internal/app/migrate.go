@@ -1,7 +1,6 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -18,20 +17,16 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/migrate"
 )
 
-var migrateActions = []string{"up", "status", "sql"}
-
 // migrate runs migrate up or migrate status, and returns the exit code.
 func (p Process) migrate(ctx context.Context, action string) int {
 	if action != "up" && action != "status" {
-		hint := cmp.Or(typo.Hint(action, migrateActions...), "; expected up, status or sql")
-		return p.usageError("unknown command: migrate " + action + hint)
+		return p.usageError("unknown command: migrate " + action + "; expected up, status or sql")
 	}
 
 	s, ok := p.loadSettings(settings.Options{Only: settings.PartDatabase})
@@ -76,8 +71,7 @@ func (p Process) migrateSQL(args []string) int {
 
 	flags.BoolVar(&opts.Online, "online", false, "")
 	if flags.Parse(args) != nil || flags.NArg() > 0 {
-		return p.usageError("migrate sql takes only -from N, where N is the version that migrate status shows, and -online" +
-			typo.FlagHint(flags, args))
+		return p.usageError("migrate sql takes only -from N, where N is the version that migrate status shows, and -online")
 	}
 
 	s, ok := p.loadSettings(settings.Options{Only: settings.PartSchema})

@@ -19,7 +19,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
-	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/intake/address"
@@ -50,7 +49,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		return exitOK
 	}
 	if err != nil {
-		return p.usageError(err.Error() + typo.FlagHint(flags, args))
+		return p.usageError(err.Error())
 	}
 
 	args = flags.Args()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
-	"unicode"
 )
 
 // command is a subcommand.
@@ -25,11 +24,6 @@ type command struct {
 }
 
 type runFunc func(s *session, ctx context.Context, args []string) error
-
-// actions returns the words that may follow the command's name. args has them in lower case.
-func (c *command) actions() []string {
-	return strings.FieldsFunc(c.args, func(r rune) bool { return !unicode.IsLower(r) })
-}
 
 // bindQuery registers a flag that sets the query parameter of the same name.
 func bindQuery(flags *flag.FlagSet, query url.Values, name, usage string) {

@@ -56,27 +56,18 @@ func TestHelpOfEveryCommandNamesItsScopes(t *testing.T) {
 	}
 }
 
-func TestMisspellingsGetASuggestionAndRunNothing(t *testing.T) {
+func TestMisspellingsRunNothing(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, nil)
-	for line, meant := range map[string]string{
-		"stauts": "status", "help stauts": "status", "hlep": "help", "user list": "users",
-		"users lst": "list", "users erse canary -yes -reason r": "erase", "group cancle canary": "cancel",
-		"limits sett acme -rate 5": "set", "webhooks lsit": "list", "templates chek": "check", "events redrve": "redrive",
-		"list -tenat acme": "-tenant", "list --tenat=canary": "-tenant", "list -all -limit 5 -tenat canary": "-tenant",
-		"explain canary -tenat acme": "-tenant", "-verison": "-version", "status -hlep": "-help",
-		"send canary -text -tenat -chanel SMS": "-channel",
+	for _, line := range []string{
+		"stauts", "help stauts", "hlep", "user list", "users lst", "users erse canary -yes -reason r", "group cancle canary",
+		"limits sett acme -rate 5", "webhooks lsit", "templates chek", "events redrve", "list -tenat acme", "list --tenat=canary",
+		"list -all -limit 5 -tenat canary", "explain canary -tenat acme", "-verison", "status -hlep",
+		"send canary -text -tenat -chanel SMS", "users canary@example.com", "list -limit -tenat",
 	} {
 		got := api.run(t, strings.Fields(line)...)
 		require.Equal(t, exitUsage, got.code, line)
-		require.Contains(t, got.err, "; did you mean "+meant+"?\n", line)
 		require.NotContains(t, got.err, "canary", line)
-	}
-	for _, line := range []string{"frobnicate", "users ann@example.com", "list -frobnicate", "list -limit -tenat"} {
-		got := api.run(t, strings.Fields(line)...)
-		require.Equal(t, exitUsage, got.code, line)
-		require.NotContains(t, got.err, "did you mean", line)
-		require.NotContains(t, got.err, "ann@", line)
 	}
 	require.Equal(t, 3, api.run(t, "check", "-warnign", "1m").code, "UNKNOWN for Nagios")
 	require.Empty(t, api.requests())

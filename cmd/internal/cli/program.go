@@ -19,7 +19,6 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
 )
 
@@ -92,11 +91,7 @@ func (p Program) main(ctx context.Context) int {
 	all := commands()
 	i := slices.IndexFunc(all, func(cmd command) bool { return cmd.name == args[0] })
 	if i < 0 {
-		names := []string{"help"}
-		for _, cmd := range all {
-			names = append(names, cmd.name)
-		}
-		return s.reportError("notifyq", usageError("unknown command: %s%s", args[0], typo.Hint(args[0], names...)))
+		return s.reportError("notifyq", usageError("unknown command: %s", args[0]))
 	}
 
 	return s.runCommand(ctx, &all[i], args[1:])
@@ -126,12 +121,6 @@ func (s *session) parseAndRun(ctx context.Context, cmd *command, flags *flag.Fla
 		return err
 	}
 
-	if len(args) > 0 {
-		if hint := typo.Hint(args[0], cmd.actions()...); hint != "" { // the command itself refuses other words
-			return usageError("unknown action%s", hint)
-		}
-	}
-
 	if err := s.connect(cmd.local); err != nil {
 		return err
 	}
@@ -156,7 +145,7 @@ func parseFlags(flags *flag.FlagSet, args []string, interspersed bool) ([]string
 			if errors.Is(err, flag.ErrHelp) {
 				return nil, err
 			}
-			return nil, usageError("%s%s", err, typo.FlagHint(flags, args))
+			return nil, usageError("%s", err)
 		}
 
 		if flags.NArg() == 0 || !interspersed {

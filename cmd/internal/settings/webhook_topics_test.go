@@ -28,7 +28,7 @@ func TestMistakesInWebhookTopicsNameTheRemedy(t *testing.T) {
 		list + "*": "WEBHOOK_TOPICS is ignored because WEBHOOK_URL is not set",
 		list + "https://h.example/canary*x" + toWebhook:  "error: WEBHOOK_TOPICS: must list topics",
 		list + "order.>" + toWebhook:                     "error: WEBHOOK_TOPICS: must use * as the wildcard",
-		list + "^order" + toWebhook:                      "did you mean `order*`?",
+		list + "^order" + toWebhook:                      "is not read as a regular expression",
 		list + "*,@forward" + toWebhook:                  "error: WEBHOOK_TOPICS: must not include @forward",
 		list + "*" + toWebhook + toBroker:                "error: WEBHOOK_TOPICS: must not overlap OUTBOX_BROKER_TOPICS",
 		list + "order.* REQUEST_EVENTS=true" + toWebhook: "error: WEBHOOK_TOPICS: must include request.finished",

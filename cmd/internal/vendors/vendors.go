@@ -3,10 +3,8 @@
 package vendors
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -102,18 +100,6 @@ func Find(name string) *Vendor {
 
 // Read converts and validates one setting, independently of the others.
 func (v *Vendor) Read(s Setting, given string) (string, error) {
-	value, err := v.read(s, given)
-	if err != nil {
-		if mistake := cmp.Or(s.describeMistake(given), s.describeMistake(value)); mistake != "" {
-			return "", fmt.Errorf("%w; it %s", err, mistake)
-		}
-		return "", err
-	}
-	return value, nil
-}
-
-// read returns the converted value even if the provider rejects it, so that Read can recognize common mistakes.
-func (v *Vendor) read(s Setting, given string) (string, error) {
 	// Non-secret values are logged at startup.
 	if !s.Secret && strings.ContainsFunc(given, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "", errors.New("must be printable and on one line")
@@ -144,8 +130,10 @@ func (v *Vendor) read(s Setting, given string) (string, error) {
 		}
 	}
 
-	_, err = v.New(trial, Env{})
-	return value, Rule(err)
+	if _, err := v.New(trial, Env{}); err != nil {
+		return "", Rule(err)
+	}
+	return value, nil
 }
 
 // SettingAtFault returns the URL setting if an error from New concerns it, and otherwise "". Read finds all other faults, but
@@ -168,4 +156,20 @@ func Rule(err error) error {
 	default:
 		return errors.New("is not valid") // the error might hold the value
 	}
+}
+
+// testValues are the values with which a vendor accepts a message and discards it.
+var testValues = Values{"POSTMARK_TOKEN": "POSTMARK_API_TEST", "TWILIO_FROM": "+15005550006"}
+
+// Warnings describes the settings of a provider, such as twilio or eu_twilio, that have a test value.
+func (v *Vendor) Warnings(provider string, set Values) []string {
+	const text = " is the vendor's test value, with which nothing is delivered; use your account's own"
+
+	var found []string
+	for _, s := range v.Settings {
+		if value := set[s.Name]; value != "" && value == testValues[s.Name] {
+			found = append(found, withLabelPrefix(provider, s.Name+text))
+		}
+	}
+	return found
 }

@@ -104,7 +104,7 @@ func checkPattern(pattern string) error {
 	case strings.Contains(strings.TrimSuffix(pattern, "*"), "*"):
 		return fmt.Errorf("may have * only at the end of a topic, unlike %q", pattern)
 	case strings.HasSuffix(pattern, ">") || strings.HasSuffix(pattern, "#"): // the wildcards of NATS and RabbitMQ
-		return fmt.Errorf("must use * as the wildcard, unlike %q; write %q", pattern, respell(pattern))
+		return fmt.Errorf("must use * as the wildcard, unlike %q", pattern)
 	case pattern[0] == '@' && pattern != Own && pattern != Application && pattern != Forward:
 		return fmt.Errorf("may use %s, %s or %s, but not %q", Forward, Own, Application, pattern)
 	}

@@ -54,37 +54,23 @@ func TestEmptyItemsAreSkipped(t *testing.T) {
 	}
 }
 
-func TestForeignSyntaxGetsOurSpelling(t *testing.T) {
+func TestForeignSyntaxIsReported(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]string{
-		`order\..*`:     "order.*",
-		`order\\..*`:    "order*",
-		`order..*`:      "order.*",
-		`order-.*`:      "order-*",
-		`.*`:            "*",
-		`^order`:        "order*",
-		`^order\.paid$`: "order.paid",
-		`order.+`:       "order.*",
-		`order.\w+`:     "order.*",
-		`order.[a-z]*`:  "order.*",
-		`(a|b)`:         "a,b",
-		`(a|b)\..*`:     "a.*,b.*",
-		`*,-a|b`:        "-a,-b",
-		`order.#.paid`:  "order.*",
-		`order/+`:       "order/*",
-		`order.%`:       "order.*",
+	for _, text := range []string{
+		`order\..*`, `order\\..*`, `order..*`, `order-.*`, `.*`, `^order`, `^order\.paid$`, `order.+`,
+		`order.\w+`, `order.[a-z]*`, `(a|b)`, `(a|b)\..*`, `*,-a|b`, `order.#.paid`, `order/+`, `order.%`,
 	} {
 		filter := parse(t, text)
 		require.Equal(t, text, filter.String())
 		require.Len(t, filter.Mistakes(), 1, text)
-		require.Contains(t, filter.Mistakes()[0], "did you mean `"+want+"`?")
+		require.Contains(t, filter.Mistakes()[0], "is not read as a regular expression")
 	}
 
 	right := `*,order.*,order*,-order.viewed,@notifyq,a/b:c,App\Events\*,App\Shipped,Order+Paid,$SYS.*,c#.built,заказ.*`
 	require.Empty(t, parse(t, right).Mistakes())
 
 	_, err := Parse("order.>")
-	require.ErrorContains(t, err, `write "order.*"`)
+	require.ErrorContains(t, err, "must use * as the wildcard")
 }
 
 func TestOverlaps(t *testing.T) {

@@ -115,15 +115,15 @@ func TestUnsupportedParameterIsRejectedByName(t *testing.T) {
 		"pool_max_conns=canary":                                             "parameter pool_max_conns must be",
 		"pool_max_conn_lifetime_jitter=canary":                              "parameter pool_max_conn_lifetime_jitter must be",
 		"default_query_exec_mode=canary":                                    "parameter default_query_exec_mode must be",
-		"conect_timeout=5":                                                  "parameter conect_timeout is unknown; did you mean connect_timeout?",
-		"connectTimeout=5":                                                  "did you mean connect_timeout?",
-		"statement_timout=5":                                                "did you mean statement_timeout?",
-		"ssl_mode=require":                                                  "did you mean sslmode?",
-		"sslMode=require":                                                   "did you mean sslmode?",
-		"pool_max_con=5":                                                    "did you mean pool_max_conns?",
-		"ssl=1":                                                             "use sslmode",
-		"schema=canary":                                                     "remove it",
-		"pgbouncer=true":                                                    "default_query_exec_mode=cache_describe",
+		"conect_timeout=5":                                                  "parameter conect_timeout is not a PostgreSQL parameter",
+		"connectTimeout=5":                                                  "parameter connectTimeout is not a PostgreSQL parameter",
+		"statement_timout=5":                                                "parameter statement_timout is not a PostgreSQL parameter",
+		"ssl_mode=require":                                                  "parameter ssl_mode is not a PostgreSQL parameter",
+		"sslMode=require":                                                   "parameter sslMode is not a PostgreSQL parameter",
+		"pool_max_con=5":                                                    "parameter pool_max_con is not a PostgreSQL parameter",
+		"ssl=1":                                                             "parameter ssl is not a PostgreSQL parameter",
+		"schema=canary":                                                     "parameter schema is not a PostgreSQL parameter",
+		"pgbouncer=true":                                                    "parameter pgbouncer is not a PostgreSQL parameter",
 	} {
 		_, err := dsn.Parse("postgres://u:canary@h/canary?" + query)
 		require.ErrorContains(t, err, words, query)
@@ -144,9 +144,9 @@ func TestInvalidConnectionStringIsExplained(t *testing.T) {
 		"postgres+psycopg2://u:canary@h/x":   "without a +driver suffix",
 		"jdbc:postgresql://h/x?user=canary":  "not with jdbc:",
 		"mysql://u:canary@h/x":               "must begin with postgres://",
-		"hots=canary user=u":                 "did you mean host?",
-		"Server=canary;Port=5432;User Id=u;": "semicolons",
-		"host=h username=canary":             "use user",
+		"hots=canary user=u":                 "parameter hots is not a PostgreSQL parameter",
+		"Server=canary;Port=5432;User Id=u;": "parameter Server is not a PostgreSQL parameter",
+		"host=h username=canary":             "parameter username is not",
 	} {
 		_, err := dsn.Parse(text)
 		require.ErrorContains(t, err, words, "%q", text)

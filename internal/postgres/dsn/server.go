@@ -1,6 +1,38 @@
 package dsn
 
-import "strings"
+import (
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/base/suggest"
+)
+
+// checkName rejects other drivers' parameters and misspelled ones, which a pooler may ignore. Any other name passes, because it may be
+// a pooler's own, or part of a password that an error must not repeat.
+func checkName(given string) error {
+	name := strings.ToLower(given) // as the server does
+	if strings.Contains(name, ".") || slices.Contains(serverSettings, name) || name == "client_encoding" || given == "options" {
+		return nil
+	}
+
+	known := slices.Concat(serverSettings, strings.Fields("host dbname user password passfile options sslsni sslnegotiation krbsrvname"))
+	for _, p := range clientParameters {
+		known = append(known, p.name)
+	}
+	for _, p := range pgxParameters {
+		known = append(known, p.name)
+	}
+
+	isNear := func(other string) bool { return suggest.Distance(name, other) <= min(2, len(name)/2) }
+	if slices.Contains(foreignParameters, name) || slices.ContainsFunc(known, isNear) {
+		return parameterError(given, "is not a PostgreSQL parameter")
+	}
+	return nil
+}
+
+var foreignParameters = strings.Fields(`
+	ssl sslaccept schema connection_limit pool_timeout pgbouncer username hostname pass pwd db server currentschema preparethreshold
+`)
 
 // serverSettings lists the session settings of PostgreSQL 14 to 18 in lower case: pg_settings with the contexts user,
 // superuser, backend and superuser-backend, excluding names with a dot. An unlisted name is accepted unless it looks

@@ -3,7 +3,6 @@ package decode
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -117,35 +116,6 @@ func (d *Decoder) decodeTime(field string, value []byte) time.Time {
 // identifierForm matches the unknown names that errors repeat. Other names, such as addresses, could be personal data.
 var identifierForm = regexp.MustCompile(`^[A-Za-z_$][A-Za-z0-9_ -]{0,31}$`)
 
-// synonyms maps the names that other APIs use to ours. The keys are folded.
-var synonyms = map[string]string{
-	"to":          "recipient",
-	"email":       "recipient",
-	"phone":       "recipient",
-	"address":     "recipient",
-	"id":          "idempotencyKey",
-	"key":         "idempotencyKey",
-	"body":        "payload",
-	"data":        "payload",
-	"message":     "payload",
-	"content":     "payload",
-	"scheduledat": "sendAt",
-	"runat":       "sendAt",
-	"delay":       "delaySeconds",
-	"expires":     "expiresAt",
-	"ttl":         "expiresAt",
-	"attempts":    "maxAttempts",
-	"retries":     "maxAttempts",
-	"maxretries":  "maxAttempts",
-	"tz":          "timeZone",
-	"after":       "afterSeconds",
-	"window":      "windowSeconds",
-	"type":        "channel",
-	"state":       "status",
-	"items":       "notifications",
-	"messages":    "notifications",
-}
-
 // UnknownRule describes an unknown name. kind is field or parameter.
 func UnknownRule(kind, name string, known []string) string {
 	if !identifierForm.MatchString(name) {
@@ -166,8 +136,7 @@ func didYouMean(name string, known []string) string {
 	name = strings.NewReplacer("_", "", "-", "", " ", "").Replace(name)
 	name = strings.ToLower(name)
 
-	// A known name with a similar spelling takes precedence over a synonym.
-	best := synonyms[name]
+	var best string
 	bestDistance := min(maxTypos, len(name)/bytesPerTypo) + 1
 	for _, candidate := range known {
 		if distance := suggest.Distance(name, strings.ToLower(candidate)); distance < bestDistance {
@@ -176,7 +145,7 @@ func didYouMean(name string, known []string) string {
 		}
 	}
 
-	if best == "" || !slices.Contains(known, best) {
+	if best == "" {
 		return ""
 	}
 	return "; did you mean " + best + "?"

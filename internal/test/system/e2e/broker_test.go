@@ -365,7 +365,7 @@ func TestSystemWorkerFollowsTheBrokersLogin(t *testing.T) {
 	}
 
 	require.NotContains(t, worker.log(), "canary")
-	require.Equal(t, 1, strings.Count(worker.log(), "did you mean `cart.*`?"))
+	require.Equal(t, 1, strings.Count(worker.log(), "is not read as a regular expression"))
 }
 
 func TestSystemWrongBrokerSettingsGetARemedyWithoutTheSecret(t *testing.T) {

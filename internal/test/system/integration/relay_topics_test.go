@@ -159,5 +159,5 @@ func TestRelayWarnsOfARegularExpression(t *testing.T) {
 	}
 
 	require.NotContains(t, logOf("order.*,"), "operation.warning")
-	require.Contains(t, logOf(`order\..*`), "did you mean `order.*`?")
+	require.Contains(t, logOf(`order\..*`), "is not read as a regular expression")
 }

@@ -3,88 +3,12 @@ package vendors
 import (
 	"cmp"
 	"errors"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
-
-// mistake is a value that is often given for a setting, and is probably wrong.
-type mistake struct {
-	setting string
-	form    lazyregexp.Regexp
-
-	// text continues a sentence whose subject is the setting.
-	text string
-}
-
-const availabilityZone = "looks like an availability zone; remove its last letter, as in eu-central-1"
-
-var mistakes = []mistake{
-	{"SES_REGION", lazyregexp.New(`-\d[a-z]$`), availabilityZone},
-	{"SNS_REGION", lazyregexp.New(`-\d[a-z]$`), availabilityZone},
-	{"SES_URL", lazyregexp.New(`email-smtp\.`), "names the SMTP endpoint; leave it unset, or use PROVIDER=smtp"},
-	{"AWS_SECRET_ACCESS_KEY", lazyregexp.New(`^A[KS]IA[A-Z0-9]{16}$`), "looks like an access key ID; swap it with AWS_ACCESS_KEY_ID"},
-	{"MAILGUN_API_KEY", lazyregexp.New(`^pubkey-`), "is the public validation key; use an API key or a domain sending key"},
-	{"MAILGUN_DOMAIN", lazyregexp.New(`[/@]`), "takes only the name, such as mg.shop.example; a region's URL belongs in MAILGUN_URL"},
-	{"TWILIO_ACCOUNT_SID", lazyregexp.New(`^SK`), "is an API key SID, which belongs in TWILIO_API_KEY_SID"},
-	{"TWILIO_SECRET", lazyregexp.New(`^(AC|SK)[0-9a-f]{32}$`), "looks like a SID; use the auth token or the API key's secret"},
-	{"TWILIO_FROM", lazyregexp.New(`^\d{10,15}$`), "has no +; write the number as +15550100, and quote it in YAML"},
-	{
-		"FCM_SERVICE_ACCOUNT", lazyregexp.New(`"(project_info|apiKey)"|^AAAA.*:APA91|^AIza`),
-		"is an app's configuration or a legacy key; generate a private key under Project settings > Service accounts",
-	},
-	{"FCM_PROJECT_ID", lazyregexp.New(`^\d+:\d+:`), "is an app ID; use the project ID, such as shop-1234"},
-	{
-		"APNS_KEY", lazyregexp.New(`\.(p12|cer)$|BEGIN CERTIFICATE`),
-		"is a certificate; create a signing key (.p8) under Keys in the Apple Developer account",
-	},
-	{"WEBPUSH_KEY", lazyregexp.New(`^B[\w+/-]{86}=?$`), "is the public key; use the private key of the same pair"},
-	{"WEBPUSH_SUBJECT", lazyregexp.New(`[@/]localhost\b`), "names localhost, which Apple's push service rejects; use a public address"},
-	{"SLACK_TOKEN", lazyregexp.New(`^https://`), "is a webhook URL; use the app's Bot User OAuth Token (xoxb-…)"},
-	{"SLACK_TOKEN", lazyregexp.New(`^xapp-`), "is an app-level token; use the app's Bot User OAuth Token (xoxb-…)"},
-}
-
-// testValues are the values with which a vendor accepts a message and discards it.
-var testValues = Values{"POSTMARK_TOKEN": "POSTMARK_API_TEST", "TWILIO_FROM": "+15005550006"}
-
-// describeMistake describes what is probably wrong with a value, without quoting it. It returns "" if nothing is.
-func (s Setting) describeMistake(value string) string {
-	for _, m := range mistakes {
-		if m.setting == s.Name && m.form.MatchString(value) {
-			return m.text
-		}
-	}
-
-	switch {
-	case value == "":
-		return ""
-	case value == testValues[s.Name]:
-		return "is the vendor's test value, with which nothing is delivered; use your account's own"
-	case s.Secret && s.Open == nil && isFile(value):
-		return "is the path of a file; to read the file, use " + s.Name + "_FILE"
-	}
-	return ""
-}
-
-func isFile(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular()
-}
-
-// Warnings describes the valid settings of a provider, such as ses or eu_ses, that are probably wrong.
-func (v *Vendor) Warnings(provider string, set Values) []string {
-	var found []string
-	for _, s := range v.Settings {
-		if text := s.describeMistake(set[s.Name]); text != "" {
-			found = append(found, withLabelPrefix(provider, s.Name+" "+text))
-		}
-	}
-	return found
-}
 
 // remedy is the advice for some of a provider's errors.
 type remedy struct {
