@@ -643,7 +643,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 		accounts = append(accounts, "*") // the function itself cannot be compared
 	}
 	if route.LookUp != nil {
-		accounts = append(accounts, store.TenantAccount) // workers of 0.7.0 compare this list
+		accounts = append(accounts, store.TenantAccount) // the previous release has it in the list that it compares
 	}
 
 	all := []registration.Setting{
@@ -655,7 +655,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 		registration.New(key("PUBLIC_URL", "UnsubscribeURL"), cfg.UnsubscribeURL),
 		registration.New(key("GIVE_UP_AFTER_HOURS", "Retry.GiveUpAfter"), cfg.Retry.GiveUpAfter),
 		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
-		// Workers of 0.9.0 register another field, so their default is not compared with this one.
+		// The previous release registers another field, so its default is not compared with this one.
 		registration.New(key("AUTO_SUPPRESS", "DisableAutoSuppress"), cfg.DisableAutoSuppress),
 		registration.New(key("WorkerConfig.Prepare", ""), cfg.hasPrepareHook()),
 		registration.New(key("WorkerConfig.Resolve", ""), cfg.hasResolveHook()),

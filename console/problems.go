@@ -123,7 +123,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return parkedEventsURL(p.Endpoint)
 	case notifyqtype.ProblemKeysBlocked:
 		return blockedKeysURL
-	case notifyqtype.ProblemPublishersCompete, notifyqtype.ProblemNoRelay, notifyqtype.ProblemWorkersOutdated, notifyqtype.ProblemSuppressionKeyLost,
+	case notifyqtype.ProblemPublishersCompete, notifyqtype.ProblemNoRelay, notifyqtype.ProblemSuppressionKeyLost,
 		notifyq.ProblemRequestsMisrouted, notifyqtype.ProblemDatabaseCopied:
 		return "" // no page has more than the advice
 	case notifyqtype.ProblemEventsFailing, notifyqtype.ProblemEventsLagging:

@@ -481,10 +481,10 @@ tests:
   - name: a high bounce rate alerts, and a single bounce does not
     interval: 30s
     input_series:
-      - {series: 'notifyq_channel_bounce_ratio{namespace="a",channel="EMAIL"}', values: 0.03x20}
-      - {series: 'notifyq_channel_bounce_ratio{namespace="a",channel="SMS"}', values: 0.5x20}
-      - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="bounced"}', values: 30x20}
-      - {series: 'notifyq_channel_reports{namespace="a",channel="SMS",kind="bounced"}', values: 1x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="sent"}', values: 1000x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="SMS",kind="sent"}', values: 2x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="bounced"}', values: 30x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="SMS",kind="bounced"}', values: 1x20}
     alert_rule_test:
       - {alertname: NotifyqBounceRate, eval_time: 4m, exp_alerts: []}
       - alertname: NotifyqBounceRate
@@ -498,10 +498,10 @@ tests:
   - name: a high complaint rate alerts, and a single complaint does not
     interval: 30s
     input_series:
-      - {series: 'notifyq_channel_complaint_ratio{namespace="a",channel="EMAIL"}', values: 0.0007x20}
-      - {series: 'notifyq_channel_complaint_ratio{namespace="a",channel="SMS"}', values: 0.5x20}
-      - {series: 'notifyq_channel_reports{namespace="a",channel="EMAIL",kind="complained"}', values: 30x20}
-      - {series: 'notifyq_channel_reports{namespace="a",channel="SMS",kind="complained"}', values: 1x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="sent"}', values: 100000x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="SMS",kind="sent"}', values: 2x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="EMAIL",kind="complained"}', values: 70x20}
+      - {series: 'notifyq_channel_shared_reports{namespace="a",channel="SMS",kind="complained"}', values: 1x20}
     alert_rule_test:
       - {alertname: NotifyqComplaintRate, eval_time: 4m, exp_alerts: []}
       - alertname: NotifyqComplaintRate

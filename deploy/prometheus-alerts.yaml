@@ -216,8 +216,8 @@ groups:
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
       - alert: NotifyqGivingUp
         # Requires ten failures, so that one bad address at low traffic does not page.
-        # Isolated failures are subtracted inside the sum, because older workers do not export them.
-        # So are the jobs for tenants' own accounts. Jobs without an account page only as the majority.
+        # Isolated failures and the jobs for tenants' own accounts are subtracted inside the sum, because a series may be absent.
+        # Jobs without an account page only as the majority.
         expr: |
           sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m])
                               or -rate(notifyq_worker_isolated_failures_total[15m])
@@ -237,28 +237,24 @@ groups:
           summary: "{{ $value | humanizePercentage }} of finished notifications failed or were dead-lettered"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqgivingup
       - alert: NotifyqBounceRate
-        # Leaves out tenants' own accounts. Older processes export only the totals.
+        # Leaves out tenants' own accounts.
         expr: |
           max by (namespace, channel) (
-            notifyq_channel_shared_reports{kind="bounced"} / ignoring (kind) notifyq_channel_shared_reports{kind="sent"}
-            or on (namespace, channel) notifyq_channel_bounce_ratio) >= 0.02
+            notifyq_channel_shared_reports{kind="bounced"} / ignoring (kind) notifyq_channel_shared_reports{kind="sent"}) >= 0.02
           and on (namespace, channel)
-            max by (namespace, channel) (
-              notifyq_channel_shared_reports{kind="bounced"} or on (namespace, channel) notifyq_channel_reports{kind="bounced"}) >= 10
+            max by (namespace, channel) (notifyq_channel_shared_reports{kind="bounced"}) >= 10
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "The bounce rate of {{ $labels.channel }} is {{ $value | humanizePercentage }}"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbouncerate
       - alert: NotifyqComplaintRate
-        # Leaves out tenants' own accounts. Older processes export only the totals.
+        # Leaves out tenants' own accounts.
         expr: |
           max by (namespace, channel) (
-            notifyq_channel_shared_reports{kind="complained"} / ignoring (kind) notifyq_channel_shared_reports{kind="sent"}
-            or on (namespace, channel) notifyq_channel_complaint_ratio) >= 0.0005
+            notifyq_channel_shared_reports{kind="complained"} / ignoring (kind) notifyq_channel_shared_reports{kind="sent"}) >= 0.0005
           and on (namespace, channel)
-            max by (namespace, channel) (
-              notifyq_channel_shared_reports{kind="complained"} or on (namespace, channel) notifyq_channel_reports{kind="complained"}) >= 3
+            max by (namespace, channel) (notifyq_channel_shared_reports{kind="complained"}) >= 3
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -294,8 +294,8 @@ var suppressionTypes = []notifyq.SuppressionReason{
 }
 
 type addSuppressionBody struct {
-	Channel    string    `json:"channel" decode:"nonempty,requiredLast" minLength:"1"`
-	Address    string    `json:"address" decode:"nonempty,requiredLast" minLength:"1" maxLength:"2048" doc:"An email address, phone number, device token, Web Push endpoint or other recipient. A domain or a pattern is refused"`
+	Channel    string    `json:"channel" decode:"nonempty" minLength:"1"`
+	Address    string    `json:"address" decode:"nonempty" minLength:"1" maxLength:"2048" doc:"An email address, phone number, device token, Web Push endpoint or other recipient. A domain or a pattern is refused"`
 	Type       string    `json:"type,omitempty" decode:"nonempty,either" enum:"bounce,invalid,complaint,unsubscribe,stop,manual" doc:"Defaults to manual. Only stop and manual block all essential categories"`
 	Category   string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Suppress only this category"`
 	Tenant     string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Defaults to the key's tenant. Once tenants exist, a key for all tenants must set tenant, allTenants or noTenant"`

@@ -34,8 +34,16 @@ var definitionPattern = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|^create (?:or replace |unique )?(?:table|view|index) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)` +
 	`|^comment on function .* is '([\w ]+)'`)
 
+// droppedObjects are dropped by later migrations, so their absence says nothing about the version.
+var droppedObjects = []string{
+	"outbox_events_due",
+	"constraint job_needs_newer_worker",
+	"constraint notifications_on_ambiguous",
+	"constraint request_needs_newer_relay",
+}
+
 // createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds. A
-// migration that only replaces a function is recognized by the comment that it sets.
+// migration that only drops objects or replaces a function is recognized by the comment that it sets.
 func createdObjects(migration *migrate.Migration) []string {
 	var names []string
 	var table string
@@ -51,8 +59,6 @@ func createdObjects(migration *migrate.Migration) []string {
 			table = altered
 		case column != "":
 			names = append(names, table+"."+column)
-		case created == "outbox_events_due":
-			continue // migration 059 drops it
 		default:
 			names = append(names, cmp.Or(constraint, created, comment))
 		}
@@ -64,7 +70,7 @@ func createdObjects(migration *migrate.Migration) []string {
 		}
 	}
 
-	return names
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(droppedObjects, name) })
 }
 
 // inferVersion returns the version of a schema that has lost it. It returns 0 for a new schema. The result is

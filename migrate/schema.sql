@@ -372,17 +372,16 @@ CREATE TABLE notification_queue (
     refused_at             timestamptz,
     error_code             text,
     provider               text,
-    feature_claim          uuid, -- encoded: a copy of the claim's token, which older workers do not write
+    feature_claim          uuid, -- encoded: unused, but the previous release writes it
     waits_for              text COLLATE "C", -- encoded: why a pre-send check returned the job
     paced_by               uuid,
     cancel_reason          text,
     sensitive_payload      json,
     refunded_until         timestamptz,
     deadline_at            timestamptz,
-    guarded_claim          uuid, -- encoded: the same, for a job with a user or a template
+    guarded_claim          uuid, -- encoded: unused, but the previous release writes it
 
     CONSTRAINT notification_queue_pkey PRIMARY KEY (id),
-    CONSTRAINT job_needs_newer_worker CHECK ((on_ambiguous::integer & 6) = 0 OR (status = 0 OR NOT claim_token IS DISTINCT FROM CASE WHEN (on_ambiguous::integer & 8) = 0 THEN feature_claim ELSE guarded_claim END) AND ((on_ambiguous::integer & 1) = 0 OR attempt_count = status OR last_error <> 'the claim expired before an outcome was recorded'::text)) NOT VALID,
     CONSTRAINT notification_queue_attempts CHECK (attempt_count >= 0 AND attempt_count < (max_attempts + status)),
     CONSTRAINT notification_queue_claim CHECK (num_nonnulls(claim_token, locked_by, locked_at, leased_until) = (4 * status)),
     CONSTRAINT notification_queue_first_attempt CHECK (attempt_count = 0 OR first_attempt_at IS NOT NULL),
@@ -451,7 +450,6 @@ CREATE TABLE notifications (
     CONSTRAINT notifications_expiry CHECK (expires_at > scheduled_at),
     CONSTRAINT notifications_key_not_empty CHECK (idempotency_key <> ''::text),
     CONSTRAINT notifications_max_attempts CHECK (max_attempts >= 1 AND max_attempts <= 1000),
-    CONSTRAINT notifications_on_ambiguous CHECK (on_ambiguous <= 15 AND (on_ambiguous >= 0 OR digest_id IS NULL)) NOT VALID,
     CONSTRAINT notifications_priority CHECK (priority >= 1 AND priority <= 3),
     CONSTRAINT notifications_recipient CHECK ((recipient = ''::text) = (erased_at IS NOT NULL))
 ) WITH (autovacuum_vacuum_cost_limit=2000);
@@ -556,8 +554,7 @@ CREATE TABLE outbox_events (
     CONSTRAINT outbox_events_ended_unclaimed CHECK (claim_token IS NULL OR published_at IS NULL AND parked_at IS NULL),
     CONSTRAINT outbox_events_failures CHECK (failure_count >= 0),
     CONSTRAINT outbox_events_kind CHECK ( CASE WHEN job_id IS NULL THEN topic IS NOT NULL AND key IS NOT NULL AND body IS NOT NULL AND status IS NULL AND redrive_count IS NULL AND attempt_count IS NULL ELSE topic IS NULL AND key IS NULL AND body IS NULL AND status IS NOT NULL AND redrive_count IS NOT NULL AND attempt_count IS NOT NULL AND status >= 2 AND status <= 4 AND redrive_count >= 0 AND attempt_count >= 0 END),
-    CONSTRAINT outbox_events_parked CHECK ( CASE WHEN parked_at IS NULL THEN parked_reason IS NULL ELSE parked_reason IS NOT NULL AND (parked_reason = ANY (ARRAY['exhausted'::text, 'refused'::text, 'disabled'::text])) END),
-    CONSTRAINT request_needs_newer_relay CHECK (claim_token IS NULL OR detailed IS NULL OR channel IS NULL OR NOT starts_with(topic COLLATE "C", 'notifyq.forward.'::text)) NOT VALID
+    CONSTRAINT outbox_events_parked CHECK ( CASE WHEN parked_at IS NULL THEN parked_reason IS NULL ELSE parked_reason IS NOT NULL AND (parked_reason = ANY (ARRAY['exhausted'::text, 'refused'::text, 'disabled'::text])) END)
 ) WITH (fillfactor=90, autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
 CREATE INDEX outbox_events_blocking ON outbox_events (id) WHERE order_key IS NOT NULL AND published_at IS NULL AND (parked_at IS NOT NULL OR failure_count > 0);

@@ -50,6 +50,7 @@ func TestUpRestoresALostVersion(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	checkLostVersion(t, schema.Version, "delete from notifyq.schema_version")
+	checkLostVersion(t, 78, "delete from notifyq.schema_version") // the next migration only drops constraints
 	checkLostVersion(t, 61, "delete from notifyq.schema_version") // the next migration only replaces a function
 }
 

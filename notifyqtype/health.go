@@ -121,8 +121,6 @@ type Problem struct {
 //     have failed and one of them is a minute old.
 //   - no_relay examines 1,000 topics and the 1,000 events that have been due longest. If no relay runs at all, it appears once
 //     an event is a minute old.
-//   - workers_outdated needs a relay with topics, or an event with headers or order. It examines the first 1,000 pending events
-//     and the latest 1,000 published ones.
 //
 // jobs_failed examines the latest 10,000 failures and lists the 20 largest groups. It recommends no redrive for jobs
 // that expired, failed over an hour ago or may already have been delivered. It never counts these failed jobs:
@@ -143,7 +141,6 @@ const (
 	ProblemWritesBlocked    ProblemCode = "writes_blocked"    // a table is locked, or the database is read-only
 	ProblemNoWorker         ProblemCode = "no_worker"         // no worker is running for Channel, or at all
 	ProblemWorkersOffline   ProblemCode = "workers_offline"   // workers were killed or are frozen
-	ProblemWorkersOutdated  ProblemCode = "workers_outdated"  // older workers or relays ignore the outbox's topics, headers and order
 	ProblemChannelPaused    ProblemCode = "channel_paused"    // an operator paused the channel
 	ProblemCircuitOpen      ProblemCode = "circuit_open"      // a circuit is open, and nothing on the channel succeeds
 	ProblemChannelLagging   ProblemCode = "channel_lagging"   // due jobs are not claimed in time

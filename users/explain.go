@@ -567,7 +567,7 @@ func (c *Client) explainDigestItem(ctx context.Context, row *historyRow, itemID,
 		return c.explainOmitted(ctx, outcome, itemID)
 	}
 
-	// There is no record of omitted items if release 0.4.0 sent the digest, or if its address was erased.
+	// There is no record of omitted items if the digest's rendering was not stored, or if its address was erased.
 	unrecorded := digest.Sent && digest.Rendering == nil
 	if !unrecorded || !row.obsolete.Valid {
 		return outcome, nil

@@ -143,7 +143,7 @@ func TestSystemDevicesThatFailAtOnceStartTheFallback(t *testing.T) {
 			_, err = two.Exec(ctx, sql, jobs[1-first])
 			require.NoError(t, err)
 		}
-		settle, done := "select "+schema+".settle_fallbacks(array[$1::uuid], false)", make(chan error, 1)
+		settle, done := "select "+schema+".decide_fallbacks(array[$1::uuid], 'changed')", make(chan error, 1)
 		_, err := one.Exec(ctx, settle, fallback)
 		require.NoError(t, err)
 		go func() {

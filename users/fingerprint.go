@@ -17,7 +17,7 @@ import (
 )
 
 // A jsonForm appends JSON in the form that is hashed. That is strictjson.AppendNormal, because a request's numbers are respelled
-// by jsonb. The records of 0.9.0 have strictjson.AppendCanonical, which differs only for numbers such as 1e2.
+// by jsonb. Older records have strictjson.AppendCanonical, which differs only for numbers such as 1e2.
 type jsonForm func(dst, value []byte) []byte
 
 // fingerprint identifies a valid notice apart from its audience. It omits sensitive contents, because a short code could be
@@ -67,7 +67,7 @@ func (f *fanOut) applyCategory() {
 // A record is what user_notices has about the notice that a user got.
 type record struct {
 	fingerprint []byte
-	hash        []byte // see sensitiveHash; releases before 0.5.0 stored none
+	hash        []byte // see sensitiveHash; nil if none was stored
 }
 
 // differsFrom reports whether a user's record is of another notice.

@@ -203,7 +203,7 @@ func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.T
 // In these statements, $4 is the event's time. $5 is the hash of its group, or empty for all groups.
 const (
 	groupHashSQL = `coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true)`
-	// A scheduled item's created_at is its due time, and release 0.5.0 did not record when it stored one.
+	// A scheduled item's created_at is its due time, and stored_at is NULL if that time was not recorded.
 	olderNoticeSQL = `coalesce(n.stored_at < $4::timestamptz, n.scheduled_content is not null or n.created_at < $4::timestamptz)`
 
 	// $3 is the event's DueFrom, or empty for a retraction.

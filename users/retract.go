@@ -168,7 +168,7 @@ select j.id, j.fallback_for is not null
  where j.group_name = any(array[$2::text]) and j.tenant = $1 and strpos(j.idempotency_key, $3::text) > 0 order by j.group_name`
 	jobsOfGroupSQL = `select j.id, j.fallback_for is not null` + groupJobsSQL
 
-	// Releases before 0.5.0 stored a notice's group only in its jobs.
+	// A notice whose group was not stored has it only in its jobs.
 	restoreGroupSQL = `
 with found as materialized (
     select u.tenant, u.ref, substring(j.idempotency_key from '^(.*)' || $3::text) as key
@@ -644,7 +644,7 @@ func (c *Client) queryIDs(ctx context.Context, q store.Querier, sql string, args
 // for its ref and key. It lasts as long as the notice's other rows.
 //
 // A tombstone for one user has that user's ref instead, so erasure deletes it. Its key is a line feed, which no notice's key has,
-// and the hash. It cannot have the notice's own key: a replay may know only the hash, and 0.8.0 would refuse the whole notice.
+// and the hash. It cannot have the notice's own key: a replay may know only the hash.
 const addTombstonesSQL = `
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
 select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz

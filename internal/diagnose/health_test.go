@@ -228,10 +228,6 @@ var problemCases = map[notifyqtype.ProblemCode]struct {
 		func(s *snapshot) { s.blockedKeys.Count = 2 },
 		notifyqtype.HealthWarning, operatorOnly, "Ordered events are blocked for 2 keys, whose first event is parked or keeps failing.", "notifyq events -blocked",
 	},
-	notifyqtype.ProblemWorkersOutdated: {
-		func(s *snapshot) { s.processes, s.usesHeadersOrOrder = []store.Process{olderRelay("a")}, true },
-		notifyqtype.HealthWarning, operatorOnly, "The outbox uses topics, headers or order, which the earlier release on relay a ignores.", "",
-	},
 	notifyqtype.ProblemBounceRate: {
 		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 250, 10, 0)} },
 		notifyqtype.HealthCritical, withAdvice, `SMS jobs of tenant "acme" in group "spring" have a bounce rate of 4.00%: 10 of 250 sent.`,

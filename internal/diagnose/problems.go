@@ -48,7 +48,6 @@ var problemTable = map[notifyqtype.ProblemCode]visibility{
 	notifyqtype.ProblemNoticesUnreached: withAdvice,
 
 	notifyqtype.ProblemWorkersOffline:  operatorOnly,
-	notifyqtype.ProblemWorkersOutdated: operatorOnly,
 	notifyqtype.ProblemSettingsDiffer:  operatorOnly,
 	notifyqtype.ProblemTemplateMissing: operatorOnly,
 	notifyqtype.ProblemCircuitOpen:     operatorOnly,

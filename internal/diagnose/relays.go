@@ -24,10 +24,9 @@ const topicSettings = "(OUTBOX_BROKER_TOPICS or WEBHOOK_TOPICS, and RelayConfig.
 type relayGroup struct {
 	processes   []processValue
 	topics      topics.Filter
-	publisher   string   // empty for an earlier release
+	publisher   string
 	addresses   []string // fingerprints; none if the publisher registers no address
 	hasEndpoint bool
-	revision    int
 
 	defaultTopics bool
 }
@@ -48,7 +47,6 @@ func relayOf(p *store.Process) (relay relayGroup, found bool) {
 			relay.addresses = setting.Fingerprints
 		case setting.Relay != nil:
 			relay.publisher = setting.Relay.Publisher
-			relay.revision = setting.Relay.Revision
 			relay.defaultTopics = setting.Relay.DefaultTopics
 			relay.topics, _ = topics.Parse(setting.Relay.Topics) // a later release's syntax counts as all topics
 		}
@@ -81,7 +79,6 @@ func (s *snapshot) relays() []relayGroup {
 func (g relayGroup) equal(other relayGroup) bool {
 	return g.publisher == other.publisher &&
 		g.hasEndpoint == other.hasEndpoint &&
-		g.revision == other.revision &&
 		slices.Equal(g.addresses, other.addresses) &&
 		g.topics.String() == other.topics.String()
 }
@@ -91,8 +88,6 @@ func (g relayGroup) publishesElsewhere(other relayGroup) bool {
 	switch {
 	case g.hasEndpoint || other.hasEndpoint:
 		return g.hasEndpoint != other.hasEndpoint // settingProblems compares two endpoints
-	case g.publisher == "" || other.publisher == "":
-		return false
 	case g.publisher != other.publisher:
 		return true
 	}
@@ -103,11 +98,8 @@ func (g relayGroup) publishesElsewhere(other relayGroup) bool {
 
 func (g relayGroup) describe() string {
 	name := g.publisher
-	switch {
-	case g.hasEndpoint:
+	if g.hasEndpoint {
 		name = "a webhook"
-	case name == "":
-		name = "a publisher"
 	}
 
 	takes := "all topics"
@@ -120,21 +112,6 @@ func (g relayGroup) describe() string {
 // relaysKnown is false if a process may run a relay that the snapshot does not show.
 func (s *snapshot) relaysKnown() bool {
 	return s.workersKnown() && !slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil })
-}
-
-// outdatedProcesses returns the workers and relays of releases without topics, headers and order.
-func (s *snapshot) outdatedProcesses() []processValue {
-	isCurrent := func(setting registration.Setting) bool { return setting.Key == registration.Outbox(nil).Key }
-
-	var outdated []processValue
-	for i := range s.processes {
-		p := &s.processes[i]
-		changesEvents := p.Role == store.RoleWorker || p.Role == store.RoleRelay
-		if changesEvents && p.Settings != nil && !slices.ContainsFunc(p.Settings, isCurrent) {
-			outdated = append(outdated, processValue{Process: p})
-		}
-	}
-	return outdated
 }
 
 // checkRelays reads only what the registered processes make relevant. It needs them and the outbox's statistics.
@@ -175,11 +152,7 @@ func (r Reader) checkRelays(ctx context.Context, snap *snapshot) error {
 			return err
 		}
 	}
-
-	if snap.outbox.SeesOrder && len(snap.outdatedProcesses()) > 0 {
-		snap.usesHeadersOrOrder, err = r.Store.UsesHeadersOrOrder(ctx, r.Pool)
-	}
-	return err
+	return nil
 }
 
 func (s *snapshot) eventLagWarning() time.Duration { return eventLagFactor * s.LagWarning }
@@ -198,8 +171,6 @@ func (s *snapshot) relayProblems() []notifyqtype.Problem {
 	return slices.Concat(
 		competitionProblems(relays),
 		s.noRelayProblems(relays),
-		s.outdatedProblems(relays),
-		s.earlierRelayProblems(relays),
 		s.misroutingProblems(),
 		blockedKeyProblems(s.blockedKeys, "is parked or keeps failing", "Fix the cause and redrive the blocking events, or discard them."),
 		blockedKeyProblems(s.untakenKeys, "no relay takes",
@@ -286,49 +257,6 @@ func (s *snapshot) noRelayProblems(relays []relayGroup) []notifyqtype.Problem {
 	slices.Sort(names)
 	problem.Text = "No running relay takes the pending events of " + workerNames(slices.Compact(names)) + "."
 	return []notifyqtype.Problem{problem}
-}
-
-func (s *snapshot) outdatedProblems(relays []relayGroup) []notifyqtype.Problem {
-	usesTopics := slices.ContainsFunc(relays, func(g relayGroup) bool { return !g.topics.IsZero() })
-	inUse := usesTopics || s.usesHeadersOrOrder || s.outbox.HasOrdered
-	outdated := s.outdatedProcesses()
-	if !inUse || len(outdated) == 0 {
-		return nil
-	}
-
-	return []notifyqtype.Problem{{
-		Code:  notifyqtype.ProblemWorkersOutdated,
-		Level: notifyqtype.HealthWarning,
-		Count: len(outdated),
-		Text:  "The outbox uses topics, headers or order, which the earlier release on " + processNames(outdated) + " ignores.",
-		Do: "Upgrade or stop these processes. Their relays take every topic and drop headers, " +
-			"and their retention can delete a parked ordered event.",
-	}}
-}
-
-// earlierRelayProblems reports the relays whose claims fail on forwarded requests.
-func (s *snapshot) earlierRelayProblems(relays []relayGroup) []notifyqtype.Problem {
-	inUse := slices.ContainsFunc(slices.Collect(maps.Keys(s.dueTopics)), topics.Topic.IsForwarded)
-
-	var earlier []processValue
-	for _, g := range relays {
-		if g.revision == 0 {
-			earlier = append(earlier, g.processes...)
-		} else if g.topics.TakesRequests() {
-			inUse = true
-		}
-	}
-	if !inUse || len(earlier) == 0 {
-		return nil
-	}
-
-	return []notifyqtype.Problem{{
-		Code:  notifyqtype.ProblemWorkersOutdated,
-		Level: notifyqtype.HealthCritical,
-		Count: len(earlier),
-		Text:  "The outbox forwards notifications, which the earlier release on " + processNames(earlier) + " cannot claim.",
-		Do:    "Upgrade these processes. While a request is due, their relays may publish no event.",
-	}}
 }
 
 func (s *snapshot) misroutingProblems() []notifyqtype.Problem {

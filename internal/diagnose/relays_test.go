@@ -12,14 +12,9 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// olderRelay has what a relay of 0.6.0 registers.
-func olderRelay(name string, settings ...registration.Setting) store.Process {
-	settings = append(settings, registration.New(registration.DetailsKey, false))
-	return store.Process{Role: store.RoleRelay, Name: name, Settings: settings}
-}
-
 func currentRelay(name, publisher, filter string, settings ...registration.Setting) store.Process {
-	p := olderRelay(name, settings...)
+	settings = append(settings, registration.New(registration.DetailsKey, false))
+	p := store.Process{Role: store.RoleRelay, Name: name, Settings: settings}
 	for i := range p.Settings {
 		p.Settings[i].OfRelay = true
 	}
@@ -49,13 +44,6 @@ func TestProblemsOfRunningRelays(t *testing.T) {
 		"divided webhooks":       {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "@application", hook("y"))}, nil},
 		"overlapping webhooks":   {processes{currentRelay("a", "w", "@notifyq", hook("x")), currentRelay("b", "w", "", hook("y"))}, codes{notifyqtype.ProblemSettingsDiffer}},
 		"a filter takes nothing": {processes{currentRelay("a", "w", "*,-*", hook("x")), currentRelay("b", "w", "", hook("y"))}, nil},
-		"upgrade of a broker":    {processes{olderRelay("a"), currentRelay("b", "n", "", nats("x"))}, nil},
-		"upgrade of a webhook":   {processes{olderRelay("a", hook("x")), currentRelay("b", "w", "", hook("x"))}, nil},
-		"older webhook": {
-			processes{olderRelay("a", hook("x")), currentRelay("b", "n", "@application", nats("x"))},
-			codes{notifyqtype.ProblemPublishersCompete, notifyqtype.ProblemWorkersOutdated},
-		},
-		"older API": {processes{{Role: store.RoleAPI, Settings: []registration.Setting{}}, currentRelay("b", "p", "order.*")}, nil},
 	} {
 		s := healthyQueue()
 		s.processes = c.processes

@@ -123,16 +123,15 @@ type snapshot struct {
 	unreadable   []store.UnreadableEndpoint
 
 	// These are read only if a rule needs them.
-	schemaBytes        int64 // 0 if unknown
-	outboxOnly         bool  // a relay runs, and the schema has no jobs
-	purgeNeedsWorker   bool  // outboxOnly, and a purge is unfinished that no relay runs
-	firstWrittenDue    time.Time
-	usesHeadersOrOrder bool
-	dueTopics          map[topics.Topic]time.Time
-	blockedKeys        store.BlockedKeys
-	untakenKeys        store.BlockedKeys
-	retriedTopics      []store.FailedTopic
-	parkedTopics       []store.FailedTopic
+	schemaBytes      int64 // 0 if unknown
+	outboxOnly       bool  // a relay runs, and the schema has no jobs
+	purgeNeedsWorker bool  // outboxOnly, and a purge is unfinished that no relay runs
+	firstWrittenDue  time.Time
+	dueTopics        map[topics.Topic]time.Time
+	blockedKeys      store.BlockedKeys
+	untakenKeys      store.BlockedKeys
+	retriedTopics    []store.FailedTopic
+	parkedTopics     []store.FailedTopic
 
 	requestsOverdue bool
 	reputations     []store.Reputation

@@ -50,7 +50,7 @@ func (r Reader) loadCoverage(ctx context.Context) (coverage, error) {
 		}
 
 		filters = append(filters, relay.topics)
-		if process.RanThroughout && relay.revision > 0 { // an earlier one does not record the relays that restart
+		if process.RanThroughout {
 			ranThroughout = true
 		}
 	}

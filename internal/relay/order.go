@@ -187,7 +187,7 @@ func (r *Relay) continueRun(e *Event) bool {
 	return true
 }
 
-// sweepLoop finds heads that have no signal, because their predecessor was deleted or was published by an earlier release.
+// sweepLoop finds heads that have no signal, because their predecessor was deleted, or was published without leaving one.
 func (r *Relay) sweepLoop(ctx context.Context) {
 	var after uuid.UUID
 	for {
@@ -202,13 +202,7 @@ func (r *Relay) sweepLoop(ctx context.Context) {
 		signals := 0
 		err := r.taskCall(ctx, func(ctx context.Context) (err error) {
 			signals, after, err = r.cfg.Store.SignalHeads(ctx, r.cfg.Pool, after, sweepBatch)
-			if err != nil {
-				return err
-			}
-			if r.cfg.Topics.IsZero() { // no topic can seem abandoned beside this relay
-				return nil
-			}
-			return r.cfg.Store.RememberEarlierRelays(ctx, r.cfg.Pool)
+			return err
 		})
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", sweepEvery.Milliseconds())

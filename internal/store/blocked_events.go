@@ -232,21 +232,3 @@ func (s *Store) FirstWrittenDueEvent(ctx context.Context, pool *pgxpool.Pool, fa
 	})
 	return written, err
 }
-
-var sampledHeadersOrOrderSQL = register(`
-select count(*) > 0
-  from ((select e.headers, e.order_key from @outbox_events e where e.published_at is not null and e.topic is not null
-          order by e.published_at desc limit $1)
-        union all
-        (select e.headers, e.order_key from @outbox_events e where ` + isPendingEventSQL + `
-          order by e.next_attempt_at, e.id limit $1)) e
- where e.headers is not null or e.order_key is not null`)
-
-// UsesHeadersOrOrder examines the latest published events of applications, and the first pending events.
-func (s *Store) UsesHeadersOrOrder(ctx context.Context, pool *pgxpool.Pool) (bool, error) {
-	var sampled bool
-	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(sampledHeadersOrOrderSQL), eventSample).QueryRow(scanInto(&sampled))
-	})
-	return sampled, err
-}

@@ -198,9 +198,7 @@ with due as materialized (
     update @notification_queue q
        set status = {processing}, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= {has_options} then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & {guarded} > 0 then $8::uuid end,
-           first_attempt_at = {first}, updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = {first}, updated_at = statement_timestamp()
       from @notifications n
      where {found} and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),

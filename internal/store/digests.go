@@ -103,7 +103,7 @@ func (s *Store) queueDigestLocks(b *pgx.Batch, buckets []DigestBucket) {
 	for i := range buckets {
 		bucket := &buckets[i]
 		names = append(names, prefix+bucket.LockName())
-		if bucket.RecipientKey != bucket.FoldedKey() { // workers of 0.9.0 lock the key as it is stored
+		if bucket.RecipientKey != bucket.FoldedKey() { // the previous release locks the key as it is stored
 			names = append(names, prefix+bucket.lockNameFor(bucket.RecipientKey))
 		}
 	}
@@ -366,10 +366,9 @@ func itemEnding(reason string) string {
 	}.ctes()
 }
 
-// An item loses guardedFlag, which tells the constraint notifications_on_ambiguous that this release built its digest.
 var endDigestItemsSQL = register(`
 with {end}
-update @notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & ({guarded} - 1)
+update @notifications n set digest_id = i.digest
   from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(notifyqtype.ReasonDigested))
 
 // RestoredDigest is a digest that was built after a backup.

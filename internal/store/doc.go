@@ -58,9 +58,7 @@
 // so no statement needs a separate step to erase it.
 //
 // Flags. Whether a job is packed, has options or needs a hook is stored in bits of on_ambiguous (see
-// docs/contributing/encodings.md). A check constraint uses them to reject a claim by a worker that is too old for the
-// job. They are not separate columns, because an older release's redrive would not have copied those. Add no further
-// meanings to this column.
+// docs/contributing/encodings.md). Add no further meanings to this column.
 //
 // # API keys
 //

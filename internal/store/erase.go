@@ -161,7 +161,7 @@ func (e *Erasure) noteErasedJob(key, recipient, recipientKey, user string) strin
 		e.recipientsByKey = map[string][]string{}
 	}
 
-	// The recipient is empty if release 0.3.0 erased the job, which left only the user.
+	// The recipient is empty if an erasure left only the job's user.
 	if recipient != "" && !slices.Contains(e.recipientsByKey[recipientKey], recipient) {
 		e.recipientsByKey[recipientKey] = append(e.recipientsByKey[recipientKey], recipient)
 	}

@@ -155,8 +155,8 @@ type ClaimedEvent struct {
 //
 // Application event bodies can be 1 MiB, so the claim also stops at a byte limit. The commit unlocks any surplus rows.
 //
-// The first claim fixes the body's format, and looks up the reason if an earlier release wrote the event. An event that
-// such a release's relay may have sent keeps the short format. A forwarded request gets none; see request_needs_newer_relay.
+// The first claim fixes the body's format, and looks up the reason if the event has none. An event that was tried without a stored
+// format may have been sent, so it keeps the short one.
 const claimEventsTemplate = `
 with due as materialized ({due}
 ), fitting as materialized (
@@ -167,8 +167,7 @@ with due as materialized ({due}
 )
 update @outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when ` + isForwardedSQL + ` is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end

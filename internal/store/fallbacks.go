@@ -181,7 +181,7 @@ type Primary struct {
 	After    time.Duration
 }
 
-// Only a Web Push payload has an address, its endpoint. Release 0.3.0 stored neither the deadline nor After, but the original
+// Only a Web Push payload has an address, its endpoint. If the deadline and After were not stored, the original
 // due time gives both.
 var primariesSQL = register(`
 select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key, n.priority, n.sensitive is true,

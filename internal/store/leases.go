@@ -182,8 +182,7 @@ const leaseExpired = `'the claim expired before an outcome was recorded'`
 // with none left gets one extra attempt, because resending with the same key either confirms or completes the delivery;
 // after that it is dead-lettered. A job that was cancelled in flight never becomes a dead letter, which could be redriven.
 //
-// A requeued at-most-once job with other flags gets its own error text, because job_needs_newer_worker rejects the text
-// that earlier releases write; see migration 015.
+// A requeued at-most-once job with other flags gets its own error text, so its next claim does not assume an unknown outcome.
 //
 // The wait for recovery uses no retry time, because it may have been a pause.
 //

@@ -29,8 +29,8 @@ const (
 	itemWaitsSQL = `n.scheduled_content is not null and coalesce(n.expires_at, 'infinity') > statement_timestamp()
        and (n.created_at > statement_timestamp() or ` + ItemPausedSQL + ` or ` + ItemResumedSQL + ` >= transaction_timestamp())`
 
-	// $3 is the time before which the item was stored, and $4 is the first job ID of that time. Release 0.5.0 did not record
-	// when it stored an item, so the group's newest job stands in.
+	// $3 is the time before which the item was stored, and $4 is the first job ID of that time. If stored_at is NULL,
+	// the group's newest job stands in.
 	storedBeforeSQL = `($3::timestamptz is null or n.stored_at < $3 or n.stored_at is null and (
            select j.id from @notifications j where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $4::uuid
             order by j.group_name, j.id limit 1) is null)`

@@ -10,12 +10,11 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// optionsFlag is added to on_ambiguous if a job has Options. Earlier releases would ignore them, so they cannot claim it; see
-// migration 015.
+// optionsFlag is added to on_ambiguous if a job has Options.
 const optionsFlag int16 = 2
 
-// guardedFlag is added to on_ambiguous if a job has a user or a template, so that 0.3.0 cannot claim it. That release takes
-// any value from 4 for a packed job, so other jobs get unpackedGuardedFlag, which is the same bit with a negative sign.
+// guardedFlag is added to on_ambiguous if a job has a user or a template. Any value from 4 means a packed job, so other jobs get
+// unpackedGuardedFlag, which is the same bit with a negative sign.
 // Test on_ambiguous for options with a mask, never by comparison.
 const (
 	guardedFlag         int16 = 8

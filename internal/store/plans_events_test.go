@@ -213,12 +213,9 @@ func TestSystemPlansOfHealthBehindABlockedKey(t *testing.T) {
 		"oldest due":    {sql: sql(oldestDueEventsSQL), args: []any{planBatch}, reads: []string{byTime}, pages: 120},
 		"first written": {sql: sql(firstWrittenDueEventSQL), args: []any{planBatch, 3}, reads: []string{byTime}, pages: 120},
 		"of a tenant":   {sql: sql(hasRecentEventsSQL), args: []any{"acme", planBatch}, reads: []string{byID}, pages: 120},
-		"features": {
-			sql: sql(sampledHeadersOrOrderSQL), args: []any{planBatch}, reads: []string{byTime, "outbox_events_published"}, pages: 240,
-		},
-		"any job": {sql: sql(hasAnyJobSQL), reads: []string{"notifications_pkey"}, pages: 10},
-		"redrive": {sql: sql(redriveEventSQL), args: action, reads: []string{byID}, pages: 100},
-		"discard": {sql: sql(discardEventSQL), args: append(action, indexedTopics(nil)), reads: []string{byID}, pages: 100},
+		"any job":       {sql: sql(hasAnyJobSQL), reads: []string{"notifications_pkey"}, pages: 10},
+		"redrive":       {sql: sql(redriveEventSQL), args: action, reads: []string{byID}, pages: 100},
+		"discard":       {sql: sql(discardEventSQL), args: append(action, indexedTopics(nil)), reads: []string{byID}, pages: 100},
 	}
 
 	p.check(t, "stale", plans)
@@ -289,7 +286,6 @@ func TestSystemPlansOfRecentRelays(t *testing.T) {
 		select gen_random_uuid(), 't', 'k', 'b', md5(i::text)::uuid, i from generate_series(1, $1::int) i`, level.Size(2000, 100_000))
 
 	plans := []planned{
-		{sql: p.store.sql(rememberEarlierRelaysSQL), free: true},
 		{sql: p.store.sql(rememberRelaySQL), args: []any{id, pgUUID(uuid.New())}, free: true},
 		{sql: p.store.sql(markLastWorkersSQL), free: true},
 		{sql: p.store.sql(recentProcessesSQL), free: true},

@@ -76,24 +76,6 @@ func (s *Store) queueRememberRelay(b *pgx.Batch, id uuid.UUID) {
 	b.Queue(s.sql(rememberRelaySQL), pgUUID(id), pgUUID(uuid.New()))
 }
 
-var rememberEarlierRelaysSQL = register(`
-with` + observedSQL + `
-insert into @processes (id, role, name, settings, seen_at)
-select gen_random_uuid(), '` + RoleRelay + `', min(r.name), r.settings, statement_timestamp() - ` + processTTL + `
-  from (select w.name, w.settings from observed w where w.alive
-         union all
-        select p.name, p.settings from @processes p where p.seen_at > statement_timestamp() - ` + processTTL + `) r
- where jsonb_path_exists(r.settings, '$[*].relay') and not jsonb_path_exists(r.settings, '$[*].relay.revision')
- group by r.settings`)
-
-// RememberEarlierRelays writes such a row for the running relays of 0.7.0, which leave none when they stop.
-func (s *Store) RememberEarlierRelays(ctx context.Context, pool *pgxpool.Pool) error {
-	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.sql(pruneProcessesSQL))
-		b.Queue(s.sql(rememberEarlierRelaysSQL))
-	})
-}
-
 // Workers note when one of them is killed. Once the last is gone, a relay has to, or that worker's topics would count as taken forever.
 var markLastWorkersSQL = register(`
 with` + observedSQL + `

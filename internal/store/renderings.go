@@ -19,11 +19,11 @@ type Rendering struct {
 	HasCC     bool        `json:"cc,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
 
-	// PolicyZone is set if the message has a time and the job has no zone. If it is empty, times kept their own offsets. 0.5.0 did not
-	// store it, and used UTC.
+	// PolicyZone is set if the message has a time and the job has no zone. If it is empty, times kept their own offsets. If it was
+	// not stored, they were in UTC.
 	PolicyZone *string `json:"policyZone,omitempty"`
 
-	// Omissions describes the items in Omitted. 0.5.0 did not store it.
+	// Omissions describes the items in Omitted. It is empty if no reasons were stored.
 	Omissions Omissions `json:"omissions,omitempty"`
 
 	// ChosenTitle is set if the digest was joined in full because its user chose it. It is the category's title, which may be empty.
@@ -68,7 +68,7 @@ func WhyOmitted(reason string) string {
 	case OmittedRetracted:
 		return "its notice was retracted"
 	}
-	return "a Prepare hook removed it" // 0.5.0 stored no reason, and package users omits items in that hook too
+	return "a Prepare hook removed it" // no reason was stored, and package users omits items in that hook too
 }
 
 // omissionsOnlySQL is the rendering of the outcome o without what erasure removes. The items' outcomes depend on the rest.

@@ -104,7 +104,7 @@ func textsOf(s *Store) map[string]string {
 	texts["sessionEnded"] = sessions.endedQuery
 	texts["endSession"] = sessions.endQuery
 	texts["pruneSignouts"] = sessions.pruneQuery
-	// EXPLAIN does not check the statements inside backlog_room(), so these stand in for them.
+	// EXPLAIN does not check the statements inside backlog_room_for(), so these stand in for them.
 	texts["lockBacklogs"] = s.expand(`select id from @tenant_backlogs for update skip locked`)
 	texts["deleteBacklogs"] = s.expand(`delete from @tenant_backlogs`)
 	texts["addBacklog"] = s.expand(`insert into @tenant_backlogs (id) values ($1)`)

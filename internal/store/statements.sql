@@ -1327,9 +1327,7 @@ with due as materialized (
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -1403,9 +1401,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -1463,8 +1459,7 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1505,8 +1500,7 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1587,8 +1581,7 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1633,8 +1626,7 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1675,8 +1667,7 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1713,8 +1704,7 @@ with due as materialized (
 )
 update "notifyq".outbox_events e
    set claim_token = $5, locked_by = $6, next_attempt_at = statement_timestamp() + $7::bigint * interval '1 microsecond',
-       detailed = case when (e.channel is not null and starts_with(e.topic collate "C", 'notifyq.forward.')) is not true
-                       then coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at) end,
+       detailed = coalesce(e.detailed, $8::boolean and e.failure_count = 0 and e.next_attempt_at <= e.created_at),
        reason = coalesce(e.reason, f.reason),
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the relay that held it did not report back in time' end
@@ -1796,9 +1786,7 @@ with due as materialized (
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -1879,9 +1867,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -1959,9 +1945,7 @@ with due as materialized (
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -2042,9 +2026,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -2130,9 +2112,7 @@ with due as materialized (
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -2206,9 +2186,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     update "notifyq".notification_queue q
        set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-           feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-           guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-           first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+           waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
      where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
@@ -3343,7 +3321,7 @@ with gone as (
     select id, statement_timestamp() from gone where exists (select from "notifyq".worker_options w where w.name = 'request_events')
     on conflict do nothing
 )
-update "notifyq".notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & (8 - 1)
+update "notifyq".notifications n set digest_id = i.digest
   from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id]);
 
 -- name: store.endDigestItemsSQL on Citus
@@ -3366,7 +3344,7 @@ with shared_clock as materialized (select statement_timestamp() as now), gone as
     select * from finished_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict do nothing
 )
-update "notifyq".notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & (8 - 1)
+update "notifyq".notifications n set digest_id = i.digest
   from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id]);
 
 -- name: store.endLostClaimsSQL
@@ -9315,55 +9293,6 @@ with unsent as materialized (
 )
 delete from "notifyq".quota_reservations r using k where r.tenant = any(array[k.tenant]) and r.channel = k.channel and r.claim_token = k.claim_token and r.job_id = k.job_id;
 
--- name: store.rememberEarlierRelaysSQL
-with
-locks as materialized (
-    select l.classid::bigint as high, l.objid::bigint as low, l.objsubid as keys
-      from pg_catalog.pg_locks l
-     where l.locktype = 'advisory' and l.granted
-       and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
-), signs as (
-    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected,
-           greatest(w.seen_at, p.pulse) as last_seen
-      from "notifyq".workers w
-      left join (select high, to_timestamp(max(low)) as pulse from locks where keys = 2 group by high) p on p.high = w.lock_key & 4294967295
-), observed as (
-    select s.*, (s.connected or s.beats) and s.last_seen > statement_timestamp() - interval '75 seconds' as alive
-      from signs s
-)
-insert into "notifyq".processes (id, role, name, settings, seen_at)
-select gen_random_uuid(), 'relay', min(r.name), r.settings, statement_timestamp() - interval '30 seconds'
-  from (select w.name, w.settings from observed w where w.alive
-         union all
-        select p.name, p.settings from "notifyq".processes p where p.seen_at > statement_timestamp() - interval '30 seconds') r
- where jsonb_path_exists(r.settings, '$[*].relay') and not jsonb_path_exists(r.settings, '$[*].relay.revision')
- group by r.settings;
-
--- name: store.rememberEarlierRelaysSQL on Citus
-with
-locks as materialized (
-    select l.classid::bigint as high, l.objid::bigint as low, l.objsubid as keys
-      from pg_catalog.pg_locks l
-     where l.locktype = 'advisory' and l.granted
-       and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
-), signs as (
-    select w.*, w.lock_key in (select (high << 32) | low from locks where keys = 1) as connected,
-           greatest(w.seen_at, p.pulse) as last_seen
-      from "notifyq".workers w
-      left join (select high, to_timestamp(max(low)) as pulse from locks where keys = 2 group by high) p on p.high = w.lock_key & 4294967295
-), observed as (
-    select s.*, (s.connected or s.beats) and s.last_seen > statement_timestamp() - interval '75 seconds' as alive
-      from signs s
-)
-insert into "notifyq".processes (id, role, name, settings, seen_at)
-select gen_random_uuid(), 'relay', min(r.name), r.settings, statement_timestamp() - interval '30 seconds'
-  from (select w.name, w.settings from observed w where w.alive
-         union all
-        select p.name, p.settings from "notifyq".processes p where p.seen_at > statement_timestamp() - interval '30 seconds') r
- where jsonb_path_exists(r.settings, '$[*].relay') and not jsonb_path_exists(r.settings, '$[*].relay.revision')
- group by r.settings
-returning 1;
-
 -- name: store.rememberRelaySQL
 with stopped as materialized (
     select r.name, r.settings, statement_timestamp() - interval '30 seconds' as seen_at
@@ -10313,15 +10242,6 @@ select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.
        s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, ''), s.refused is true
   from ((select * from "notifyq".suppressions s where s.channel <> '' order by s.created_at, s.id limit 100) union all (select * from "notifyq".suppressions s where s.channel <> '' order by s.created_at desc, s.id desc limit 100)) s
  where coalesce(s.expires_at, 'infinity') > statement_timestamp();
-
--- name: store.sampledHeadersOrOrderSQL
-select count(*) > 0
-  from ((select e.headers, e.order_key from "notifyq".outbox_events e where e.published_at is not null and e.topic is not null
-          order by e.published_at desc limit $1)
-        union all
-        (select e.headers, e.order_key from "notifyq".outbox_events e where e.published_at is null and e.parked_at is null
-          order by e.next_attempt_at, e.id limit $1)) e
- where e.headers is not null or e.order_key is not null;
 
 -- name: store.saveRateBucketsSQL
 insert into "notifyq".tenant_rates (tenant, rate, tokens, filled_at, retry_at, urgent_until) select unnest($1::text[]) as tenant, unnest($2::float8[]) as rate, unnest($3::float8[]) as tokens, unnest($4::timestamptz[]) as filled_at, unnest($5::timestamptz[]) as retry_at, unnest($6::timestamptz[]) as urgent_until

@@ -149,7 +149,6 @@ var namedNumbers = [...]struct {
 	{"park", ambiguousPark},
 	{"has_options", optionsFlag},
 	{"packed", packedFlag},
-	{"guarded", guardedFlag},
 	{"low", 1},
 	{"normal", 2},
 	{"high", 3},

@@ -145,7 +145,7 @@ func (l *TenantLimits) HasQuota(channel string) bool {
 	return false
 }
 
-// Release 0.3.0 changes a backlog limit without its reserve, so a reserve that is not below the limit is ignored.
+// A stored backlog limit may have been changed without its reserve, so a reserve that is not below the limit is ignored.
 // check_request_limits() does the same.
 const tenantLimitColumnsSQL = `l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,

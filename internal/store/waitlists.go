@@ -52,8 +52,7 @@ func WaitlistKey(j *Claimed) uuid.UUID {
 	return uuid.UUID(sum[:16])
 }
 
-// waitlistEndFraction is the fraction of a second that marks the end of a waitlist. Workers of 0.3.0 would misread a new value of
-// waits_for.
+// waitlistEndFraction is the fraction of a second that marks the end of a waitlist. It is stored, so it must not change.
 const waitlistEndFraction = 999_983 * time.Microsecond
 
 // IsWaitlistEnd reports whether a job that waits for a category limit is on a waitlist, given its due time.

@@ -14,8 +14,7 @@ end $$;
 
 
 -- The only way for the service's role to change the audit log. It replaces whole addresses in reasons with a fixed text, and
--- records every call. It ignores spellings that could be ordinary words. It returns null, which tells 0.3.0 that no
--- reasons are left for it to change.
+-- records every call. It ignores spellings that could be ordinary words. It returns null.
 --
 -- The pattern decides, and the terms only find its candidates. A number's blocks can start at any of its first four digits.
 -- A word with other characters than ASCII is no term, because its case depends on the locale. Each update repeats the

@@ -101,8 +101,7 @@ begin
 end $$;
 
 
--- The predecessor of job_fingerprint(), for recipients of printable ASCII. It remains because older releases grant it by
--- name. chr(92) is a backslash, whose meaning in a literal depends on the session.
+-- Unused. The previous release grants it by name.
 create or replace function {{.Schema}}.request_fingerprint(
     channel text, delay_us bigint, send_at timestamptz, expires_at timestamptz, max_attempts integer, on_ambiguous text, payload text,
     priority integer, recipient text

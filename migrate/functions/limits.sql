@@ -53,7 +53,7 @@ begin
 end $$;
 
 
--- check_request_limits() without reserves. Earlier releases grant it by name.
+-- Unused. The previous release grants it by name.
 create or replace function {{.Schema}}.check_limits(of_tenant text, jobs integer, out horizon_us bigint, out backlog_full boolean)
     language plpgsql
 as $$
@@ -62,7 +62,7 @@ begin
 end $$;
 
 
--- Returns a tenant's horizon and the room in its backlog, or nulls if it has neither limit. Earlier releases call it.
+-- Unused. The previous release grants it by name.
 create or replace function {{.Schema}}.scheduling_limits(of_tenant text, out horizon_us bigint, out room integer)
     language plpgsql
 as $$
@@ -78,7 +78,7 @@ begin
 end $$;
 
 
--- backlog_room_for() without an underestimate.
+-- Unused. The previous release grants it by name.
 create or replace function {{.Schema}}.backlog_room(of_tenant text, max_jobs integer, changed_at timestamptz) returns integer
     language plpgsql
 as $$
@@ -88,7 +88,7 @@ end $$;
 
 
 -- Returns how many more jobs a tenant with a backlog limit may schedule. A result of at least wanted may be an underestimate.
--- During a purge it returns -1, which 0.3.0 takes for a full backlog. After a move it returns -2, which 0.7.0 takes for a purge.
+-- It returns -1 during a purge, and -2 after a move.
 --
 -- While a count is reused, only newer jobs are counted, so it misses jobs that commit late. A count of over 1,000 jobs is reused
 -- for a second, plus two seconds per million. A count that an old snapshot makes slow is reused while half of the limit is free,

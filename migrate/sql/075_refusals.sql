@@ -137,7 +137,7 @@ begin
     if f.expires_at <= moment then
         select 'wait', null into verdict, until;
     elsif cardinality(f.primaries) > 1 and verdict in ('in_flight', 'pending') and own.deadline_at > moment then
-        -- Earlier releases wake a fallback only for its first primary. Once that has failed, it polls for the others.
+        -- A primary that ends while the fallback is claimed cannot wake it. Once the first has failed, it therefore polls for the others.
         verdict := 'wait';
         until := least(own.deadline_at, case when verdicts[1] = 'needed' then
             moment + least(greatest(abs(extract(epoch from next_attempt) - extract(epoch from moment)), 1), 60) * interval '1 second' end);

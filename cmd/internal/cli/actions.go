@@ -200,7 +200,7 @@ type cancelRequest struct {
 func (s *session) cancelMany(ctx context.Context, req cancelRequest, reason *string, yes bool) error {
 	total, err := s.cancelPages(ctx, cancelRequest{filter: req.filter, DryRun: true})
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	// The cancellation reuses the time of the count, so that it spares the jobs that are created while the user decides.
@@ -336,7 +336,7 @@ func (s *session) erase(ctx context.Context, req api.Erase, reason *string, yes 
 		if isTenantMoved(err) {
 			s.warn("The tenant has moved. This erases only what remains here, such as late delivery reports.")
 		} else if err != nil {
-			return explainMissingRoute(err)
+			return err
 		}
 	}
 
@@ -355,7 +355,7 @@ func (s *session) erase(ctx context.Context, req api.Erase, reason *string, yes 
 		return &exitError{code: exitForbidden, text: "the tenant has moved, so only what remained here is erased. Repeat the erasure in the new database"}
 	}
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	summary := countNoun(result.Erased, "job") + verb + ", including " + countNoun(result.Cancelled, "pending job") + "."

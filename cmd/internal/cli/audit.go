@@ -35,7 +35,7 @@ func auditCommand() command {
 				case *limit < 1:
 					return usageError("-limit must be at least 1")
 				}
-				return explainMissingRoute(s.listAudit(ctx, query, *limit))
+				return s.listAudit(ctx, query, *limit)
 			}
 		},
 	}

@@ -131,23 +131,3 @@ func TestInterruptedRedriveShowsHowToContinue(t *testing.T) {
 	require.Equal(t, "Redrive r1 (failed): 7 of more than 1,000 jobs requeued\n", got.out)
 	require.Contains(t, got.err, "the redrive failed: a job can't be changed. To continue: notifyq redrives resume r1")
 }
-
-func TestTopicIsNotSentToAnAPIWithoutTopics(t *testing.T) {
-	t.Parallel()
-	api := newFake(t, map[string]string{"POST /events/retry": `{"retried":7}`, "GET /events/parked": `{"items":[]}`})
-	for _, action := range []string{"", "redrive", "discard"} {
-		got := api.run(t, strings.Fields("events "+action+" -topic a -yes -reason x")...)
-		require.Equal(t, exitFailed, got.code, action)
-		require.Contains(t, got.err, "use a notifyq-api version at least as new")
-	}
-}
-
-func TestRedriveAdvisesUpgradingAnAPIWithoutTheRoute(t *testing.T) {
-	t.Parallel()
-	api := newFake(t, map[string]string{})
-	for _, args := range []string{"-status FAILED -yes", "-dry-run"} {
-		got := api.run(t, append([]string{"redrive", "-reason", "x"}, strings.Fields(args)...)...)
-		require.Equal(t, exitFailed, got.code, args)
-		require.Contains(t, got.err, "does not support POST /redrives: use a notifyq-api version at least as new")
-	}
-}

@@ -92,7 +92,7 @@ func (s *session) check(ctx context.Context, args []string, limits *thresholds) 
 	var report health
 	raw, err := s.get(ctx, "/status?lagWarningSeconds="+warningLag+"&lagCriticalSeconds="+criticalLag, &report)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	channels, err := channelList(raw)

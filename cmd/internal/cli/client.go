@@ -243,7 +243,6 @@ func (c *client) responseError(r *http.Request, response *http.Response, text []
 	apiErr := &apiError{
 		status:     response.StatusCode,
 		client:     c,
-		route:      r.Method + " " + r.URL.Path,
 		retryAfter: response.Header.Get("Retry-After"),
 	}
 
@@ -273,7 +272,6 @@ type apiError struct {
 	jobStatus  string // the job's status, for a conflict
 	errors     []fieldError
 	retryAfter string
-	route      string
 	client     *client
 }
 
@@ -326,6 +324,9 @@ func (p *apiError) exitCode() int {
 	case http.StatusBadRequest:
 		return exitUsage
 	case http.StatusNotFound:
+		if p.code == "" { // the URL does not point to the API
+			return exitFailed
+		}
 		return exitNotFound
 	case http.StatusConflict:
 		return exitForbidden
@@ -352,20 +353,6 @@ func isTenantMoved(err error) bool {
 func hasStatus(err error, statuses ...int) bool {
 	var apiErr *apiError
 	return errors.As(err, &apiErr) && slices.Contains(statuses, apiErr.status)
-}
-
-// explainMissingRoute turns the error for an unknown route into advice to upgrade the API. Use it only where a 404 cannot mean
-// a missing resource.
-func explainMissingRoute(err error) error {
-	var apiErr *apiError
-	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) && errors.As(err, &apiErr) {
-		return &exitError{
-			code: exitFailed,
-			text: "the API at " + apiErr.client.base.String() + " does not support " + apiErr.route +
-				": use a notifyq-api version at least as new as this CLI (notifyq -version)",
-		}
-	}
-	return err
 }
 
 // items is a list response, or one page of it. It lets a command keep the raw items.

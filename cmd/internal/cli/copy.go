@@ -49,7 +49,7 @@ func (s *session) decideCopy(ctx context.Context, action, reason string) error {
 	var after api.Copy
 	raw, err := s.post(ctx, "/copy/"+action, api.Reason{Reason: reason}, &after)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	switch {

@@ -71,7 +71,7 @@ var deliverabilityColumns = []column{
 func (s *session) deliverability(ctx context.Context, query url.Values) error {
 	pages, err := s.allPages(ctx, "/deliverability", query)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	sums, err := sumDeliveries(pages)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
 
@@ -127,9 +126,6 @@ func (s *session) listEvents(ctx context.Context, endpoint string, all bool) err
 	}
 
 	found, more, err := s.eventPages(ctx, "/events/blocked", url.Values{}, all)
-	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) { // an API of an earlier release
-		return nil
-	}
 	if err != nil {
 		return err
 	}
@@ -150,7 +146,7 @@ func (s *session) listParkedEvents(ctx context.Context, endpoint string, all boo
 
 	found, more, err := s.eventPages(ctx, "/events/parked", query, all)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{
@@ -185,7 +181,7 @@ func (s *session) listParkedEvents(ctx context.Context, endpoint string, all boo
 func (s *session) listBlockedKeys(ctx context.Context, all bool) error {
 	found, more, err := s.eventPages(ctx, "/events/blocked", url.Values{}, all)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	return s.printBlockedKeys(found, more)
 }
@@ -307,7 +303,7 @@ func (s *session) redriveEvents(ctx context.Context, req api.RetryEvents, yes bo
 		if done > 0 {
 			return &exitError{code: exitRemain, text: countNoun(done, "event") + " redriven before an error: " + err.Error()}
 		}
-		return explainMissingRoute(err)
+		return err
 	}
 
 	if !s.json {

@@ -155,7 +155,7 @@ func (s *session) explainJob(ctx context.Context, matches *searchResult) error {
 	var explanation api.Explanation
 	raw, err := s.get(ctx, "/notifications/"+matches.job.ID+"/explain", &explanation)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	if s.json {
 		return s.printJSON(raw)

@@ -111,7 +111,7 @@ func (s *session) listGroups(ctx context.Context, parameters map[string]string) 
 
 	var page items[json.RawMessage]
 	if _, err := s.get(ctx, "/groups?"+query.Encode(), &page); err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{{name: "GROUP"}, {name: "TENANT"}, {name: "LATEST JOB"}, {name: "PAUSED SINCE"}}
@@ -197,7 +197,7 @@ func (s *session) changeGroup(ctx context.Context, group groupRef, action, reaso
 
 	raw, err := s.post(ctx, group.path("/"+action), api.Reason{Reason: reason}, &done)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	switch {

@@ -31,8 +31,6 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		require.Equal(t, c.code, got.code, got.err)
 		require.Contains(t, got.err, c.want)
 	}
-	got := newFake(t, nil).run(t, "status")
-	require.Contains(t, got.err, "does not support GET /status: use a notifyq-api version at least as new as this CLI")
 }
 
 func TestRejectedKeyErrorNamesItsSource(t *testing.T) {

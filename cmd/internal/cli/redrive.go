@@ -125,7 +125,7 @@ func (s *session) redriveMany(ctx context.Context, req *api.StartRedrive, reason
 	var counted redrive
 	raw, err := s.post(ctx, "/redrives", dryRun, &counted)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	switch {
@@ -225,7 +225,7 @@ func (s *session) redriveAction(ctx context.Context, action, id string, reason *
 func (s *session) listRedrives(ctx context.Context) error {
 	var page items[json.RawMessage]
 	if _, err := s.get(ctx, "/redrives", &page); err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{
@@ -355,7 +355,7 @@ func (s *session) listFailures(ctx context.Context, args []string) error {
 
 	var page items[json.RawMessage]
 	if _, err := s.get(ctx, "/failures", &page); err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{

@@ -143,7 +143,7 @@ func (s *session) replayHistory(ctx context.Context, history *journal.History, v
 		var part api.ReplayedHistory
 		if _, err := s.exchange(ctx, http.MethodPost, "/replay?"+query.Encode(), "text/plain", body, &part); err != nil {
 			s.warn("The replay is incomplete. Repeat it before workers start.")
-			return explainMissingRoute(err)
+			return err
 		}
 
 		addReplayed(&total, &part)

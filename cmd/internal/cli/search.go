@@ -90,7 +90,7 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 		}
 
 		if _, err := s.post(ctx, "/notifications/search", f, &page); err != nil {
-			return false, explainMissingRoute(err)
+			return false, err
 		}
 
 		for i := range page.Items {

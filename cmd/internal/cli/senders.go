@@ -34,7 +34,7 @@ func sendersCommand() command {
 					return &exitError{code: exitNotFound, text: "the tenant has no stored list of senders"}
 				}
 
-				return explainMissingRoute(err)
+				return err
 			}
 		},
 	}

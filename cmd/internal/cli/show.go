@@ -185,7 +185,7 @@ func (s *session) history(ctx context.Context, args []string) error {
 	var history api.History
 	raw, err := s.get(ctx, "/notifications/"+matches.job.ID+"/history", &history)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	if s.json {
 		return s.printJSON(raw)

@@ -60,7 +60,7 @@ func (s *session) status(ctx context.Context, args []string) error {
 	var report health
 	body, err := s.get(ctx, "/status", &report)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	channels, err := channelList(body)
@@ -472,7 +472,7 @@ func (s *session) listWorkers(ctx context.Context, args []string) error {
 
 	var known items[json.RawMessage]
 	if _, err := s.get(ctx, "/workers", &known); err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{

@@ -172,7 +172,7 @@ func (s *session) printSuppressions(list ...json.RawMessage) error {
 func (s *session) listSuppressions(ctx context.Context, req *suppressionRequest) error {
 	var page items[json.RawMessage]
 	if _, err := s.post(ctx, "/suppressions/search", req, &page); err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	if page.NextCursor != "" {
@@ -193,7 +193,7 @@ func (s *session) addSuppression(ctx context.Context, req *suppressionRequest, r
 	req.Reason = *reason
 	raw, err := s.post(ctx, "/suppressions", req, new(api.Suppression))
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	return s.printSuppressions(raw)
@@ -214,7 +214,7 @@ func (s *session) removeSuppressions(ctx context.Context, req *suppressionReques
 	var result api.RemovedSuppressions
 	raw, err := s.post(ctx, "/suppressions/remove", req, &result)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	if result.Removed == 0 {
 		return &exitError{code: exitNotFound, text: "no suppressions match"}
@@ -305,7 +305,7 @@ func (s *session) importSuppressions(ctx context.Context, path string, req *supp
 	var result api.ImportedSuppressions
 	raw, err := s.exchange(ctx, http.MethodPost, "/suppressions/import?"+req.query(), "text/csv", bytes.NewReader(text), &result)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	if s.json {
 		return s.printJSON(raw)
@@ -334,7 +334,7 @@ func (s *session) printImport(r api.ImportedSuppressions, dryRun bool) {
 func (s *session) exportSuppressions(ctx context.Context, path string, req *suppressionRequest) error {
 	response, err := s.open(ctx, http.MethodGet, "/suppressions/export?"+req.query(), "", nil)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	defer response.Body.Close()
 

@@ -45,7 +45,7 @@ func limitsCommand() command {
 				case *defaults:
 					return s.limitsAction(ctx, args[0], "", change, reason)
 				case len(args) == 0:
-					return explainMissingRoute(s.listLimits(ctx))
+					return s.listLimits(ctx)
 				case len(args) != 2 || args[1] == "":
 					return usageError("expected an action and one tenant")
 				case args[1] == "*" && (args[0] == "set" || args[0] == "pause"): // it means all tenants in API_KEYS
@@ -428,7 +428,7 @@ func selectMonth(query url.Values, month string) error {
 func (s *session) listUsage(ctx context.Context, query url.Values) error {
 	found, err := s.allPages(ctx, "/usage", query)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{
@@ -460,7 +460,7 @@ func tenantsCommand() command {
 
 				found, err := s.allPages(ctx, "/tenants", query)
 				if err != nil {
-					return explainMissingRoute(err)
+					return err
 				}
 
 				return printItems(s, found, "No active tenants found. Names are case-sensitive.", tenantColumns, tenantRow)

@@ -57,7 +57,7 @@ func (s *session) operateTopic(ctx context.Context, args []string, o topicOption
 func (s *session) listFailingEvents(ctx context.Context, topic string, all bool) error {
 	found, more, err := s.eventPages(ctx, "/events/failing", url.Values{"topic": {topic}}, all)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	header := []column{
@@ -88,10 +88,9 @@ func (s *session) listFailingEvents(ctx context.Context, topic string, all bool)
 }
 
 func (s *session) redriveTopic(ctx context.Context, o topicOptions) error {
-	// An API without this route does not know topics.
 	found, _, err := s.eventPages(ctx, "/events/failing", url.Values{"topic": {o.Topic}, "limit": {"1"}}, false)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	if len(found) == 0 {
 		return noFailingEvents(o.Topic)
@@ -120,7 +119,7 @@ func (s *session) discardTopic(ctx context.Context, o topicOptions) error {
 	var count api.EventsDiscarded
 	raw, err := s.post(ctx, "/events/discard", api.DiscardEvents{Topic: o.Topic, DryRun: true}, &count)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 	if count.Counted == 0 && o.DryRun {
 		return s.printResult(raw, topicNotFailing)
@@ -171,7 +170,7 @@ func (s *session) discardCounted(ctx context.Context, req api.DiscardEvents) err
 		if canResumeDiscard(err) {
 			s.warn(resume)
 		}
-		return explainMissingRoute(err)
+		return err
 	}
 
 	state := "failing"

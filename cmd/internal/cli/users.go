@@ -217,7 +217,7 @@ func (s *session) findOneUser(ctx context.Context, args []string, tenant *tenant
 
 	found, err := s.matchUsers(ctx, term, tenant)
 	if err != nil {
-		return userKey{}, explainMissingRoute(err)
+		return userKey{}, err
 	}
 
 	switch {
@@ -265,7 +265,7 @@ const needsTenantsScope = "A key for all tenants finds the users of a tenant onl
 func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) error {
 	found, more, err := s.searchUsers(ctx, term, tenant, limit)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	list := make([]json.RawMessage, len(found))
@@ -463,7 +463,7 @@ func (s *session) retractForUser(ctx context.Context, user userKey, request api.
 	var result retracted
 	raw, err := s.post(ctx, user.path("retract"), request, &result)
 	if err != nil {
-		return explainMissingRoute(err)
+		return err
 	}
 
 	if result == (retracted{}) {

@@ -78,7 +78,7 @@ func Parse(source []byte) (f File, problems []string) {
 	return File{own: withoutPlaceholders(own), tenants: p.tenants, logoNotes: p.logoNotes}, p.problems
 }
 
-// withoutPlaceholders removes the invented company that "notifyq templates init" of 0.9.0 wrote. Applications own that file, so
+// withoutPlaceholders removes the invented company that "notifyq templates init" used to write. Applications own that file, so
 // no upgrade changes it. The name alone may be a real one.
 func withoutPlaceholders(b Brand) Brand {
 	if b.Footer != "Example Inc., 1 Main Street, Springfield" {

@@ -57,7 +57,7 @@ var builtIn = sync.OnceValue(func() *Catalogue {
 func IsCatalogue(path string) bool { return fileName.MatchString(path) }
 
 // Load adds the application's files (path to content) to the built-in ones. A file overrides single keys, or adds a
-// language. Version 0.4.0 ignored such files, so a broken file or entry is only skipped, and listed in problems.
+// language. A broken file or entry must not stop an application, so it is only skipped, and listed in problems.
 func Load(files map[string]string) (c *Catalogue, problems []string) {
 	c = &Catalogue{languages: maps.Clone(builtIn().languages)}
 	for _, path := range slices.Sorted(maps.Keys(files)) {

@@ -116,8 +116,7 @@ func Of[T any](v T) []Setting {
 	return []Setting{setting()}
 }
 
-// Every relay registers DetailsKey, and a relay with a single endpoint also EndpointKey. That is all that tells a relay of
-// release 0.6.0 from a worker without one.
+// Every relay registers DetailsKey, and a relay with a single endpoint also EndpointKey.
 var (
 	DetailsKey  = Key{Name: "WEBHOOK_EVENT_DETAILS", Field: "EventDetails"}
 	EndpointKey = Key{Name: "WEBHOOK_URL", Field: "Publisher"}
@@ -135,15 +134,15 @@ type Relay struct {
 	// DefaultTopics is set if Topics is the default of WEBHOOK_TOPICS.
 	DefaultTopics bool `json:"defaultTopics,omitempty"`
 
-	// Revision is the RelayRevision of its release, which is 0 up to 0.7.0.
+	// Revision is always RelayRevision.
 	Revision int `json:"revision,omitempty"`
 }
 
-// RelayRevision tells relays of different releases apart. From 1, a relay records which relays have just stopped, and
-// takes forwarded requests only by name.
+// RelayRevision is only for the previous release, which reports a relay without it as outdated.
 const RelayRevision = 1
 
-// Outbox returns the setting which shows that a process knows topics, headers and order. relay is nil if it runs none.
+// Outbox returns the setting that describes a process's relay. A worker without one registers nil, or the previous release would
+// report it as outdated.
 func Outbox(relay *Relay) Setting {
 	return Setting{Key: Key{Name: "outbox", Rule: Describes}, Relay: relay}
 }

@@ -148,7 +148,7 @@ func (r rule) matches(topic Topic) bool {
 	return topic.Name == r.pattern
 }
 
-// String returns the filter in the form that Parse reads. Relays register it, so 0.7.0 must be able to parse any that it can run.
+// String returns the filter in the form that Parse reads. Relays register it, and other processes parse it.
 func (f Filter) String() string {
 	items := make([]string, len(f.rules))
 	for i, r := range f.rules {

@@ -94,7 +94,7 @@ func (w *window) waitForSlot() {
 }
 
 // keepSplitDigests makes a user's items wait instead of being dropped, if a change of address kept one of them out of the
-// previous digest. Release 0.4.0 left such items, because it built a digest for each address.
+// previous digest. Such items exist where a digest was built for each address.
 func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) error {
 	var buckets []store.DigestBucket
 	byOldest := make(map[uuid.UUID]*window)

@@ -18,7 +18,7 @@
 //
 //   - A change of a primary first locks the set's fallbacks. Of two primaries that end at once, the second therefore sees
 //     the first. That reverses the lock order safely, because the function never waits for a primary.
-//   - Older workers wake a fallback only for its first primary. Once that has failed, the fallback also polls, at least
-//     once a minute.
+//   - A primary that ends while the fallback is claimed cannot wake it. Once the first has failed, the fallback therefore also
+//     polls, at least once a minute.
 //   - A fallback's start wakes the set's other fallbacks.
 package fallback

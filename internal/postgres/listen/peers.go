@@ -32,9 +32,6 @@ import (
 //     corrects them; see follow.
 //   - Clocks measure only durations, and a claim and its report usually take less than maxDeferral.
 //   - Peers are trusted, and all loops keep polling. A lost report costs maxDeferral, and a false one costs a poll interval.
-//   - Release 0.8.0 ignores the name at the end of a report. Its loops keep the call until they are full, slow or have a failure,
-//     and expect the same after a marker. While one of them is ready, the others name nobody, and read markers as it does.
-//     Earlier releases ignore reports and markers, and claim for every wake-up.
 
 const (
 	// maxDeferral is how long a wake-up waits for another loop.
@@ -91,7 +88,6 @@ type Peer struct {
 	unreportedSince time.Time // about when the next one arrived
 	passedOn        int       // the wake-ups that had arrived when a full peer last left some uncovered
 	peerSeenAt      time.Time
-	allTakeTurns    bool // a peer has named its successor, so it knows of no loop of release 0.8.0
 
 	// What the loop has done.
 	claiming   wakeUps   // those that preceded its current claim
@@ -130,10 +126,8 @@ const (
 	markerFormat = "mine %s %d"        // the loop, and its local wake-ups
 )
 
-// turnsPrefix begins the ID of a loop that takes turns. The IDs of release 0.8.0 have no lower-case letters.
+// turnsPrefix begins a loop's ID. The previous release takes turns only with peers that have it.
 const turnsPrefix = "t"
-
-func keepsCall(id string) bool { return !strings.HasPrefix(id, turnsPrefix) }
 
 // The states in a report.
 const (
@@ -268,7 +262,6 @@ func (p *Peer) setListening(on bool) {
 	p.afterMarker = false
 	p.marked = 0
 	p.reports = nil
-	p.allTakeTurns = false
 	p.wakeEverybody()
 	p.signal()
 }
@@ -357,9 +350,6 @@ func (p *Peer) hearReport(r report) {
 
 	passesOn := r.state == stateFull && p.onCall() == r.sender && uncovered > 0
 	p.setState(r.sender, r.state)
-	if r.next != "" && r.sender != p.id {
-		p.allTakeTurns = true
-	}
 	if r.next != "" && !crossed {
 		p.follow(r.next)
 	}
@@ -395,35 +385,21 @@ func (p *Peer) setState(loop, state string) {
 		p.peerSeenAt = time.Now()
 	}
 
-	if p.outOfTurn == loop || state == stateOnCall {
-		p.outOfTurn = ""
-	}
-
-	if state == stateOnCall && p.staysInPlace(loop) {
+	if state == stateOnCall { // a marker leaves the order of turns as it is
 		p.outOfTurn = loop
 		if slices.Contains(p.ready, loop) {
 			return
 		}
 		state = stateReady
+	} else if p.outOfTurn == loop {
+		p.outOfTurn = ""
 	}
 
 	p.ready = slices.DeleteFunc(p.ready, func(id string) bool { return id == loop })
-	switch state {
-	case stateOnCall:
-		p.ready = slices.Insert(p.ready, 0, loop)
-	case stateReady:
+	if state == stateReady {
 		p.ready = append(p.ready, loop)
 	}
 	p.ready = p.ready[:min(len(p.ready), maxRemembered)]
-}
-
-// staysInPlace reports whether a loop's marker leaves the order of turns as it is. Peers of release 0.8.0 move the loop to the
-// front, and would wait for it. A loop that has just started may not have heard of them yet.
-func (p *Peer) staysInPlace(loop string) bool {
-	if keepsCall(loop) || slices.ContainsFunc(p.ready, keepsCall) {
-		return false
-	}
-	return loop != p.id || p.allTakeTurns
 }
 
 // follow gives the turn to the loop that a report names. With the list A, B, C and the name C, the sender has given up on A and B, or
@@ -569,10 +545,10 @@ func (p *Peer) nextMessage() (kind string, wait time.Duration) {
 	return p.prefix + fmt.Sprintf(reportFormat, p.id, p.reportsSent, state, since.name, p.reported-since.wakeUps, p.successor(offers)), 0
 }
 
-// successor returns who is on call after the loop's report, or "" if that ends no turn, or if a peer would ignore the name.
+// successor returns who is on call after the loop's report, or "" if that ends no turn.
 func (p *Peer) successor(staysReady bool) string {
 	switch {
-	case !p.hasTurn() || slices.ContainsFunc(p.ready, keepsCall):
+	case !p.hasTurn():
 		return ""
 	case len(p.ready) > 1:
 		return p.ready[1]

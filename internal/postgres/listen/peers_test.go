@@ -35,20 +35,9 @@ type fleet struct {
 	last          *worker // took the latest job
 }
 
-// protocol is a Peer or a releasedPeer.
-type protocol interface {
-	Wake()
-	Marker() string
-	Claiming()
-	Claimed(foundAll bool)
-	setListening(on bool)
-	hear(kind string)
-	run(ctx context.Context, send func(ctx context.Context, kind string) error)
-}
-
 type worker struct {
 	*fleet
-	peer   protocol
+	peer   *Peer
 	jobs   int
 	woken  chan struct{}
 	slots  int
@@ -75,17 +64,6 @@ func inFleet(t *testing.T, workers, slots int, test func(t *testing.T, f *fleet)
 func (f *fleet) add(work string, slots int) *worker {
 	w := &worker{fleet: f, woken: make(chan struct{}, 1), slots: slots}
 	w.peer = NewPeer("jobs", work, w)
-	return f.start(w)
-}
-
-// addReleased adds a worker of release 0.8.0.
-func (f *fleet) addReleased(work string, slots int) *worker {
-	w := &worker{fleet: f, woken: make(chan struct{}, 1), slots: slots}
-	w.peer = newReleasedPeer("jobs", work, w)
-	return f.start(w)
-}
-
-func (f *fleet) start(w *worker) *worker {
 	w.peer.setListening(true)
 
 	f.bus.Lock()
@@ -402,15 +380,13 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				for range 150 {
 					i := random.IntN(len(f.workers))
 					switch w := f.workers[i]; random.IntN(12) {
-					case 0, 1:
+					case 0, 1, 7:
 						f.add("EMAIL", 1+random.IntN(20))
 					case 2:
 						if i > 0 {
 							w.freeze()
 							w.killed.Store(i%2 == 0)
 						}
-					case 7:
-						f.addReleased("EMAIL", 1+random.IntN(20))
 					case 3:
 						w.peer.setListening(false)
 						w.peer.setListening(true)

@@ -73,35 +73,21 @@ func TestEveryPeerTakesItsShare(t *testing.T) {
 	}
 }
 
-func TestTurnsCostAtMostATenthMoreClaims(t *testing.T) {
+func TestTurnsCostAtMostATenthMoreClaimsThanJobs(t *testing.T) {
 	t.Parallel()
 	const jobs = 500
 
-	measure := func(add func(f *fleet, work string, slots int) *worker, gap time.Duration) (got figures, delay time.Duration) {
-		synctest.Test(t, func(t *testing.T) {
-			f := &fleet{t: t}
-			for range 4 {
-				add(f, "EMAIL", manySlots)
-			}
-			f.send(3, time.Second)
-			f.figures()
-
-			f.sendAtRandom(jobs, gap)
-			time.Sleep(time.Second)
-			delay = f.delay()
-			got = f.figures()
-		})
-		return got, delay / jobs
-	}
-
 	for _, gap := range []time.Duration{5 * time.Millisecond, 20 * time.Millisecond, 100 * time.Millisecond, time.Second} {
-		released, releasedDelay := measure((*fleet).addReleased, gap)
-		got, delay := measure((*fleet).add, gap)
-		t.Logf("every %v: %+v and a mean delay of %v; 0.8.0: %+v and %v", gap, got, delay, released, releasedDelay)
+		t.Run(gap.String(), func(t *testing.T) {
+			inFleet(t, 4, manySlots, func(t *testing.T, f *fleet) {
+				f.sendAtRandom(jobs, gap)
+				time.Sleep(time.Second)
 
-		require.LessOrEqual(t, got.claims, released.claims*11/10, gap)
-		require.LessOrEqual(t, got.longestWait, triggerInterval, gap)
-		require.LessOrEqual(t, delay, releasedDelay, gap)
+				got := f.figures()
+				require.LessOrEqual(t, got.claims, jobs*11/10)
+				require.LessOrEqual(t, got.longestWait, triggerInterval)
+			})
+		})
 	}
 }
 
@@ -160,7 +146,7 @@ func TestPeersAgreeAgainAfterOneHasTimedOutAlone(t *testing.T) {
 	inFleet(t, 5, manySlots, func(t *testing.T, f *fleet) {
 		var alive []*worker
 		for _, w := range f.workers {
-			p := w.peer.(*Peer)
+			p := w.peer
 			p.mu.Lock()
 			hasTurn := p.hasTurn()
 			p.mu.Unlock()
@@ -173,7 +159,7 @@ func TestPeersAgreeAgainAfterOneHasTimedOutAlone(t *testing.T) {
 		}
 
 		f.send(1, maxDeferral/2)
-		early := alive[0].peer.(*Peer)
+		early := alive[0].peer
 		early.mu.Lock()
 		early.wakeEverybody()
 		early.mu.Unlock()
@@ -245,7 +231,7 @@ func TestBusyProducersDoNotDecideWhoGetsOtherJobs(t *testing.T) {
 	}
 }
 
-func TestRollingUpgradeDelaysNoJob(t *testing.T) {
+func TestRollingRestartDelaysNoJob(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(level.Size(40, 500)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -255,7 +241,7 @@ func TestRollingUpgradeDelaysNoJob(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 0))
 				var running []*worker
 				for range 4 {
-					running = append(running, f.addReleased("EMAIL", manySlots))
+					running = append(running, f.add("EMAIL", manySlots))
 				}
 
 				jobs := 0

@@ -40,9 +40,8 @@ type model struct {
 
 // member describes one field. Its tag "decode" lists deviations from the usual rules, which released routes must keep:
 //
-//	nonempty      refuses "", as minLength:"1" does for an optional member
-//	library       leaves it to the library to refuse a missing member, or a word that enum lacks
-//	requiredLast  reports a missing member only if the rest of its object is valid
+//	nonempty  refuses "", as minLength:"1" does for an optional member
+//	library   leaves it to the library to refuse a missing member, or a word that enum lacks
 //
 // Any other word is a format; see Decoder.decodeFormatted and Decoder.checkText.
 type member struct {
@@ -55,7 +54,6 @@ type member struct {
 	isTime           bool
 	nonempty         bool
 	checkedByLibrary bool
-	requiredLast     bool
 }
 
 // models caches modelOf, because every request with a body needs it.
@@ -105,8 +103,6 @@ func newMember(f *reflect.StructField, optional bool) member {
 			spec.nonempty = true
 		case "library":
 			spec.checkedByLibrary = true
-		case "requiredLast":
-			spec.requiredLast = true
 		default:
 			spec.format = option
 		}
@@ -151,7 +147,6 @@ func (d *Decoder) Object(field, prefix string, object []byte, into reflect.Value
 
 	known := modelOf(into.Type())
 	given := make([]string, 0, 8)
-	errorsBefore := len(d.Errors)
 
 	// Only the first unknown member is reported, so that a small request cannot cause a large response.
 	var unknown string
@@ -192,19 +187,14 @@ func (d *Decoder) Object(field, prefix string, object []byte, into reflect.Value
 		d.AddError(field, unknown)
 	}
 
-	othersValid := len(d.Errors) == errorsBefore
-	d.reportMissing(prefix, known, given, othersValid)
+	d.reportMissing(prefix, known, given)
 	return given
 }
 
 // reportMissing records the required members that an object lacks.
-func (d *Decoder) reportMissing(prefix string, known *model, given []string, othersValid bool) {
+func (d *Decoder) reportMissing(prefix string, known *model, given []string) {
 	for i, name := range known.names {
-		spec := &known.members[i]
-		if !spec.required || slices.Contains(given, name) {
-			continue
-		}
-		if othersValid || !spec.requiredLast {
+		if known.members[i].required && !slices.Contains(given, name) {
 			d.AddError(prefix+name, "is required")
 		}
 	}

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 78
+	Version = 79
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -100,7 +100,6 @@ func ServiceFunctions() []string {
 		"schedule(text, text, text, text, timestamptz, interval, timestamptz, integer, integer, text, text, text)",
 		"wake()",
 		"canonical_payload(json, integer)",
-		"request_fingerprint(text, bigint, timestamptz, timestamptz, integer, text, text, integer, text)",
 		"schedule_json(jsonb)",
 		"enqueue(jsonb, text, text)",
 		"request_member(text, jsonb)",
@@ -121,17 +120,13 @@ func ServiceFunctions() []string {
 		"split_payload(text, integer)",
 		"sensitive_placeholder(json, json)",
 		"add_fallback(uuid, bigint, text, text, text, json, json, timestamptz)",
-		"settle_fallbacks(uuid[], boolean)",
 		"decide_fallbacks(uuid[], text)",
 		"fallback_verdict(uuid)",
 		"group_subqueue(text, text)",
 		"cancel_jobs(uuid[], text)",
 		"replace_group(text, text, uuid[])",
 		"sweep_group(text, text, integer)",
-		"backlog_room(text, integer, timestamptz)",
 		"backlog_room_for(text, integer, timestamptz, integer)",
-		"scheduling_limits(text)",
-		"check_limits(text, integer)",
 		"check_request_limits(text, integer, boolean)",
 		"cap_room(text, text)",
 		"lock_notices(text[], boolean)",

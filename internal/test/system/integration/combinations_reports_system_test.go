@@ -30,7 +30,7 @@ func TestSystemProofDuringALostClaimStopsTheFallback(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	primary, _ := s.requestPair(time.Minute)
-	s.exec(`update @notification_queue set status = 1, attempt_count = 1, claim_token = id, feature_claim = id, locked_by = 'crashed',
+	s.exec(`update @notification_queue set status = 1, attempt_count = 1, claim_token = id, locked_by = 'crashed',
 		locked_at = now(), first_attempt_at = now(), leased_until = now() + interval '30 seconds' where channel = 'EMAIL'`)
 	s.report(primary, notifyq.ReportDelivered)
 	s.advance(2 * time.Minute)

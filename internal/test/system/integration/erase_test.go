@@ -202,7 +202,7 @@ func TestErasureStopsTheFallbackOfAFinishedPrimary(t *testing.T) {
 			switch state {
 			case "in flight":
 				b.exec(`update @notifications set fallback_state = 'started' where id in ($1, $2)`, primary, fallback)
-				b.exec(`update @notification_queue set status = 1, attempt_count = 1, claim_token = id, feature_claim = id, locked_by = 'w',
+				b.exec(`update @notification_queue set status = 1, attempt_count = 1, claim_token = id, locked_by = 'w',
 					locked_at = now(), leased_until = now() + interval '1 hour', first_attempt_at = now(), waits_for = null where id = $1`, fallback)
 			case "dead":
 				b.end(notifyq.StatusDeadLettered, notifyq.ReasonExhausted, fallback)

@@ -311,24 +311,6 @@ func TestHeadIsNotBlockedWhileItsRelayLagsOrRestarts(t *testing.T) {
 	}
 }
 
-func TestHeadIsNotBlockedWhileARelayOfAnEarlierReleaseRestarts(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	b.publish(1, orderedBy("a"))
-	b.relay(acknowledging(), taking("other"))
-	b.awaitRegistered(1)
-	b.ageRelays(1)
-	require.Len(t, b.blocked(), 1)
-
-	earlier := uuid.New()
-	b.exec(`insert into @processes (id, role, name, settings)
-		values ($1, 'relay', 'earlier', '[{"name": "WEBHOOK_EVENT_DETAILS", "field": "EventDetails"}, {"relay": {"topics": "order.*"}}]')`, earlier)
-	require.Eventually(t, func() bool { return b.count(`@processes where name = 'earlier'`) > 1 }, patience, poll)
-
-	b.exec(`delete from @processes where id = $1`, earlier) // as 0.7.0 stops
-	require.Empty(t, b.blocked())
-}
-
 func TestTopicsOfTheLastKilledWorkerBecomeUntaken(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

@@ -114,11 +114,6 @@ func TestOnlyARelayThatNamesRequestsTakesThem(t *testing.T) {
 	require.Equal(t, request.Body, b.next(broker).Body)
 	b.awaitRowCount("@outbox_events", 3)
 	b.awaitPublished(ids[1]) // an application's event is kept, whatever its topic
-
-	b.awaitRegistered(1)
-	b.exec(`insert into @processes (id, role, name, settings)
-		select gen_random_uuid(), role, 'earlier', replace(settings::text, 'revision', 'other')::jsonb from @processes`)
-	b.health(b.client, "critical workers_outdated")
 }
 
 func TestRequestCannotChangeItsTenantOrTopic(t *testing.T) {

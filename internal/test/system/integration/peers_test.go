@@ -26,7 +26,7 @@ type jobClaims struct {
 
 func (c *jobClaims) TraceBatchStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
 	for _, query := range data.Batch.QueuedQueries {
-		if !strings.Contains(query.SQL, "feature_claim = case") {
+		if !strings.Contains(query.SQL, "waits_for = null, first_attempt_at =") {
 			continue
 		}
 

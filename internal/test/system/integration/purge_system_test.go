@@ -161,7 +161,6 @@ func TestSystemPurgeAcceptsNoJobThatItWouldDelete(t *testing.T) {
 		require.ErrorIs(t, err, notifyq.ErrTenantPurging, name)
 	}
 	require.NoError(t, errorOf(dune.Suppressions().Add(ctx, optOut, operator)))
-	require.LessOrEqual(t, one[int](b, `select room from @scheduling_limits('dune')`), 0, "0.3.0 sees a full backlog")
 	for path, schedule := range b.schedulingPaths() {
 		n := email(path)
 		n.Tenant, n.Priority = "dune", notifyq.PriorityHigh

@@ -139,32 +139,6 @@ func TestOrderedEventsLagWithoutARelay(t *testing.T) {
 	b.health(b.client)
 }
 
-func TestHealthNamesOlderProcessesOnceTheyMatter(t *testing.T) {
-	t.Parallel()
-	for name, use := range map[string]func(b *bundle){
-		"topics": func(b *bundle) { b.relay(acknowledging(), taking("a")) },
-		"order":  func(b *bundle) { b.publish(1, orderedBy("a")) },
-		"published headers": func(b *bundle) {
-			b.publish(1, func(e *notifyq.Event) { e.Headers = map[string]string{"Content-Type": "text/plain"} })
-			b.exec(`update @outbox_events set published_at = now()`)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			b := newBundle(t)
-			b.idleWorker()
-			b.exec(`update @workers set settings = '[{"name": "ENCRYPTION_KEYS", "rule": "keyring"}]';
-				insert into @processes (id, role, name, seen_at, settings) values (gen_random_uuid(), 'relay', 'old', now() + interval '1 hour',
-				'[{"name": "WEBHOOK_EVENT_DETAILS", "field": "EventDetails"}]')`)
-			b.publish(1)
-			b.health(b.client)
-
-			use(b)
-			b.awaitProblems("The outbox uses topics, headers or order, which the earlier release on relay old, worker idle ignores.")
-		})
-	}
-}
-
 func TestRegistrationHasNoStateOfACustomPublisher(t *testing.T) {
 	t.Parallel()
 	type custom struct {

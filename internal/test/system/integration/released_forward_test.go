@@ -60,7 +60,6 @@ func (f *releasedFeatures) readSchema66() {
 	f.requireMovedTenantRefused()
 	f.complainAfterMove() // before a relay's retention can delete the moved jobs' owners
 	f.confirmDiscard()
-	f.requireOlderClaimsRefused()
 	f.receiveRequests()
 }
 
@@ -83,14 +82,6 @@ func (f *releasedFeatures) confirmDiscard() {
 	result, err := f.client.DiscardEvents(ctx, params)
 	require.NoError(f.t, err)
 	require.Equal(f.t, 1, result.Discarded)
-}
-
-// requireOlderClaimsRefused claims as relays before schema version 66 do. They would publish a request as an ordinary event.
-func (f *releasedFeatures) requireOlderClaimsRefused() {
-	f.t.Helper()
-	_, err := f.Pool.Exec(f.t.Context(), f.sql(`update @outbox_events set detailed = false
-		where id in (select id from `+storedRequests+` and claim_token is not null)`))
-	require.ErrorContains(f.t, err, "request_needs_newer_relay")
 }
 
 // receiveRequests checks that each stored request becomes one job, except that of the moved tenant. The worker later checks them
