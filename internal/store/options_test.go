@@ -42,7 +42,7 @@ func TestOptionsSurviveInsertReadAndClaim(t *testing.T) {
 
 		read, err := b.store.Jobs(t.Context(), b.Pool, nil, id)
 		require.NoError(t, err)
-		require.Equal(t, want, read[0].Options)
+		require.Equal(t, want, *read[0].Options())
 		claimed, _ := b.claimRanges(1, Range{Priority: 2, Limit: 1})
 		require.Equal(t, want, claimed[0].Options)
 		b.deleteJobs()

@@ -124,7 +124,7 @@ func TestUsersNeverShareADigest(t *testing.T) {
 	} {
 		digest, err := b.store.Jobs(t.Context(), b.Pool, nil, b.await(id, notifyq.StatusCancelled).DigestID)
 		require.NoError(t, err)
-		require.Equal(t, want, digest[0].Options)
+		require.Equal(t, want, *digest[0].Options())
 	}
 }
 

@@ -427,3 +427,21 @@ func TestTenantWebhookProblemsAreReportedToTheirOwners(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, stats.Outbox.OldestDue, 2*time.Minute)
 }
+
+func TestEndpointsAndTheirDeliveryLogHaveUTCTimes(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+
+	created, _, err := h.acme.Create(t.Context(), "crm", notifyq.WebhookSettings{URL: h.url + "/crm"}, h.op)
+	require.NoError(t, err)
+	require.Same(t, time.UTC, created.CreatedAt.Location())
+
+	_, err = h.acme.SendTest(t.Context(), "crm", h.op)
+	require.NoError(t, err)
+	require.Same(t, time.UTC, h.awaitLog(notifyq.WebhookPending, 1)[0].CreatedAt.Location())
+
+	disabled, err := h.acme.Disable(t.Context(), "crm", h.op)
+	require.NoError(t, err)
+	require.NotZero(t, disabled.DisabledAt)
+	require.Same(t, time.UTC, disabled.DisabledAt.Location())
+}
