@@ -15,25 +15,17 @@ import (
 // operator's. A failing lookup is in both. An outage of all accounts is a warning for the operator.
 
 var (
-	checkOwnAccount = Advice{Do: "Check the account's address and credentials, and that its server is responding."}
-	checkLookUp     = Advice{Do: "The operator must fix Route.LookUp. Workers log its failures as worker.lookup_failed."}
+	checkOwnAccount = Advice{
+		Do:         "Check the account's address and credentials, and that its server is responding.",
+		forTenants: true,
+	}
+	checkLookUp = Advice{
+		Do:         "The operator must fix Route.LookUp. Workers log its failures as worker.lookup_failed.",
+		forTenants: true,
+	}
 )
 
 const usesOwnAccount = "The tenant sends through its own account."
-
-// isAccountAdvice reports whether advice concerns a tenant's own account or its lookup. The tenant sees it with any code.
-func isAccountAdvice(do string) bool { return do == checkOwnAccount.Do || do == checkLookUp.Do }
-
-// advisesOnAccount is isAccountAdvice for a cause. It also covers advice that reads the same for a shared provider.
-func (s *jobState) advisesOnAccount(cause *notifyqtype.Cause) bool {
-	switch {
-	case cause.Do == rateRecovers:
-		return s.widestHold(notifyqtype.CauseThrottled).Provider == store.TenantAccount
-	case cause.Code == notifyqtype.CauseBehind && cause.Do == "":
-		return s.slowAccount
-	}
-	return isAccountAdvice(cause.Do)
-}
 
 // accountAdvice returns the advice for a hold on a tenant's own account, or on its lookup.
 func accountAdvice(provider, cause string) (Advice, bool) {
@@ -100,22 +92,29 @@ func (r Reader) providersOf(ctx context.Context, tenant, channel string) ([]stri
 }
 
 // withAccount adds to a cause what the tenant's own account, or its lookup, has to do with it.
-func (s *jobState) withAccount(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) withAccount(cause jobCause) jobCause {
 	code := cause.Code
 	afterCall := code == notifyqtype.CauseRetry || code == notifyqtype.CauseFailed || code == notifyqtype.CauseDeadLettered
 
 	switch {
 	case afterCall && s.Job.ErrorCode == store.CodeLookupFailed:
-		adviseCause(&cause, checkLookUp)
-		return withFirstSentence(cause, "The tenant's account could not be looked up.")
+		cause.advise(checkLookUp)
+		return cause.withFirstSentence("The tenant's account could not be looked up.")
 	case afterCall && s.Job.OnOwnAccount():
-		return withFirstSentence(cause, usesOwnAccount)
+		return cause.withFirstSentence(usesOwnAccount)
 	case code == notifyqtype.CauseDelivering && s.Job.Provider == store.TenantAccount && s.Now.Sub(s.LockedAt) > hungAfter:
-		adviseCause(&cause, checkOwnAccount)
-		return withFirstSentence(cause, "The tenant's own account is not responding.")
+		cause.advise(checkOwnAccount)
+		return cause.withFirstSentence("The tenant's own account is not responding.")
 	case (code == notifyqtype.CauseNext || code == notifyqtype.CauseBehind) && s.slowAccount:
-		adviseCause(&cause, checkOwnAccount)
-		return withFirstSentence(cause, "The tenant's own account is slow or not responding.")
+		cause.advise(checkOwnAccount)
+		return cause.withFirstSentence("The tenant's own account is slow or not responding.")
+	case code == notifyqtype.CauseThrottled:
+		cause.forTenants = s.widestHold(code).Provider == store.TenantAccount
+	case code == notifyqtype.CauseCircuitOpen:
+		hold := s.widestHold(code)
+		if advice, ok := accountAdvice(hold.Provider, hold.Cause); ok {
+			cause.advise(advice)
+		}
 	}
 	return cause
 }

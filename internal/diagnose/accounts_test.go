@@ -36,14 +36,16 @@ func TestTenantGetsAdviceOnlyForItsOwnAccountAndItsLookup(t *testing.T) {
 		job.Holds = holds
 		cause := job.explain()[0]
 		require.Contains(t, cause.Text, c.text, name)
-		require.Equal(t, c.advice, Advice{Do: cause.Do, Command: cause.Command}, name)
+		require.Equal(t, c.advice.Do, cause.Do, name)
+		require.Empty(t, cause.Command, name)
 
 		queue := healthyQueue()
 		queue.tenant = new("acme")
 		queue.holds = holds
 		problem := queue.report().Problems[0]
 		require.Contains(t, problem.Text, c.text, name)
-		require.Equal(t, c.advice, Advice{Do: problem.Do, Command: problem.Command}, name)
+		require.Equal(t, c.advice.Do, problem.Do, name)
+		require.Empty(t, problem.Command, name)
 	}
 }
 
@@ -60,6 +62,21 @@ func TestTenantGetsAdviceOnThrottlingOnlyForItsOwnAccount(t *testing.T) {
 	}
 }
 
+func TestTextOfAdviceDoesNotDecideWhatATenantSees(t *testing.T) {
+	t.Parallel()
+	for forTenants, want := range map[bool]string{true: checkOwnAccount.Do, false: contactOperator.Do} {
+		advice := Advice{Do: checkOwnAccount.Do, forTenants: forTenants}
+
+		cause := jobCause{Cause: notifyqtype.Cause{Code: notifyqtype.CauseNext}}
+		cause.advise(advice)
+		require.Equal(t, want, causesForTenant([]jobCause{cause})[0].Do)
+
+		problem := queueProblem{Problem: notifyqtype.Problem{Code: notifyqtype.ProblemJobsHeld}}
+		problem.advise(advice)
+		require.Equal(t, want, problemsForTenant([]queueProblem{problem})[0].Do)
+	}
+}
+
 func TestFailedLookupIsNotBlamedOnTheAccount(t *testing.T) {
 	t.Parallel()
 	state := dueJob()
@@ -68,7 +85,8 @@ func TestFailedLookupIsNotBlamedOnTheAccount(t *testing.T) {
 
 	state.Job.ErrorCode = store.CodeLookupFailed
 	require.NotContains(t, state.cause(notifyqtype.CauseRetry).Text, usesOwnAccount)
-	require.Equal(t, checkLookUp, Advice{Do: state.cause(notifyqtype.CauseRetry).Do, Command: state.cause(notifyqtype.CauseRetry).Command})
+	cause := state.cause(notifyqtype.CauseRetry)
+	require.Equal(t, checkLookUp, Advice{Do: cause.Do, Command: cause.Command, forTenants: cause.forTenants})
 }
 
 func TestAccountsThatRefuseEveryJobAreAnOutage(t *testing.T) {

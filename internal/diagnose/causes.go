@@ -12,10 +12,22 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// jobCause is a cause before it is redacted for a tenant.
+type jobCause struct {
+	notifyqtype.Cause
+	forTenants bool // see Advice
+}
+
+func (c *jobCause) advise(advice Advice) {
+	adviseCause(&c.Cause, advice)
+	c.forTenants = advice.forTenants
+}
+
 // withFirstSentence puts a sentence first, because the CLI completes a cause's last sentence.
-func withFirstSentence(c notifyqtype.Cause, sentence string) notifyqtype.Cause {
-	c.Text = sentence + " " + c.Text
-	return c
+func (c *jobCause) withFirstSentence(sentence string) jobCause {
+	cause := *c
+	cause.Text = sentence + " " + c.Text
+	return cause
 }
 
 // causeRow defines a cause. The rules in explain.go decide when it applies.
@@ -79,26 +91,26 @@ var causeTable = map[notifyqtype.CauseCode]causeRow{
 	notifyqtype.CauseReceiverDisabled: {operatorsEvent, describeReceiverDisabled},
 }
 
-func (s *jobState) cause(code notifyqtype.CauseCode) notifyqtype.Cause {
-	cause := causeTable[code].describe(s)
+func (s *jobState) cause(code notifyqtype.CauseCode) jobCause {
+	cause := jobCause{Cause: causeTable[code].describe(s)}
 	cause.Code = code
 	return s.withAccount(cause)
 }
 
 // causesForTenant applies each row's visibility. A tenant never sees By and Reason, which come from operators and workers.
-func (s *jobState) causesForTenant(causes []notifyqtype.Cause) []notifyqtype.Cause {
-	var visible []notifyqtype.Cause
+func causesForTenant(causes []jobCause) []jobCause {
+	var visible []jobCause
 	for _, cause := range causes {
 		switch causeTable[cause.Code].tenant {
 		case operatorOnly:
 			continue
 		case withoutAdvice:
-			if !s.advisesOnAccount(&cause) {
-				adviseCause(&cause, contactOperator)
+			if !cause.forTenants {
+				cause.advise(contactOperator)
 			}
 			cause.JobID = uuid.Nil
 		case operatorsEvent:
-			adviseCause(&cause, askForEvent)
+			cause.advise(askForEvent)
 			cause.JobID = uuid.Nil
 		case withAdvice:
 			cause.JobID = uuid.Nil

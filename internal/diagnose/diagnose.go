@@ -65,6 +65,9 @@ const (
 type Advice struct {
 	Do      string
 	Command string
+
+	// forTenants shows it to a tenant even if the code's visibility is withoutAdvice. Only jobCause and queueProblem keep it.
+	forTenants bool
 }
 
 // newCause returns a cause that has only a text and advice.

@@ -75,11 +75,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []notify
 		return nil, nil, err
 	}
 
-	causes := state.explain()
-	for i := range causes {
-		causes[i].Until = causes[i].Until.UTC()
-	}
-	return &state.Job, causes, nil
+	return &state.Job, state.explain(), nil
 }
 
 func (r Reader) loadGroupCanceller(ctx context.Context, state *jobState) error {
@@ -283,24 +279,39 @@ func (r Reader) readPosition(ctx context.Context, state *jobState) (queuePositio
 	return position, nil
 }
 
-// explain returns the causes of the job's state, most important first.
+// explain returns the causes of the job's state as its reader may see them.
 func (s *jobState) explain() []notifyqtype.Cause {
-	var causes []notifyqtype.Cause
+	found := s.allCauses()
+	if s.ForTenant {
+		found = causesForTenant(found)
+	}
+
+	causes := make([]notifyqtype.Cause, len(found))
+	for i := range found {
+		causes[i] = found[i].Cause
+		causes[i].Until = causes[i].Until.UTC()
+	}
+	return causes
+}
+
+// allCauses returns the causes of the job's state, most important first.
+func (s *jobState) allCauses() []jobCause {
+	var causes []jobCause
 	status := s.Job.Status
 	switch {
 	case s.Job.StateLost():
-		causes = []notifyqtype.Cause{s.cause(notifyqtype.CauseStateLost)}
+		causes = []jobCause{s.cause(notifyqtype.CauseStateLost)}
 	case status == notifyqtype.StatusPending && s.cancelRequested:
-		causes = []notifyqtype.Cause{s.cause(notifyqtype.CauseCancelling)}
+		causes = []jobCause{s.cause(notifyqtype.CauseCancelling)}
 	case status == notifyqtype.StatusPending && s.waitsForPrimary() && !s.hasExpired():
-		causes = s.withGroup([]notifyqtype.Cause{s.cause(notifyqtype.CauseFallback)})
+		causes = s.withGroup([]jobCause{s.cause(notifyqtype.CauseFallback)})
 	case status == notifyqtype.StatusPending:
 		causes = append(s.pendingCauses(), s.deliveryCauses()...)
 		causes = s.withGroup(causes)
 		causes = s.withTenantLimits(causes)
 	case status == notifyqtype.StatusProcessing:
 		processing := s.cause(s.processingCode())
-		causes = append([]notifyqtype.Cause{processing}, s.deliveryCauses()...)
+		causes = append([]jobCause{processing}, s.deliveryCauses()...)
 		causes = s.withGroup(causes)
 	default:
 		outcome := s.withRequest(s.cause(s.outcomeCode()))
@@ -308,12 +319,9 @@ func (s *jobState) explain() []notifyqtype.Cause {
 			outcome.By = by.Actor
 			outcome.Reason = by.Reason
 		}
-		causes = slices.Concat([]notifyqtype.Cause{outcome}, s.deliveryCauses(), s.eventCauses())
+		causes = slices.Concat([]jobCause{outcome}, s.deliveryCauses(), s.eventCauses())
 	}
 
-	if s.ForTenant {
-		return s.causesForTenant(causes)
-	}
 	return causes
 }
 
@@ -337,8 +345,8 @@ func (s *jobState) justRedriven() bool {
 }
 
 // pendingCauses returns the reasons why a pending job has not been claimed, except for its group and its tenant's limits.
-func (s *jobState) pendingCauses() []notifyqtype.Cause {
-	var causes []notifyqtype.Cause
+func (s *jobState) pendingCauses() []jobCause {
+	var causes []jobCause
 	if s.hasExpired() {
 		causes = append(causes, s.withRequest(s.cause(notifyqtype.CauseExpired)))
 		if s.Job.WaitsFor == store.WaitsForFallback { // it was never needed
@@ -459,7 +467,7 @@ func waitsWithoutEnd(job *store.Job) bool {
 }
 
 // withGroup puts a cancellation, a copy's hold or a group's pause before the other causes of an unfinished job.
-func (s *jobState) withGroup(causes []notifyqtype.Cause) []notifyqtype.Cause {
+func (s *jobState) withGroup(causes []jobCause) []jobCause {
 	deferred := waitsWithoutEnd(&s.Job)
 
 	var code notifyqtype.CauseCode
@@ -476,18 +484,18 @@ func (s *jobState) withGroup(causes []notifyqtype.Cause) []notifyqtype.Cause {
 
 	causes = withoutQueuePosition(causes)
 	if deferred {
-		causes = slices.DeleteFunc(causes, func(cause notifyqtype.Cause) bool { return !cause.Until.IsZero() })
+		causes = slices.DeleteFunc(causes, func(cause jobCause) bool { return !cause.Until.IsZero() })
 	}
 	return slices.Insert(causes, 0, s.cause(code))
 }
 
 // withTenantLimits adds the budget and the tenant's pause, quota or rate to the causes of a pending job.
-func (s *jobState) withTenantLimits(causes []notifyqtype.Cause) []notifyqtype.Cause {
+func (s *jobState) withTenantLimits(causes []jobCause) []jobCause {
 	if s.limits.Paused() {
 		causes = withoutQueuePosition(causes)
 
 		// The pause comes first, unless the job has expired. IndexFunc returns -1 if it has not.
-		afterExpiry := slices.IndexFunc(causes, func(cause notifyqtype.Cause) bool { return cause.Code == notifyqtype.CauseExpired }) + 1
+		afterExpiry := slices.IndexFunc(causes, func(cause jobCause) bool { return cause.Code == notifyqtype.CauseExpired }) + 1
 		causes = slices.Insert(causes, afterExpiry, s.cause(notifyqtype.CauseTenantPaused))
 	}
 
@@ -502,7 +510,7 @@ func (s *jobState) withTenantLimits(causes []notifyqtype.Cause) []notifyqtype.Ca
 	quota := s.delay.Quota
 	switch {
 	case s.waitsForCopies():
-		causes = slices.DeleteFunc(causes, func(cause notifyqtype.Cause) bool {
+		causes = slices.DeleteFunc(causes, func(cause jobCause) bool {
 			return cause.Code == notifyqtype.CauseNotDue || cause.Code == notifyqtype.CauseRetry
 		})
 		return append(withoutQueuePosition(causes), s.cause(notifyqtype.CauseTenantQuota))
@@ -523,8 +531,8 @@ func (s *jobState) waitsForCopies() bool {
 
 // withoutQueuePosition removes the causes about the job's position. The position does not matter while a pause or a limit keeps
 // the job from being claimed.
-func withoutQueuePosition(causes []notifyqtype.Cause) []notifyqtype.Cause {
-	return slices.DeleteFunc(causes, func(cause notifyqtype.Cause) bool {
+func withoutQueuePosition(causes []jobCause) []jobCause {
+	return slices.DeleteFunc(causes, func(cause jobCause) bool {
 		return cause.Code == notifyqtype.CauseNext || cause.Code == notifyqtype.CauseBehind
 	})
 }
@@ -570,25 +578,25 @@ func (s *jobState) outcomeCode() notifyqtype.CauseCode {
 }
 
 // deliveryCauses describes the job's delivery state, if it has one. Each state has the same name as its cause.
-func (s *jobState) deliveryCauses() []notifyqtype.Cause {
+func (s *jobState) deliveryCauses() []jobCause {
 	switch code := notifyqtype.CauseCode(s.Job.DeliveryState); code {
 	case notifyqtype.CauseDropped, notifyqtype.CauseDelivered, notifyqtype.CauseBounced, notifyqtype.CauseComplained:
-		return []notifyqtype.Cause{s.cause(code)}
+		return []jobCause{s.cause(code)}
 	default:
 		return nil
 	}
 }
 
 // eventCauses explains why a finished job's event is unpublished, if it is.
-func (s *jobState) eventCauses() []notifyqtype.Cause {
+func (s *jobState) eventCauses() []jobCause {
 	event := s.Event
 	switch {
 	case event == nil, !event.PublishedAt.IsZero():
 		return nil
 	case event.ParkedAt.IsZero():
-		return []notifyqtype.Cause{s.cause(notifyqtype.CauseEventWaiting)}
+		return []jobCause{s.cause(notifyqtype.CauseEventWaiting)}
 	case event.Reason == string(notifyqtype.ParkedDisabled):
-		return []notifyqtype.Cause{s.cause(notifyqtype.CauseReceiverDisabled)}
+		return []jobCause{s.cause(notifyqtype.CauseReceiverDisabled)}
 	}
-	return []notifyqtype.Cause{s.cause(notifyqtype.CauseEventParked)}
+	return []jobCause{s.cause(notifyqtype.CauseEventParked)}
 }

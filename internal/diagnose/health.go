@@ -32,12 +32,10 @@ const (
 )
 
 func (s *snapshot) report() notifyqtype.Health {
-	problems := slices.Concat(
-		s.databaseProblems(),
-		s.copyProblems(),
-		s.workerProblems(),
-		s.channelProblems(),
-		s.stalledProblems(),
+	found := queueProblems(s.databaseProblems(), s.copyProblems(), s.workerProblems())
+	found = append(found, s.channelProblems()...)
+	found = append(found, s.stalledProblems()...)
+	found = append(found, queueProblems(
 		s.budgetProblems(),
 		s.limitProblems(),
 		s.policyProblems(),
@@ -54,16 +52,18 @@ func (s *snapshot) report() notifyqtype.Health {
 		s.warningProblems(),
 		s.redriveProblems(),
 		s.failureProblems(),
-	)
+	)...)
 
-	problems = append(problems, s.unexplainedRefusals(problems)...)
-	problems = append(problems, s.accountOutageProblems()...)
+	found = append(found, s.unexplainedRefusals(found)...)
+	found = append(found, queueProblems(s.accountOutageProblems())...)
 	if s.tenant != nil {
-		problems = problemsForTenant(problems)
+		found = problemsForTenant(found)
 	}
 
-	for i := range problems {
-		problems[i].Since = problems[i].Since.UTC()
+	var problems []notifyqtype.Problem
+	for _, problem := range found {
+		problem.Since = problem.Since.UTC()
+		problems = append(problems, problem.Problem)
 	}
 
 	slices.SortStableFunc(problems, func(a, b notifyqtype.Problem) int { return cmp.Compare(severity(b.Level), severity(a.Level)) })
@@ -237,17 +237,17 @@ func earliest(a, b time.Time) time.Time {
 }
 
 // channelProblems lists the channels with the largest backlog first.
-func (s *snapshot) channelProblems() []notifyqtype.Problem {
+func (s *snapshot) channelProblems() []queueProblem {
 	channels := slices.Clone(s.channels)
 	slices.SortStableFunc(channels, func(a, b Channel) int { return cmp.Compare(b.Due, a.Due) })
 
-	var problems []notifyqtype.Problem
+	var problems []queueProblem
 	for _, c := range channels {
 		problem, found := s.channelProblem(&c)
 		held := s.holdProblems(c.Name, problem.Code == notifyqtype.ProblemCircuitOpen)
 
 		// A hold that is already reported explains the lag of held jobs.
-		holdReported := slices.ContainsFunc(held, func(h notifyqtype.Problem) bool { return h.Code == notifyqtype.ProblemJobsHeld })
+		holdReported := slices.ContainsFunc(held, func(h queueProblem) bool { return h.Code == notifyqtype.ProblemJobsHeld })
 		explained := problem.Code == notifyqtype.ProblemJobsHeld && holdReported
 		if found && !explained {
 			problems = append(problems, problem)
@@ -258,24 +258,24 @@ func (s *snapshot) channelProblems() []notifyqtype.Problem {
 }
 
 // channelProblem returns the problem that must be resolved first. For example, lag is expected on a paused channel.
-func (s *snapshot) channelProblem(channel *Channel) (notifyqtype.Problem, bool) {
+func (s *snapshot) channelProblem(channel *Channel) (queueProblem, bool) {
 	name := channel.Name
 	workers := workersOf(name, s.workers)
 	openOnAllWorkers := workers.running > 0 && workers.openCircuits == workers.running
 	circuitOpen := !channel.CircuitOpenedAt.IsZero() || openOnAllWorkers
 
-	problem := notifyqtype.Problem{
+	problem := queueProblem{Problem: notifyqtype.Problem{
 		Level:   notifyqtype.HealthWarning,
 		Channel: notifyqtype.Channel(channel.Name),
 		Count:   channel.Due,
 		Since:   s.now.Add(-channel.Lag),
-	}
+	}}
 	switch {
 	case !channel.PausedAt.IsZero():
 		problem.Code = notifyqtype.ProblemChannelPaused
 		problem.Since = channel.PausedAt
 		problem.Text = pausedText(channel)
-		adviseProblem(&problem, resumeChannel(cmp.Or(channel.PausedWith, name)))
+		problem.advise(resumeChannel(cmp.Or(channel.PausedWith, name)))
 	case workers.running == 0 && channel.Due > 0 && s.workersKnown():
 		problem.Code = notifyqtype.ProblemNoWorker
 		problem.Level = notifyqtype.HealthCritical
@@ -306,13 +306,13 @@ func (s *snapshot) channelProblem(channel *Channel) (notifyqtype.Problem, bool) 
 		problem.Text = "Throttling or a failing recipient is delaying some " + name + " jobs."
 		problem.Do = "Check the channel's holds."
 	default:
-		return notifyqtype.Problem{}, false
+		return queueProblem{}, false
 	}
 
 	delayed := problem.Code == notifyqtype.ProblemChannelLagging || problem.Code == notifyqtype.ProblemJobsHeld
 	if delayed && channel.waitsForAccount {
 		problem.Text = name + " jobs are waiting for the tenant's own account, which is slow or failing."
-		adviseProblem(&problem, checkOwnAccount)
+		problem.advise(checkOwnAccount)
 	}
 
 	problem.Text += dueText(channel.Due)
@@ -353,8 +353,8 @@ func dueText(due int) string {
 
 const checkHungCalls = "The provider or a hook is probably not responding. Check the provider's address, port and status page."
 
-func (s *snapshot) stalledProblems() []notifyqtype.Problem {
-	var problems []notifyqtype.Problem
+func (s *snapshot) stalledProblems() []queueProblem {
+	var problems []queueProblem
 	for _, stalled := range s.stalled {
 		if stalled.OwnAccount && s.tenant == nil {
 			continue
@@ -371,7 +371,7 @@ func (s *snapshot) stalledProblems() []notifyqtype.Problem {
 			advice.Do = checkHungCalls
 		}
 
-		problems = append(problems, notifyqtype.Problem{
+		problem := queueProblem{Problem: notifyqtype.Problem{
 			Code:    notifyqtype.ProblemJobsStalled,
 			Level:   s.lagLevel(s.now.Sub(stalled.Since)),
 			Channel: notifyqtype.Channel(stalled.Channel),
@@ -379,9 +379,9 @@ func (s *snapshot) stalledProblems() []notifyqtype.Problem {
 			Since:   stalled.Since,
 			JobID:   stalled.Job,
 			Text:    text,
-			Do:      advice.Do,
-			Command: advice.Command,
-		})
+		}}
+		problem.advise(advice)
+		problems = append(problems, problem)
 	}
 
 	return problems
@@ -539,10 +539,10 @@ func (s *snapshot) resultProblems() []notifyqtype.Problem {
 
 // unexplainedRefusals reports account errors on a channel that has sent nothing and has no other problem. They may concern
 // single recipients, so a few of them open no circuit.
-func (s *snapshot) unexplainedRefusals(others []notifyqtype.Problem) []notifyqtype.Problem {
-	var problems []notifyqtype.Problem
+func (s *snapshot) unexplainedRefusals(others []queueProblem) []queueProblem {
+	var problems []queueProblem
 	for _, result := range s.results {
-		explained := slices.ContainsFunc(others, func(problem notifyqtype.Problem) bool { return string(problem.Channel) == result.Channel })
+		explained := slices.ContainsFunc(others, func(problem queueProblem) bool { return string(problem.Channel) == result.Channel })
 		if result.Refused == 0 || result.Sent > 0 || explained {
 			continue
 		}
@@ -554,16 +554,16 @@ func (s *snapshot) unexplainedRefusals(others []notifyqtype.Problem) []notifyqty
 			advice = checkOwnAccount
 		}
 
-		problems = append(problems, notifyqtype.Problem{
+		problem := queueProblem{Problem: notifyqtype.Problem{
 			Code:    notifyqtype.ProblemChannelFailing,
 			Level:   notifyqtype.HealthWarning,
 			Channel: notifyqtype.Channel(result.Channel),
 			Count:   result.Refused,
 			JobID:   result.RetryingJob,
 			Text:    refuser + " has refused " + countNoun(result.Refused, result.Channel+" job") + ", and no recent job was sent.",
-			Do:      advice.Do,
-			Command: advice.Command,
-		})
+		}}
+		problem.advise(advice)
+		problems = append(problems, problem)
 	}
 
 	return problems

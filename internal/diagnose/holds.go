@@ -98,8 +98,8 @@ func providerFailingText(channel string) string {
 }
 
 // holdCauses explains the holds on a pending job. It reports a lowered rate only if no circuit is open.
-func (s *jobState) holdCauses() []notifyqtype.Cause {
-	var causes []notifyqtype.Cause
+func (s *jobState) holdCauses() []jobCause {
+	var causes []jobCause
 	add := func(code notifyqtype.CauseCode) {
 		if s.widestHold(code) != nil {
 			causes = append(causes, s.cause(code))
@@ -165,12 +165,8 @@ func describeThrottled(state *jobState) notifyqtype.Cause {
 }
 
 func describeCircuitOpen(state *jobState) notifyqtype.Cause {
-	row := state.widestHold(notifyqtype.CauseCircuitOpen)
-	cause := state.describeCircuit(row)
+	cause := state.describeCircuit(state.widestHold(notifyqtype.CauseCircuitOpen))
 	cause.Do = state.circuitAdvice(cause.JobID, "")
-	if advice, ok := accountAdvice(row.Provider, row.Cause); ok {
-		adviseCause(&cause, advice)
-	}
 	return cause
 }
 
@@ -230,8 +226,8 @@ func (s *jobState) circuitAdvice(failedJob uuid.UUID, also string) string {
 
 // holdProblems returns one problem for each group of a channel's open circuits with the same kind of scope and cause.
 // Lowered rates and failing recipients are routine.
-func (s *snapshot) holdProblems(channel string, circuitReported bool) []notifyqtype.Problem {
-	var problems []notifyqtype.Problem
+func (s *snapshot) holdProblems(channel string, circuitReported bool) []queueProblem {
+	var problems []queueProblem
 	var firsts []notifyqtype.Hold // the first hold of each problem
 	for i := range s.holds {
 		hold := HoldFromRow(&s.holds[i])
@@ -258,7 +254,7 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []notifyqt
 		}
 
 		firsts = append(firsts, hold)
-		problems = append(problems, notifyqtype.Problem{
+		problems = append(problems, queueProblem{Problem: notifyqtype.Problem{
 			Code:    notifyqtype.ProblemJobsHeld,
 			Level:   notifyqtype.HealthWarning,
 			Channel: notifyqtype.Channel(channel),
@@ -268,7 +264,7 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []notifyqt
 			Count:   1,
 			Text:    holdtext.Summary(hold) + ".",
 			Do:      "Check the last error. Delivery resumes when a probe succeeds.",
-		})
+		}})
 	}
 
 	for i := range problems {
@@ -277,7 +273,7 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []notifyqt
 			problems[i].Do = "Check the provider's credentials and status page. It is used again when a probe succeeds."
 		}
 		if advice, ok := accountAdvice(firsts[i].Provider, firsts[i].Cause); ok {
-			adviseProblem(&problems[i], advice)
+			problems[i].advise(advice)
 		}
 		if others := problems[i].Count - 1; others > 0 {
 			problems[i].Text += " The same applies to " + countNoun(others, "other "+string(firsts[i].Scope)) + "."

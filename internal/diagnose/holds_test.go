@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-func holdCausesOf(job store.Job, situation store.Situation) []notifyqtype.Cause {
+func holdCausesOf(job store.Job, situation store.Situation) []jobCause {
 	situation.Job = job
 	return (&jobState{Situation: situation}).holdCauses()
 }

@@ -6,6 +6,26 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// queueProblem is a problem before it is redacted for a tenant. The rules that can advise on a tenant's own account return it.
+type queueProblem struct {
+	notifyqtype.Problem
+	forTenants bool // see Advice
+}
+
+func (p *queueProblem) advise(advice Advice) {
+	adviseProblem(&p.Problem, advice)
+	p.forTenants = advice.forTenants
+}
+
+// queueProblems joins the results of the other rules. Their codes alone decide what a tenant sees.
+func queueProblems(lists ...[]notifyqtype.Problem) []queueProblem {
+	var problems []queueProblem
+	for _, problem := range slices.Concat(lists...) {
+		problems = append(problems, queueProblem{Problem: problem})
+	}
+	return problems
+}
+
 // levels is ordered by severity.
 var levels = []notifyqtype.HealthLevel{notifyqtype.HealthOK, notifyqtype.HealthWarning, notifyqtype.HealthUnknown, notifyqtype.HealthCritical}
 
@@ -65,15 +85,15 @@ var problemTable = map[notifyqtype.ProblemCode]visibility{
 	notifyqtype.ProblemSuppressionKeyLost: operatorOnly,
 }
 
-func problemsForTenant(problems []notifyqtype.Problem) []notifyqtype.Problem {
-	var visible []notifyqtype.Problem
+func problemsForTenant(problems []queueProblem) []queueProblem {
+	var visible []queueProblem
 	for _, problem := range problems {
 		switch problemTable[problem.Code] {
 		case operatorOnly:
 			continue
 		case withoutAdvice, operatorsEvent:
-			if !isAccountAdvice(problem.Do) {
-				adviseProblem(&problem, contactOperator)
+			if !problem.forTenants {
+				problem.advise(contactOperator)
 			}
 		case withAdvice, withRelatedJob:
 		}

@@ -134,7 +134,7 @@ func (s *jobState) inDoubt() bool {
 }
 
 // withRequest completes the cause of a job that has finished or expired.
-func (s *jobState) withRequest(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) withRequest(cause jobCause) jobCause {
 	job := &s.Job
 	switch {
 	case job.Status == notifyqtype.StatusSent:
@@ -148,13 +148,13 @@ func (s *jobState) withRequest(cause notifyqtype.Cause) notifyqtype.Cause {
 
 	switch {
 	case s.Proven:
-		adviseCause(&cause, Advice{})
-		return withFirstSentence(cause, "A delivery report shows that an attempt sent the notification.")
+		cause.advise(Advice{})
+		return cause.withFirstSentence("A delivery report shows that an attempt sent the notification.")
 	case job.Withdrawn != "" && job.Status != notifyqtype.StatusCancelled:
-		adviseCause(&cause, Advice{})
-		return withFirstSentence(cause, "The job cannot be redriven, because "+whyWithdrawn(job.Withdrawn)+" after it failed.")
+		cause.advise(Advice{})
+		return cause.withFirstSentence("The job cannot be redriven, because " + whyWithdrawn(job.Withdrawn) + " after it failed.")
 	case s.inDoubt() && !isParked(job):
-		return withFirstSentence(cause, "An attempt may have sent the notification.")
+		return cause.withFirstSentence("An attempt may have sent the notification.")
 	}
 
 	return cause
@@ -203,27 +203,27 @@ func reportDeadline(fallback *store.Job) time.Time {
 }
 
 // withFallback describes the fallback of a primary that ended without being sent.
-func (s *jobState) withFallback(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) withFallback(cause jobCause) jobCause {
 	job := &s.Job
 	fallback := s.related
 	subject := "The job's " + s.fallbackPhrase() + " "
 	switch {
 	case fallback == nil && job.FallbackStarted: // retention has deleted it, or it is paired with another device's job
-		adviseCause(&cause, Advice{})
-		return withFirstSentence(cause, subject+"took its place.")
+		cause.advise(Advice{})
+		return cause.withFirstSentence(subject + "took its place.")
 	case fallback == nil:
 		return cause
 	case job.FallbackStarted:
-		adviseCause(&cause, s.checkRelatedAdvice())
-		return withFirstSentence(cause, subject+"took its place and "+s.relatedProgress()+".")
+		cause.advise(s.checkRelatedAdvice())
+		return cause.withFirstSentence(subject + "took its place and " + s.relatedProgress() + ".")
 	case s.relatedMayBeSent() && (!isParked(job) || isUndelivered(job)):
-		adviseCause(&cause, s.checkRelatedAdvice())
-		return withFirstSentence(cause, subject+"has not been sent yet.")
+		cause.advise(s.checkRelatedAdvice())
+		return cause.withFirstSentence(subject + "has not been sent yet.")
 	case fallback.Reason == notifyqtype.ReasonFallbackUnused && job.SharedFallback != uuid.Nil:
-		return withFirstSentence(cause, subject+"was not used."+sharedFallbackNote)
+		return cause.withFirstSentence(subject + "was not used." + sharedFallbackNote)
 	case fallback.Reason == notifyqtype.ReasonFallbackUnused && refusedForOptOut(job):
-		adviseCause(&cause, Advice{Do: "Send the notification again only if the recipient asks for it."})
-		return withFirstSentence(cause, subject+"was not sent, because the recipient may have opted out.")
+		cause.advise(Advice{Do: "Send the notification again only if the recipient asks for it."})
+		return cause.withFirstSentence(subject + "was not sent, because the recipient may have opted out.")
 	}
 
 	return cause
@@ -243,37 +243,37 @@ func (s *jobState) fallbackForText() string {
 }
 
 // withPrimary describes the primary of a fallback that ended without being sent.
-func (s *jobState) withPrimary(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) withPrimary(cause jobCause) jobCause {
 	job := &s.Job
 	primary := s.related
 	if primary == nil {
-		return withFirstSentence(cause, s.fallbackForText()+".")
+		return cause.withFirstSentence(s.fallbackForText() + ".")
 	}
 
 	progress := s.relatedProgress()
 	unused := job.Reason == notifyqtype.ReasonFallbackUnused
 	switch {
 	case s.relatedDecided(store.RequestSent) && !isUndelivered(primary):
-		adviseCause(&cause, Advice{})
+		cause.advise(Advice{})
 	case job.FallbackStarted:
 		// The fallback stands for the request and keeps its own advice. The primary matters only if it may have been sent.
 		if !s.relatedDecided(store.RequestUnknown) {
-			return withFirstSentence(cause, s.fallbackForText()+".")
+			return cause.withFirstSentence(s.fallbackForText() + ".")
 		}
 	case unused && primary.SharedFallback != uuid.Nil:
-		adviseCause(&cause, Advice{})
-		return withFirstSentence(cause, s.fallbackForText()+", which "+progress+"."+sharedFallbackNote)
+		cause.advise(Advice{})
+		return cause.withFirstSentence(s.fallbackForText() + ", which " + progress + "." + sharedFallbackNote)
 	case unused && (refusedForOptOut(primary) || primary.Reason == notifyqtype.ReasonSuppressed):
 		progress = "was not sent because its recipient may have opted out"
-		adviseCause(&cause, s.checkRelatedAdvice())
+		cause.advise(s.checkRelatedAdvice())
 	case unused && primary.Reason == notifyqtype.ReasonUnreachable && primary.ErrorCode != "":
 		progress = "was cancelled because " + whyUnreachable(primary.ErrorCode)
-		adviseCause(&cause, Advice{})
+		cause.advise(Advice{})
 	case unused, job.Reason == notifyqtype.ReasonExpired, job.Status == notifyqtype.StatusPending:
-		adviseCause(&cause, s.checkRelatedAdvice())
+		cause.advise(s.checkRelatedAdvice())
 	}
 
-	return withFirstSentence(cause, s.fallbackForText()+", which "+progress+".")
+	return cause.withFirstSentence(s.fallbackForText() + ", which " + progress + ".")
 }
 
 // waitsForPrimary reports whether the job is a fallback that is not needed, or not yet. Its channel's state is then irrelevant.
@@ -329,7 +329,7 @@ func describeFallback(state *jobState) notifyqtype.Cause {
 }
 
 // cutShort amends a cause whose text ends with cause.Until, if the job expires or its fallback is due before then.
-func (s *jobState) cutShort(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) cutShort(cause jobCause) jobCause {
 	if expiresBy(&s.Job, cause.Until) {
 		return s.cutShortByExpiry(cause)
 	}
@@ -345,7 +345,7 @@ func (s *jobState) fallbackMayBeSent() bool {
 	return s.Job.FallbackID != uuid.Nil && s.relatedMayBeSent()
 }
 
-func (s *jobState) cutShortByExpiry(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) cutShortByExpiry(cause jobCause) jobCause {
 	cause.Until = s.Job.ExpiresAt
 	cause.Text = strings.TrimSuffix(cause.Text, ".") + ", but the job expires before that, at " + formatTime(s.Job.ExpiresAt) + "."
 	if s.fallbackMayBeSent() {
@@ -355,12 +355,12 @@ func (s *jobState) cutShortByExpiry(cause notifyqtype.Cause) notifyqtype.Cause {
 	newJobWouldWait := cause.Code == notifyqtype.CauseTenantQuota || cause.Code == notifyqtype.CauseTenantRate ||
 		cause.Code == notifyqtype.CauseChannelBudget
 	if !newJobWouldWait {
-		adviseCause(&cause, s.sendAgainAdvice())
+		cause.advise(s.sendAgainAdvice())
 	}
 	return cause
 }
 
-func (s *jobState) cutShortByFallback(cause notifyqtype.Cause) notifyqtype.Cause {
+func (s *jobState) cutShortByFallback(cause jobCause) jobCause {
 	// A fallback shares the category's quiet hours and limits, unless they are for one channel, and then lets its primary go first.
 	byCategory := cause.Code == notifyqtype.CauseQuietHours || cause.Code == notifyqtype.CauseCategoryLimit
 
