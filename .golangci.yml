@@ -22,7 +22,7 @@ linters:
         #   cmd, examples, internal/test
         #   internal/dev
         #   internal/server and the other public packages
-        #   internal/cloud
+        #   internal/cloud and internal/sibling
         #   the root package
         #   internal/operate
         #   internal/action
@@ -222,7 +222,7 @@ linters:
         linters: [ineffassign, staticcheck]
       # Packages testmode, timing and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|marginSlot|corePort|clientBase|relayOptions|clientStages|workerStages|deliveryFacts|callerAccess|hiddenOptions) is unused
+        text: (testOptions|marginSlot|clientBase|relayOptions|clientStages|workerStages|deliveryFacts|hiddenInternals|hiddenTemplates|hiddenOptions) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("
