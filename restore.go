@@ -8,17 +8,6 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Topics of the events that ClientConfig.RestoreEvents turns on. See [notifyqtype.TopicSuppressionChanged].
-const (
-	TopicSuppressionChanged = notifyqtype.TopicSuppressionChanged
-	TopicPreferenceChanged  = notifyqtype.TopicPreferenceChanged
-	TopicTimingChanged      = notifyqtype.TopicTimingChanged
-	TopicRecipientErased    = notifyqtype.TopicRecipientErased
-	TopicTenantPurged       = notifyqtype.TopicTenantPurged
-	TopicNoticeWithdrawn    = notifyqtype.TopicNoticeWithdrawn
-	TopicContactChanged     = notifyqtype.TopicContactChanged
-)
-
 // ReplayParams holds the inputs of [Client.Replay]. See [notifyqtype.ReplayParams].
 type ReplayParams = notifyqtype.ReplayParams
 

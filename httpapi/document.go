@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Tags of the document.
@@ -475,14 +476,14 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", aboutWebhooks, suppression)
 	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", aboutWebhooks, suppression)
 
-	add(notifyq.TopicSuppressionChanged, "An opt-out or a manual suppression was added or removed", aboutRestore, restore)
-	add(notifyq.TopicTenantPurged, "A purge started", aboutRestore, restore)
-	add(notifyq.TopicPreferenceChanged, "A stored user's preference changed", aboutRestore, restore)
-	add(notifyq.TopicRecipientErased, "An address or a user was erased", aboutRestore, restore)
-	add(notifyq.TopicNoticeWithdrawn, "Notices were retracted, or their scheduled inbox items were removed", aboutRestore, restore)
+	add(notifyqtype.TopicSuppressionChanged, "An opt-out or a manual suppression was added or removed", aboutRestore, restore)
+	add(notifyqtype.TopicTenantPurged, "A purge started", aboutRestore, restore)
+	add(notifyqtype.TopicPreferenceChanged, "A stored user's preference changed", aboutRestore, restore)
+	add(notifyqtype.TopicRecipientErased, "An address or a user was erased", aboutRestore, restore)
+	add(notifyqtype.TopicNoticeWithdrawn, "Notices were retracted, or their scheduled inbox items were removed", aboutRestore, restore)
 	add(journal.WithdrawnForUser, "Notices were retracted for one user", aboutRestore, restore)
-	add(notifyq.TopicTimingChanged, "A stored user's frequency or quiet hours changed", aboutRestore, restore)
-	add(notifyq.TopicContactChanged, "A stored user's device or address was added or removed", aboutRestore, restore)
+	add(notifyqtype.TopicTimingChanged, "A stored user's frequency or quiet hours changed", aboutRestore, restore)
+	add(notifyqtype.TopicContactChanged, "A stored user's device or address was added or removed", aboutRestore, restore)
 
 	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", aboutTest, test)
 	add("application_event", "The application sent an event to a tenant", aboutApplication, application)

@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -145,8 +146,8 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	s.causeEveryEvent(t, operator, tenant)
 	shared := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return topic == notifyq.TopicWebhookTest })
 	private := []string{
-		notifyq.TopicSuppressionChanged, notifyq.TopicPreferenceChanged, notifyq.TopicRecipientErased, notifyq.TopicTenantPurged,
-		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged, notifyq.TopicTimingChanged, journal.WithdrawnForUser,
+		notifyqtype.TopicSuppressionChanged, notifyqtype.TopicPreferenceChanged, notifyqtype.TopicRecipientErased, notifyqtype.TopicTenantPurged,
+		notifyqtype.TopicNoticeWithdrawn, notifyqtype.TopicContactChanged, notifyqtype.TopicTimingChanged, journal.WithdrawnForUser,
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
 	topics = append(topics, "invoice.paid")

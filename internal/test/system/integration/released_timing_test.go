@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -133,7 +134,7 @@ func (f *releasedFeatures) readTimings() {
 func (f *releasedFeatures) replayTimings() {
 	f.t.Helper()
 	lost := f.exec(`delete from @user_timings`)
-	f.replayEvents(notifyq.TopicTimingChanged)
+	f.replayEvents(notifyqtype.TopicTimingChanged)
 	assert.EqualValues(f.t, lost, f.count(`@user_timings`))
 	f.readTimings()
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -442,7 +443,7 @@ func (f *releasedFeatures) readProfiles() {
 func (f *releasedFeatures) replayPreference() {
 	f.t.Helper()
 	require.EqualValues(f.t, 1, f.exec(`delete from @user_preferences where category = ''`))
-	f.replayEvents(notifyq.TopicPreferenceChanged)
+	f.replayEvents(notifyqtype.TopicPreferenceChanged)
 	assert.Contains(f.t, f.turnedOff("jon"), "receipt EMAIL")
 }
 
