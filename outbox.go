@@ -27,9 +27,8 @@ const (
 	TopicDeadLettered = notifyqtype.TopicDeadLettered
 )
 
-// TopicRequestFinished is the topic of the event that has the outcome of an idempotency key: sent, unknown, failed or
-// cancelled. It covers the key's fallback or digest. See WorkerConfig.RequestEvents.
-const TopicRequestFinished = "request.finished"
+// TopicRequestFinished is the topic of the event that has the outcome of an idempotency key. See [notifyqtype.TopicRequestFinished].
+const TopicRequestFinished = notifyqtype.TopicRequestFinished
 
 // Event is a message in the transactional outbox. It is published at least once. ID is the same on every attempt, so
 // receivers can use it to deduplicate.

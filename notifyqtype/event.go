@@ -13,6 +13,10 @@ const (
 	TopicDeadLettered = "notification.dead_lettered"
 )
 
+// TopicRequestFinished is the topic of the event that has the outcome of an idempotency key: sent, unknown, failed or
+// cancelled. It covers the key's fallback or digest. See notifyq.WorkerConfig.RequestEvents.
+const TopicRequestFinished = "request.finished"
+
 // JobEvent is an outbox event that reports a job's outcome.
 type JobEvent struct {
 	ID           uuid.UUID

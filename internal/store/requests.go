@@ -113,9 +113,6 @@ func (s *Store) Requests(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UU
 // While worker_options has request_events, every transaction that may change an outcome adds its jobs to finished_jobs. The
 // events are written later, because only a later snapshot sees both jobs of a pair that end concurrently.
 
-// TopicRequestFinished is the topic of a request's events.
-const TopicRequestFinished = "request.finished"
-
 // The option belongs to the schema, so a worker without it must not remove it: the others may only be restarting. Instead,
 // each minute in which jobs are overdue adds a row to worker_options, and workers with the option delete those rows. Unlike a
 // timestamp, a count ignores the time when all workers or the database were down.
@@ -289,7 +286,7 @@ type requestEventBody struct {
 }
 
 func scanRequestEvent(row pgx.CollectableRow) (DetailedEvent, error) {
-	body := requestEventBody{EventID: uuid.Must(uuid.NewV7()), Type: TopicRequestFinished}
+	body := requestEventBody{EventID: uuid.Must(uuid.NewV7()), Type: notifyqtype.TopicRequestFinished}
 	var event DetailedEvent
 	var at time.Time
 	err := row.Scan(

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A tenant's endpoint has a filter, which is a list of topics and patterns. Each pattern selects either notifyq's events or the
@@ -23,8 +24,14 @@ import (
 func ForTenants() []string {
 	return []string{
 		Sent.Name, Failed.Name, DeadLettered.Name,
-		"notification.delivered", "notification.bounced", "notification.complained", "notification.dropped",
-		"request.finished", "suppression.added", "suppression.removed", "webhook.test",
+		notifyqtype.TopicDelivered,
+		notifyqtype.TopicBounced,
+		notifyqtype.TopicComplained,
+		notifyqtype.TopicDropped,
+		notifyqtype.TopicRequestFinished,
+		notifyqtype.TopicSuppressionAdded,
+		notifyqtype.TopicSuppressionRemoved,
+		notifyqtype.TopicWebhookTest,
 	}
 }
 

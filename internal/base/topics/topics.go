@@ -8,6 +8,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // These patterns select events by who wrote them.
@@ -211,8 +213,20 @@ func (f Filter) Overlaps(other Filter) bool {
 func OwnNames() []string {
 	return []string{
 		Sent.Name, Failed.Name, DeadLettered.Name,
-		"notification.delivered", "notification.bounced", "notification.complained", "notification.dropped",
-		"request.finished", "suppression.added", "suppression.removed", "suppression.changed", "preference.changed",
-		"timing.changed", "notice.withdrawn", "notice.withdrawn_for_user", "contact.changed", "recipient.erased", "tenant.purged",
+		notifyqtype.TopicDelivered,
+		notifyqtype.TopicBounced,
+		notifyqtype.TopicComplained,
+		notifyqtype.TopicDropped,
+		notifyqtype.TopicRequestFinished,
+		notifyqtype.TopicSuppressionAdded,
+		notifyqtype.TopicSuppressionRemoved,
+		notifyqtype.TopicSuppressionChanged,
+		notifyqtype.TopicPreferenceChanged,
+		notifyqtype.TopicTimingChanged,
+		notifyqtype.TopicNoticeWithdrawn,
+		"notice.withdrawn_for_user",
+		notifyqtype.TopicContactChanged,
+		notifyqtype.TopicRecipientErased,
+		notifyqtype.TopicTenantPurged,
 	}
 }

@@ -113,7 +113,7 @@ func (r *replay) applyCancellations(ctx context.Context) (replayedCalls, error) 
 // latestRequests returns each job's request event with the highest sequence number.
 func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
 	requests := map[uuid.UUID]*journal.Event{}
-	for _, event := range r.eventsOfType(journal.RequestFinished) {
+	for _, event := range r.eventsOfType(notifyqtype.TopicRequestFinished) {
 		if last := requests[event.JobID]; last == nil || event.Sequence >= last.Sequence {
 			requests[event.JobID] = event
 		}
@@ -125,7 +125,8 @@ func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
 func (r *replay) findCalls() replayedCalls {
 	calls := newReplayedCalls()
 	failures := map[uuid.UUID]*journal.Event{}
-	for _, event := range r.eventsOfType(notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, journal.RequestFinished) { // each job's oldest first
+	outcomes := r.eventsOfType(notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, notifyqtype.TopicRequestFinished)
+	for _, event := range outcomes { // each job's oldest first
 		id := event.Subject()
 		if event.Type == notifyqtype.TopicSent || event.Outcome == store.RequestSent {
 			if calls.at[id].IsZero() {
@@ -395,7 +396,7 @@ func (r *replay) keepEventsOfRequests(ctx context.Context) error {
 // findEventsOfRequests returns the events that each request has yet to get, and notes those that it has.
 func (r *replay) findEventsOfRequests(ctx context.Context) (missing map[uuid.UUID][]journal.RequestEvent, hasRequests bool, err error) {
 	var events []*journal.Event
-	for _, event := range r.eventsOfType(notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, journal.RequestFinished) {
+	for _, event := range r.eventsOfType(notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, notifyqtype.TopicRequestFinished) {
 		events = append(events, withoutOperatorsReason(event))
 	}
 

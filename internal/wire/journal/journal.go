@@ -35,16 +35,15 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// A replay applies these topics, besides some that package notifyqtype declares; see replayedTopic.
-const (
-	WithdrawnForUser = "notice.withdrawn_for_user" // its own topic, so that no reader withdraws the notice for everybody
-	RequestFinished  = "request.finished"
-)
+// WithdrawnForUser is a topic of its own, so that no reader withdraws the notice for everybody. Package notifyqtype declares
+// the other topics that a replay applies; see replayedTopic.
+const WithdrawnForUser = "notice.withdrawn_for_user"
 
 // MaxNoticeHashes is the number of notices in one event.
 const MaxNoticeHashes = 500
 
-// Event has the members of all those topics. A key in a vendor's log becomes a Sent event, which may lack its ID and time.
+// Event has the members of all those topics. A key in a vendor's log becomes an event of TopicSent, which may lack its ID
+// and time.
 type Event struct {
 	ID   uuid.UUID `json:"eventId"`
 	Type string    `json:"type"`
@@ -104,7 +103,7 @@ type Event struct {
 
 // AboutJob reports whether e says how a job ended.
 func (e *Event) AboutJob() bool {
-	return e.Type == notifyqtype.TopicSent || e.Type == notifyqtype.TopicDeadLettered || e.Type == RequestFinished
+	return e.Type == notifyqtype.TopicSent || e.Type == notifyqtype.TopicDeadLettered || e.Type == notifyqtype.TopicRequestFinished
 }
 
 // AboutUsers reports whether e changes stored users or their notices.
@@ -416,7 +415,7 @@ func replayedTopic(body []byte) (string, error) {
 	_ = json.Unmarshal(body, &kind) // an application's event can have any members
 
 	switch kind.Type {
-	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, RequestFinished,
+	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered, notifyqtype.TopicRequestFinished,
 		notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved:
 		return kind.Type, nil
 	case notifyqtype.TopicSuppressionChanged, notifyqtype.TopicPreferenceChanged, notifyqtype.TopicTimingChanged,
@@ -453,7 +452,7 @@ func (e *Event) isComplete() bool {
 	switch e.Type {
 	case notifyqtype.TopicSent, notifyqtype.TopicDeadLettered:
 		return e.JobID != uuid.Nil
-	case RequestFinished:
+	case notifyqtype.TopicRequestFinished:
 		return e.JobID != uuid.Nil && e.DecidedBy != uuid.Nil && e.Outcome != ""
 	case notifyqtype.TopicSuppressionAdded, notifyqtype.TopicSuppressionRemoved:
 		return e.Channel != "" && e.Reason != "" && e.SuppressionID != uuid.Nil

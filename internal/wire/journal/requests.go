@@ -117,7 +117,7 @@ func NewRequestFinder(events []*Event) *RequestFinder {
 		part := tailOf(event.JobID).userPart()
 		f.byUserPart[part] = append(f.byUserPart[part], event)
 
-		if event.Type != RequestFinished {
+		if event.Type != notifyqtype.TopicRequestFinished {
 			part = tailOf(InvertTail(event.JobID)).userPart()
 			f.byOldestItem[part] = append(f.byOldestItem[part], event)
 		}
@@ -181,7 +181,7 @@ func ofOldestItem(event Event) Event {
 		event.Outcome = outcomeSent
 	}
 
-	event.Type = RequestFinished
+	event.Type = notifyqtype.TopicRequestFinished
 	event.DecidedBy = event.JobID
 	event.JobID = InvertTail(event.JobID)
 	return event
@@ -274,7 +274,8 @@ func (events RequestEvents) For(jobs []uuid.UUID) []Event {
 	var history History
 	for _, event := range events {
 		// A digest's key also names an oldest item that it was sent without.
-		if event.Type == RequestFinished && event.Sequence == 0 && cancelled[tailOf(event.JobID)] && event.Outcome != outcomeCancelled {
+		unnumbered := event.Type == notifyqtype.TopicRequestFinished && event.Sequence == 0
+		if unnumbered && cancelled[tailOf(event.JobID)] && event.Outcome != outcomeCancelled {
 			continue
 		}
 
