@@ -337,7 +337,7 @@ func newStore(name string, margins timing.Margins) *store.Store {
 // groups, endpoints, redrives, suppressions or a purge.
 func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
-	*scoped.base() = *c.base().ForTenant(tenant)
+	scoped.base().Restrict(tenant)
 	return &scoped
 }
 

@@ -80,9 +80,14 @@ type Client struct {
 // ForTenant implements notifyq.Client.ForTenant.
 func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
-	scoped.Tenant = &tenant
-	scoped.ScopeErr = c.checkScope(tenant)
+	scoped.Restrict(tenant)
 	return &scoped
+}
+
+// Restrict is like ForTenant, for a copy that nobody else has yet. It saves an allocation in each of a tenant's requests.
+func (c *Client) Restrict(tenant string) {
+	c.ScopeErr = c.checkScope(tenant)
+	c.Tenant = &tenant
 }
 
 // With returns a copy of c that has these options instead of its own.
