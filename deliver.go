@@ -397,7 +397,7 @@ func (w *Worker) convertNumber(channel, recipient string) string {
 	return converted
 }
 
-// internationalNumber is Client.internationalNumber, if the worker has a client.
+// internationalNumber is action.Client.InternationalNumber, if the worker has a client.
 func (w *Worker) internationalNumber(channel, recipient string) string {
 	number, _ := w.tryInternationalNumber(channel, recipient)
 	return number

@@ -176,7 +176,7 @@ type FoundJob struct {
 // ReportCommits stores the reports of concurrent calls in one transaction.
 type ReportCommits = groupcommit.Doer[[]deliveryreport.Report, []deliveryreport.Report]
 
-// ItemChecks limits how often warnOfExpiringItems queries and logs.
+// ItemChecks limits how often scheduling queries and logs to warn of expiring digest items.
 type ItemChecks struct {
 	UnusedAt atomic.Pointer[time.Time] // when it last found no policy with an expiry
 	LoggedAt atomic.Pointer[time.Time]

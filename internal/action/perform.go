@@ -17,10 +17,10 @@ import (
 // A Tx runs do in a transaction that the caller has opened and will end.
 type Tx func(ctx context.Context, do func(q store.Querier) error) error
 
-// OwnTx makes [perform] open and commit a transaction.
+// OwnTx makes [Perform] open and commit a transaction.
 var OwnTx Tx
 
-// PgxTx makes perform use the caller's transaction.
+// PgxTx makes Perform use the caller's transaction.
 func PgxTx(tx pgx.Tx) Tx {
 	return func(_ context.Context, do func(q store.Querier) error) error {
 		if isNil(reflect.ValueOf(tx)) {
@@ -53,10 +53,10 @@ type Action[T any] struct {
 	Op            notifyqtype.Operation
 	ValidationErr error // the result of validating the other arguments
 
-	// owner is the tenant in which the action looks for its subject, if any. If it has moved, ErrNotFound becomes ErrTenantMoved.
+	// Owner is the tenant in which the action looks for its subject, if any. If it has moved, ErrNotFound becomes ErrTenantMoved.
 	Owner string
 
-	// run makes the change. It is repeated after a conflict.
+	// Run makes the change. It is repeated after a conflict.
 	Run func(q store.Querier) (T, error)
 
 	// The remaining fields are optional. They are ignored in a caller's transaction, which may still roll back.
@@ -117,7 +117,7 @@ func isRefusal(err error) bool {
 }
 
 // InTx runs do in a READ COMMITTED transaction and retries on conflicts. Use it directly only for a change that takes
-// several transactions; the others go through [perform].
+// several transactions; the others go through [Perform].
 func (c *Client) InTx(ctx context.Context, do func(q store.Querier) error) error {
 	if c.ScopeErr != nil {
 		return c.ScopeErr

@@ -26,7 +26,7 @@ func (c *Client) NewWakers(kind string) *Wakers {
 	return w
 }
 
-// AddPeer is like add, for a loop that can spare its peers the wake-up.
+// AddPeer is like Add, for a loop that can spare its peers the wake-up.
 func (w *Wakers) AddPeer(p *listen.Peer) (remove func()) {
 	removeFunc := w.Add(p.Wake)
 

@@ -182,7 +182,7 @@ type Spellings struct {
 
 	Keys RecipientKeys
 
-	// addresses finds the jobs of clients with another key function. Their keys are not added, because such a key may cover
+	// Addresses finds the jobs of clients with another key function. Their keys are not added, because such a key may cover
 	// addresses that this client does not take for the same person's.
 	Addresses RecipientKeys
 

@@ -213,7 +213,7 @@ func (r *replay) applySuppressions(ctx context.Context) error {
 	return r.applyEach(ctx, &r.Suppressions, events, func(ctx context.Context, c *action.Client, event *journal.Event) (bool, error) {
 		entry := r.entryOf(event)
 
-		// This event has the address. The other details are in the entry's SuppressionChanged event.
+		// This event has the address. The other details are in the entry's TopicSuppressionChanged event.
 		if event.Type == notifyqtype.TopicSuppressionAdded {
 			d := details[entry.ID]
 			entry.Hash = cmp.Or(entry.Hash, d.Hash)

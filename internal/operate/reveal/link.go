@@ -13,7 +13,7 @@ import (
 // shownLink replaces the unsubscribe link. Its top-level domain is reserved, and never resolves.
 const shownLink = "https://unsubscribe.invalid/link"
 
-// WithShownLink replaces each spelling of a working unsubscribe link with ShownLink.
+// WithShownLink replaces each spelling of a working unsubscribe link with shownLink.
 func WithShownLink(payload []byte, link string) []byte {
 	if link == "" {
 		return payload
