@@ -194,6 +194,6 @@ func TestMappingWithARegularExpressionGetsAWarning(t *testing.T) {
 		require.NoError(t, err)
 		p.Close()
 
-		require.Equal(t, warns, strings.Contains(logged.String(), "order.*"), pattern)
+		require.Equal(t, warns, strings.Contains(logged.String(), "is not read as a regular expression"), pattern)
 	}
 }

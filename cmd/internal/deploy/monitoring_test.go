@@ -104,7 +104,7 @@ func TestReferenceMatchesMetrics(t *testing.T) {
 func TestRunbookNamesEveryProblem(t *testing.T) {
 	t.Parallel()
 	page := read(t, "docs/reference/alerts.md")
-	codes := regexp.MustCompile(`ProblemCode = "(\w+)"`).FindAllStringSubmatch(read(t, "health.go"), -1)
+	codes := regexp.MustCompile(`ProblemCode = "(\w+)"`).FindAllStringSubmatch(read(t, "notifyqtype/health.go"), -1)
 	require.Greater(t, len(codes), 30)
 	for _, code := range codes {
 		require.True(t, strings.Contains(page, "`"+code[1]+"`"), "%s is not documented", code[1])

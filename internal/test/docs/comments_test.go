@@ -145,7 +145,7 @@ func TestAliasesListTheirFields(t *testing.T) {
 // exportedFields returns each field's name and type, as package users would write them.
 func exportedFields(structType reflect.Type) (fields []string) {
 	// With encoding/json/v2, json.RawMessage is an alias.
-	spelling := strings.NewReplacer("person.", "", "jsontext.Value", "json.RawMessage")
+	spelling := strings.NewReplacer("person.", "", "notifyqtype.", "notifyq.", "jsontext.Value", "json.RawMessage")
 	for field := range structType.Fields() {
 		if field.IsExported() {
 			fields = append(fields, field.Name+" "+spelling.Replace(field.Type.String()))

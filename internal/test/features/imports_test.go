@@ -90,7 +90,9 @@ func TestForwardLinksOnlyWhatTheLibraryDoes(t *testing.T) {
 	library, forward, _ := strings.Cut(string(out), "\n")
 	require.Contains(t, strings.Fields(forward), module)
 
-	// This leaf package has the spellings that requests share with the HTTP API.
-	const spelling = module + "/internal/wire/spelling"
-	require.Subset(t, append(strings.Fields(library), module, spelling), strings.Fields(forward))
+	const (
+		spelling = module + "/internal/wire/spelling" // the spellings that requests share with the HTTP API
+		sibling  = module + "/internal/sibling"       // one function, which sets a client's options
+	)
+	require.Subset(t, append(strings.Fields(library), module, spelling, sibling), strings.Fields(forward))
 }
