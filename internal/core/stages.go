@@ -48,7 +48,7 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 	NoticeSettings []registration.Setting
 }
 
-// RelayOptions are hidden in notifyq.RelayConfig, which must stay comparable.
+// RelayOptions are hidden in notifyq.RelayConfig. They must be comparable, because NewWorker compares that with its zero value.
 type RelayOptions struct {
 	// PurgeEvery is how often the relay looks for tenants' purges. It is zero unless the relay stands for a worker without providers.
 	PurgeEvery time.Duration
