@@ -2,6 +2,13 @@
 --
 -- Each table has its own step, so no step waits for a lock while it holds another.
 
+---- step: keep the constraints' names ----
+-- The previous release infers a lost version from the names of objects, and from functions' comments. Without these names, it would
+-- take a schema-only dump for version 14, and repeat the later migrations.
+comment on function {{.Schema}}.check_limits(text, integer) is 'constraint job_needs_newer_worker';
+comment on function {{.Schema}}.scheduling_limits(text) is 'constraint notifications_on_ambiguous';
+comment on function {{.Schema}}.backlog_room(text, integer, timestamptz) is 'constraint request_needs_newer_relay';
+
 ---- step: drop job_needs_newer_worker ----
 alter table {{.Schema}}.notification_queue drop constraint if exists job_needs_newer_worker;
 
@@ -18,6 +25,9 @@ comment on function {{.Schema}}.wake() is 'marked in notifyq schema 79';
 ---- create above / drop below ----
 
 comment on function {{.Schema}}.wake() is null;
+comment on function {{.Schema}}.check_limits(text, integer) is null;
+comment on function {{.Schema}}.scheduling_limits(text) is null;
+comment on function {{.Schema}}.backlog_room(text, integer, timestamptz) is null;
 alter table {{.Schema}}.outbox_events
     add constraint request_needs_newer_relay
         check (claim_token is null or detailed is null or channel is null or not starts_with(topic collate "C", 'notifyq.forward.')) not valid;
