@@ -259,6 +259,8 @@ type (
 )
 
 // clientInternals is hidden in a ClientConfig.
+//
+//lint:ignore U1000 other packages reach it through core.Of
 type clientInternals struct {
 	core.ClientStages[Notification]
 }

@@ -10,6 +10,8 @@ import (
 type hiddenInternals = core.Hidden[clientInternals]
 
 // clientInternals is what core.Of returns for a Client. Its methods serve CATEGORIES_FILE, and work on a zero Client.
+//
+//lint:ignore U1000 other packages reach it through core.Of
 type clientInternals struct {
 	AllTenants bool // see action.Options.AllTenants
 }

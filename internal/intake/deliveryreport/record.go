@@ -243,6 +243,7 @@ func (b *batch) countReports(ctx context.Context) error {
 		case notifyqtype.ReportComplained:
 			counts[i].Complained++
 			counts[i].AccountComplained += r.accountCount()
+		default: // the other kinds are not counted
 		}
 	}
 

@@ -62,8 +62,9 @@ func (x Exemption) blocks(e *store.Suppression, j *store.Claimed) bool {
 		return e.Category != "" || e.Concerns(j.Category)
 	case notifyqtype.SuppressionStop:
 		return !e.Refused // without reports, notifyq never learns of a START, and the vendor enforces the STOP itself
+	default:
+		return true
 	}
-	return true
 }
 
 // covers ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
