@@ -6,7 +6,7 @@
 # Docker needs BuildKit, the default since Docker 23. For Buildah and Podman, see deploy/README.md.
 # The image has no PostgreSQL server for -dev.
 
-ARG GO_VERSION=1.26
+ARG GO_VERSION=1.27
 # Releases set this to "prebuilt", so that the image has the same binaries as the archives. The build context must then
 # contain the binaries, and the directory that ".ci/licenses licenses" writes.
 ARG BINARIES=source

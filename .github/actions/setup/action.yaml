@@ -1,15 +1,15 @@
 name: Set up
-description: Installs Go and micromamba, which the scripts in .ci need. The scripts install everything else.
+description: Installs Go, Node.js and micromamba, which the scripts in .ci need. The scripts install everything else.
 
 runs:
   using: composite
   steps:
-    # The Debian image lacks the programs that unpack archives.
+    # The Debian image lacks the programs that unpack archives, and a library of Node.js.
     - shell: bash
       run: |
         if ((EUID == 0)); then
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends bzip2 xz-utils
+          apt-get install -y -qq --no-install-recommends bzip2 xz-utils libatomic1
         fi
     # go.mod names the oldest patch release. Released binaries need the newest, for its security fixes.
     - id: go
@@ -20,6 +20,9 @@ runs:
         go-version: ${{ steps.go.outputs.version }}
         check-latest: true
         cache: false
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none

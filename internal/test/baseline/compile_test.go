@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const goMod = "module " + module + "\n\ngo 1.26.0\n"
+const goMod = "module " + module + "\n\ngo 1.27.0\n"
 
 // Each kind of shown code calls a method of its own. The checkouts in the test have no internal packages.
 var withExamples = &Release{Version: "1.2.0", Files: map[string]string{
@@ -40,7 +40,7 @@ func ExampleClient() {
 }
 func test() { new(notifyq.Client).OnlyInTests() }`,
 
-	"examples/orm/go.mod": "module " + module + "/examples/orm\n\ngo 1.26.0\n",
+	"examples/orm/go.mod": "module " + module + "/examples/orm\n\ngo 1.27.0\n",
 	"examples/orm/main.go": `package main
 import "` + module + `/users"
 func main() { users.InNestedModule() }`,
