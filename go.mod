@@ -17,10 +17,10 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/jackc/tern/v2 v2.4.2
 	github.com/lib/pq v1.12.3
-	github.com/nats-io/jwt/v2 v2.10.0
+	github.com/nats-io/jwt/v2 v2.9.1
 	github.com/nats-io/nats-server/v2 v2.15.4
 	github.com/nats-io/nats.go v1.56.0
-	github.com/nats-io/nkeys v1.0.0
+	github.com/nats-io/nkeys v0.5.1
 	github.com/nyaruka/phonenumbers v1.8.1
 	github.com/prometheus/client_golang v1.25.0
 	github.com/rabbitmq/amqp091-go v1.17.0
