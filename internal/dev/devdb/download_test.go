@@ -138,7 +138,7 @@ func TestDownloadAcceptsARepositoryWithoutSHA256(t *testing.T) {
 func TestFailedDownloadIsExplainedAndLeavesNothing(t *testing.T) {
 	t.Parallel()
 	for want, damage := range map[string]func(m *mirror){
-		"check the network, or set " + mirrorVariable: func(m *mirror) { m.Close() },
+		"check the network, or set " + mirrorVariable: func(m *mirror) { m.URL = "http://127.0.0.1:0" },
 		".jar: 404 Not Found":                         func(m *mirror) { clear(m.files) },
 		"does not match its checksum":                 func(m *mirror) { m.files[""][100]++ },
 		"get the checksum":                            func(m *mirror) { m.files = map[string][]byte{"": m.files[""]} },
