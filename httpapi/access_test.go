@@ -332,7 +332,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		because("  ").requireFault(t, "reason")
 		require.NotEqual(t, http.StatusBadRequest, because("the provider is back").status, target)
 		if e.HasBody && e.Path != "/replay" {
-			for text, field := range map[string]string{`{}`: "reason", `{"reason":7}`: "reason", `{"reason":null}`: "reason", `[]`: "body"} {
+			for text, field := range map[string]string{`{}`: "reason", `{` + required + `"reason":7}`: "reason", `{"reason":null}`: "reason", `[]`: "body"} {
 				s.do(t, e.Method, target, text, bearer(allSystem)...).requireFault(t, field)
 			}
 		}

@@ -135,7 +135,7 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	document := s.serves.OpenAPI()
-	topics := inSources(t, `\bTopic[A-Z]\w* += "([a-z_.]+)"`, "../*.go")
+	topics := inSources(t, `\bTopic[A-Z]\w* += "([a-z_.]+)"`, "../notifyqtype/*.go")
 	topics = append(topics, journal.WithdrawnForUser)
 	require.ElementsMatch(t, slices.Concat(topics, []string{"application_event"}), slices.Collect(maps.Keys(document.Webhooks)))
 

@@ -428,7 +428,7 @@ func TestMountedHandlersMatchTheDocument(t *testing.T) {
 		requireDocumented(t, registry, generic.Schema, "["+report+"]")
 		require.Contains(t, check(http.StatusOK, http.MethodPost, "/reports/generic", "["+report+"]"), `"stored":1`, kind)
 	}
-	kinds := inSources(t, `\bReport\w+ +ReportKind = "(\w+)"`, "../*.go")
+	kinds := inSources(t, `\bReport\w+ +ReportKind = "(\w+)"`, "../notifyqtype/*.go")
 	require.ElementsMatch(t, kinds, registry.Map()["GenericReport"].Properties["kind"].Enum)
 }
 

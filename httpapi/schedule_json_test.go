@@ -62,10 +62,13 @@ func (s *server) viaHTTP(t *testing.T, request string) string {
 	return strings.Replace(p.Errors[0].Field, "body", "request", 1) + ": " + p.Errors[0].Rule
 }
 
-// withoutSQLAdvice removes what SQL adds to a rule about how to pass a column.
+// withoutSQLAdvice removes what SQL adds to a rule: how to pass a column, and a longer name of a field.
 var withoutSQLAdvice = strings.NewReplacer(
 	"; cast the number to text", "",
 	"; if a column without a time zone is in UTC, pass column || 'Z'", "",
+	`"window"; did you mean windowSeconds?`, `"window"`,
+	`"after"; did you mean afterSeconds?`, `"after"`,
+	`"delay"; did you mean delaySeconds?`, `"delay"`,
 )
 
 // compare schedules a request both ways, and checks that the outcomes and stored jobs are equal.

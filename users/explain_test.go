@@ -415,8 +415,8 @@ func TestGoDocShowsTheFieldsOfEveryAlias(t *testing.T) {
 			if !field.IsExported() {
 				continue
 			}
-			typeName := strings.ReplaceAll(field.Type.String(), "person.", "")
-			if field.Type == reflect.TypeFor[json.RawMessage]() { // newer versions of Go declare it elsewhere
+			typeName := strings.NewReplacer("person.", "", "notifyqtype.", "notifyq.").Replace(field.Type.String())
+			if field.Type == reflect.TypeFor[json.RawMessage]() { // an alias of jsontext.Value
 				typeName = "json.RawMessage"
 			}
 			assert.Contains(t, words, field.Name+" "+typeName, alias.Name())
