@@ -78,6 +78,7 @@ func TLS(log *slog.Logger, cfg *tls.Config) {
 	}
 	Fields(log, "TLS", cfg)
 
+	//nolint:staticcheck // the field is deprecated, but crypto/tls still calls it
 	if cfg.Rand != nil {
 		cfg.Rand = readerFunc(Func(log, "TLS.Rand", cfg.Rand.Read))
 	}

@@ -310,7 +310,7 @@ func providerCases() cases {
 
 		"httpprovider.Config.TLS":             handshake(func(f *fixture, c *tls.Config, _ tls.Certificate) { crashOnce(f, &c.VerifyPeerCertificate) }),
 		"httpprovider.Config.TLS/certificate": handshake(func(f *fixture, c *tls.Config, _ tls.Certificate) { crashOnce(f, &c.GetClientCertificate) }),
-		"httpprovider.Config.TLS/random":      handshake(func(f *fixture, c *tls.Config, _ tls.Certificate) { c.Rand = crashing{f} }),
+		"httpprovider.Config.TLS/random":      handshake(func(f *fixture, c *tls.Config, _ tls.Certificate) { c.Rand = crashing{f} }), //nolint:staticcheck // deprecated, but still called
 		"httpprovider.Config.TLS/log":         handshake(func(f *fixture, c *tls.Config, _ tls.Certificate) { c.KeyLogWriter = crashing{f} }),
 		"httpprovider.Config.TLS/key": handshake(func(f *fixture, c *tls.Config, own tls.Certificate) {
 			own.PrivateKey = crashingKey{Signer: own.PrivateKey.(crypto.Signer), f: f}
