@@ -134,6 +134,7 @@ const (
 	ScopeReveal   Scope = "reveal"   // read payloads, with an audit log entry
 	ScopeOperate  Scope = "operate"  // change jobs, erase recipients, pause and resume channels, manage webhook endpoints
 	ScopeUsers    Scope = "users"    // read and change users, their preferences and inboxes; see package users/api
+	ScopeWebhooks Scope = "webhooks" // manage a tenant's webhook endpoints and read their deliveries, without access to its jobs
 	ScopeTenants  Scope = "tenants"  // manage tenants' keys and senders, purge tenants, schedule for any tenant; requires AllTenants
 )
 

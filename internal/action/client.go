@@ -42,6 +42,9 @@ type Client struct {
 	ScopeErr error   // returned by every call
 	Options  Options
 
+	// IsCustomer is set by sibling.ForCustomer. It is not an option, because With must not drop it.
+	IsCustomer bool
+
 	// These come from the configuration.
 	KeyFunc        func(channel notifyqtype.Channel, recipient string) string
 	HasCustomKeys  bool // the application supplied KeyFunc

@@ -179,6 +179,8 @@ type DeliveryFilter struct {
 	Before   Cursor    // exclusive bound on the creation time and event ID
 	EventID  uuid.UUID // optional
 	Limit    int
+
+	ExceptTopics []string
 }
 
 const selectDeliveriesSQL = `
@@ -193,11 +195,13 @@ select d.* from unnest($2::int[]) as s(state)
  cross join lateral ({select}
      where e.endpoint_id = $1 and {state} = s.state
        and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+       and e.topic <> all(coalesce($7::text[], array[]::text[]))
      order by e.created_at desc, e.event_id desc limit $6) d
  order by d.created_at desc, d.event_id desc limit $6`, "{select}", selectDeliveriesSQL, "{state}", deliveryStateSQL)
 
 var loggedDeliverySQL = register(selectDeliveriesSQL+`
- where e.id = {id} and {state} + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)`,
+ where e.id = {id} and {state} + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+   and e.topic <> all(coalesce($7::text[], array[]::text[]))`,
 	"{id}", deliveryIDSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
 
 // DeliveryLog returns the matching deliveries, newest first.
@@ -210,6 +214,7 @@ func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilte
 	} else {
 		args = append(args, filter.Limit)
 	}
+	args = append(args, filter.ExceptTopics)
 
 	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (notifyqtype.WebhookDelivery, error) {
 		var delivery notifyqtype.WebhookDelivery

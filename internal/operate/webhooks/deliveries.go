@@ -94,6 +94,7 @@ func logPage(
 ) (rows []notifyqtype.WebhookDelivery, next string, err error) {
 	limit := f.Limit
 	f.Endpoint = endpoint.ID
+	f.ExceptTopics = hiddenTopics(c)
 	f.Limit = limit + 1
 	rows, err = c.Store.DeliveryLog(ctx, q, f)
 	rows, next = action.CutPage(rows, limit, action.TimeAndIDCursor, func(r *notifyqtype.WebhookDelivery) store.Cursor {

@@ -150,7 +150,9 @@ func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqt
 	})
 
 	for i := range rows {
-		page = append(page, rows[i].WebhookEndpoint)
+		if !isHidden(c, &rows[i]) {
+			page = append(page, rows[i].WebhookEndpoint)
+		}
 	}
 
 	return page, next, action.DatabaseError("list webhook endpoints", err)
@@ -366,7 +368,7 @@ func findEndpoint(ctx context.Context, c *action.Client, q store.Querier, name s
 	if err != nil {
 		return nil, err
 	}
-	if endpoint == nil {
+	if endpoint == nil || isHidden(c, endpoint) {
 		return nil, notifyqtype.ErrNotFound
 	}
 	return endpoint, nil

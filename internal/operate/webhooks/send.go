@@ -77,6 +77,10 @@ func TopicsSetting(c *action.Client) registration.Setting {
 // checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An
 // endpoint may keep the patterns of its current filter, which is nil for a new endpoint.
 func checkFilter(c *action.Client, filter, current []string) error {
+	if err := checkCustomerFilter(c, filter, current); err != nil {
+		return err
+	}
+
 	offer := c.WebhookTopics
 	if len(filter) > maxEndpointTopics {
 		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
