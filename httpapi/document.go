@@ -98,6 +98,9 @@ func (timeSchema) Schema(huma.Registry) *huma.Schema {
 func (a *apiHandler) documentRoute(rt *route.Route) *huma.Operation {
 	op := rt.Op
 	scopes := string(rt.Scope)
+	if rt.ForCustomers {
+		scopes += " or " + string(ScopeWebhooks)
+	}
 	for _, additional := range rt.Also {
 		scopes += " and " + string(additional)
 	}

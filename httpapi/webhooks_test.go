@@ -34,17 +34,7 @@ func TestWebhookEndpointIsVisibleOnlyToItsTenant(t *testing.T) {
 	require.Equal(t, created, s.get(t, hooksPath+"/crm?tenant=acme", system...).object(t))
 	require.Empty(t, s.get(t, hooksPath, system...).object(t)["items"])
 	require.Empty(t, s.get(t, hooksPath+"?allTenants=true", other...).object(t)["items"])
-	for _, r := range [][3]string{
-		{"GET"},
-		{"PATCH", "", `{"events":[]}`},
-		{"POST", "/test"},
-		{"GET", "/deliveries"},
-		{"POST", "/replay", `{"state":"PENDING"}`},
-		{"POST", "/disable"},
-		{"POST", "/enable"},
-		{"POST", "/rotate-secret"},
-		{"DELETE"},
-	} {
+	for _, r := range hookRequests {
 		path := hooksPath + "/" + created["id"].(string) + r[1]
 		s.do(t, r[0], path, r[2], other...).requireProblem(t, http.StatusNotFound, "not_found")
 		s.do(t, r[0], path+"?tenant=acme", r[2], other...).requireFault(t, "tenant")

@@ -25,7 +25,7 @@ func webhooksCommand() command {
 			"Without -events, or with *, a new endpoint gets all of notifyq's events and none of the application's. " +
 			"That is refused if the application offers only its own topics.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
-		access:  "the scope operate",
+		access:  "the scope operate or webhooks",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")

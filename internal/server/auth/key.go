@@ -145,7 +145,7 @@ func parseScopes(text string) (map[Scope]bool, error) {
 			}
 			scopes[scope] = true
 		default:
-			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate, users and tenants, joined by +")
+			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate, users, webhooks and tenants, joined by +")
 		}
 	}
 
