@@ -93,6 +93,13 @@ type Result struct {
 	Error      string // clean: valid UTF-8, no NUL, bounded
 	RetryAfter time.Duration
 	Overloaded bool // the endpoint needs fewer requests, whatever the event
+
+	// Status is the HTTP status of a tenant's endpoint, or 0 if there was no response.
+	Status int
+
+	// Response is the start of a failure's body, as clean as Error and without secrets. It may quote the request's body, so Error
+	// never includes it.
+	Response string
 }
 
 // Class classifies results. Its value appears in logs and in stored event errors.

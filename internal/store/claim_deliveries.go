@@ -213,10 +213,10 @@ func (s *Store) ClaimDeliveries(
 	for i := range events {
 		event := &events[i]
 		event.Delivery.Endpoint = byID[event.Delivery.EndpointID]
-		if event.Delivery.Endpoint != nil {
-			event.Tenant = event.Delivery.Endpoint.Tenant
+		if to := event.Delivery.Endpoint; to != nil {
+			event.Tenant = to.Tenant
+			event.Body = RequestBody(to, event.Topic, event.Body, event.EventDetails)
 		}
-		event.Body = event.appendTo(event.Body)
 	}
 
 	events, err = s.deleteOrphanedDeliveries(ctx, pool, claimant.Token, events)
