@@ -1,6 +1,7 @@
 package notifyqtype
 
 import (
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -51,10 +52,42 @@ type WebhookDelivery struct {
 	State         WebhookState
 	ParkedReason  ParkedReason
 	Failures      int    // failed attempts since the delivery was created or replayed
-	LastError     string // includes the status and the redacted body of the response, if there was one
+	LastStatus    int    // the HTTP status of the last attempt, or 0 if it got no response or none is logged
+	LastError     string // why the last attempt failed, or why none can be made; empty once it is published
 	CreatedAt     time.Time
 	NextAttemptAt time.Time // zero unless an attempt is scheduled
 	FinishedAt    time.Time // when it was published or parked
+
+	// Body is the request body, exactly as it is sent. Only WebhookEndpoints.Delivery sets it. An erasure removes the
+	// idempotency key and the user from the bodies of notifyq's events, both here and in later attempts.
+	Body []byte
+
+	// Attempts holds up to ten attempts, oldest first, including those before a replay. Only WebhookEndpoints.Delivery sets it.
+	// An eleventh attempt replaces the oldest one with status 429, or else the oldest.
+	Attempts []WebhookAttempt
+}
+
+// WithoutBodies returns a copy of d without the request body and the responses. Show it to those who may not see personal data.
+func (d WebhookDelivery) WithoutBodies() WebhookDelivery {
+	d.Body = nil
+	d.Attempts = slices.Clone(d.Attempts)
+	for i := range d.Attempts {
+		d.Attempts[i].Response = ""
+	}
+	return d
+}
+
+// WebhookAttempt is one attempt to send a [WebhookDelivery]. If a worker crashes before it records the result, the attempt has
+// only an Error, and At is when the worker's lease expired.
+type WebhookAttempt struct {
+	At       time.Time     // when it began
+	Status   int           // the HTTP status, or 0 if there was no response
+	Duration time.Duration // in whole milliseconds
+	Error    string        // empty if it succeeded
+
+	// Response is the first 1 KB of a failed attempt's response body, without the endpoint's secrets. It can quote the
+	// request. An erasure clears it, and replaces the Error with "erased".
+	Response string
 }
 
 // WebhookDeliveryFilter selects one page of an endpoint's deliveries. All fields are optional.
