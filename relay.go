@@ -864,7 +864,7 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 		return publishResult(Permanent(errors.New("the endpoint was deleted, or row-level security hides it")))
 	}
 
-	secrets, err := endpointsecret.Open(t.keys, to)
+	credentials, err := endpointsecret.Open(t.keys, to)
 	if err != nil {
 		// The endpoint is not at fault, and another worker may have the key. The delay grows in case none does.
 		t.log.Error("webhook.secret_unreadable", "endpoint", to.ID)
@@ -873,7 +873,7 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 		return relay.Result{Class: relay.Skipped, Error: store.SecretUnreadable, RetryAfter: delay}
 	}
 
-	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
+	p, err := t.webhooks.Sender.Publisher(to.URL, credentials.Secrets)
 	if err != nil {
 		return publishResult(NotSent(webhooks.URLError(err)))
 	}

@@ -98,9 +98,9 @@ func (b *browser) signingSecrets() []string {
 
 	keys, err := keyring.Parse(webhooktest.Config().EncryptionKeys)
 	require.NoError(b.t, err)
-	secrets, err := endpointsecret.Open(keys, &e)
+	credentials, err := endpointsecret.Open(keys, &e)
 	require.NoError(b.t, err)
-	return secrets
+	return credentials.Secrets
 }
 
 func (b *browser) countRows(from string) (n int) {
@@ -180,7 +180,7 @@ func TestEndpointFormSavesOnlyItsOwnChanges(t *testing.T) {
 
 	edit("URL", "https://example.test/b")
 	edit("Events", "notification.sent")
-	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/b", Events: []string{"notification.sent"}}, b.crm().WebhookSettings)
+	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/b", Events: []string{"notification.sent"}, Body: "envelope"}, b.crm().WebhookSettings)
 	requireNoSuccess(t, edit(), "Nothing was saved")
 	requireNoSuccess(t, edit("URL", "https://example.test/b"), "Nothing was saved")
 
@@ -190,7 +190,7 @@ func TestEndpointFormSavesOnlyItsOwnChanges(t *testing.T) {
 	require.Contains(t, page, `value="moved"`)
 
 	b.formWithButton(page, "Save").submit()
-	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/c", Events: []string{"notification.sent"}}, b.crm().WebhookSettings)
+	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/c", Events: []string{"notification.sent"}, Body: "envelope"}, b.crm().WebhookSettings)
 	require.Equal(t, 3, b.countRows("operations where what = 'update_webhook'"))
 }
 

@@ -790,6 +790,9 @@ CREATE TABLE tenant_endpoints (
     secret          bytea NOT NULL,
     previous_secret bytea,
     reason          text,
+    body_format     text NOT NULL DEFAULT 'envelope'::text,
+    header_names    text[],
+    headers         bytea,
 
     CONSTRAINT tenant_endpoints_pkey PRIMARY KEY (id),
     CONSTRAINT tenant_endpoints_name UNIQUE (tenant, name),

@@ -56,6 +56,7 @@ type Client struct {
 	// These are zero without ClientConfig.TenantWebhooks.
 	WebhookKeys     *keyring.Ring
 	WebhookTopics   topics.Offer
+	WebhookBody     notifyqtype.WebhookBody
 	CheckWebhookURL func(url, secret string) error
 
 	// What sibling packages have added; see core.ClientStages.

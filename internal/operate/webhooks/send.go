@@ -58,8 +58,6 @@ func checkEvent(c *action.Client, e *notifyqtype.WebhookEvent) error {
 		return action.Invalid("Data", "must be valid UTF-8")
 	case !isJSONObject(e.Data):
 		return action.Invalid("Data", "must be a JSON object")
-	case e.ID.Version() == 8:
-		return action.Invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
 	return nil
 }
@@ -83,12 +81,12 @@ func checkFilter(c *action.Client, filter, current []string) error {
 
 	offer := c.WebhookTopics
 	if len(filter) > maxEndpointTopics {
-		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
+		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics; a pattern can select more", maxEndpointTopics))
 	}
 
 	wasEmpty := current != nil && len(current) == 0
 	if len(filter) == 0 && !wasEmpty && !offer.HasOwn() {
-		return action.Invalid("Events", "must list at least one topic, such as "+offer[0])
+		return action.Invalid("Events", "must list at least one topic, such as "+offer[0]+", or "+topics.Application+" for all")
 	}
 
 	for i, pattern := range filter {
@@ -109,6 +107,6 @@ func warnOfFilter(ctx context.Context, c *action.Client, action string, filter [
 		return
 	}
 
-	const format = "The endpoint will not receive topics such as %s. Add their names, or a pattern with a longer prefix."
+	const format = "The endpoint will not receive topics such as %s. Add their names, a pattern with a longer prefix, or @application for all."
 	warn.Report(ctx, c.Log, action, fmt.Sprintf(format, missed[0]))
 }
