@@ -563,7 +563,8 @@ select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from "notifyq
 
 -- name: store.allTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w
  where (w.tenant, w.name) > ($1::text, $2::text) order by w.tenant, w.name limit $3;
 
@@ -2872,6 +2873,7 @@ select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parke
   from "notifyq".webhook_deliveries e
      where e.endpoint_id = $1 and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = s.state
        and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+       and e.topic <> all(coalesce($7::text[], array[]::text[]))
      order by e.created_at desc, e.event_id desc limit $6) d
  order by d.created_at desc, d.event_id desc limit $6;
 
@@ -3642,7 +3644,8 @@ select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact
 
 -- name: store.endpointsOfTenantSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.tenant = $1 order by w.name;
 
 -- name: store.endpointsSQL
@@ -4243,7 +4246,8 @@ select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, coalesce(e.parked_r
 
 -- name: store.failingTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w
  where case when w.disabled_at is null then w.failures >= $1 else w.reason <> 'manual' end
  order by w.disabled_at desc nulls first, w.failing_since desc, w.id limit $2;
@@ -5770,8 +5774,8 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
   from fresh f;
 
 -- name: store.insertTenantEndpointSQL
-insert into "notifyq".tenant_endpoints (id, tenant, name, url, target, topics, secret)
-values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7)
+insert into "notifyq".tenant_endpoints (id, tenant, name, url, target, topics, secret, body_format, header_names, headers)
+values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7, $8, $9, $10)
 returning created_at;
 
 -- name: store.insertWithIDsSQL
@@ -6598,7 +6602,8 @@ select count(pg_advisory_xact_lock($1::int, k)) from unnest($2::int[]) k;
 
 -- name: store.lockTenantEndpointSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.tenant = $1 and $2 in (w.name, w.id) for update;
 
 -- name: store.lockTenantLimitsSQL
@@ -6642,7 +6647,8 @@ select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parke
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
        coalesce(e.published_at, e.parked_at)
   from "notifyq".webhook_deliveries e
- where e.id = encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid);
+ where e.id = encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+   and e.topic <> all(coalesce($7::text[], array[]::text[]));
 
 -- name: store.markExpiredSQL
 with wanted as materialized (
@@ -10262,7 +10268,7 @@ update "notifyq".redrives r
 -- name: store.saveTenantEndpointSQL
 update "notifyq".tenant_endpoints
    set url = $2, target = $3, topics = coalesce($4::text[], array[]::text[]), secret = $5, previous_secret = $6, previous_until = $7,
-       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12
+       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14
  where id = $1;
 
 -- name: store.scanContentsSQL
@@ -11328,12 +11334,14 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
 
 -- name: store.tenantEndpointSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.tenant = $1 and $2 in (w.name, w.id);
 
 -- name: store.tenantEndpointsByIDSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.id = any($1::text[]);
 
 -- name: store.tenantGroupSpellingsSQL
