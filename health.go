@@ -150,7 +150,7 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
-		all = append(all, webhooks.TopicsSetting(c.base()))
+		all = append(all, webhooks.Settings(c.base())...)
 	}
 
 	c.base().Registrations.Add(1)

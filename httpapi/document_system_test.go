@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
+	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -24,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
@@ -34,7 +36,10 @@ type inbox struct {
 	bodies map[string][]string
 }
 
-func (in *inbox) Publisher(string, []string) (notifyq.Publisher, error) { return in, nil }
+func (in *inbox) answer(r notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
+	_, err := in.Start(context.Background(), notifyq.Event{Topic: r.Topic, Body: r.Body})
+	return notifyq.WebhookResponse{Status: http.StatusOK}, err
+}
 
 func (in *inbox) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	in.mu.Lock()
@@ -62,7 +67,7 @@ func (in *inbox) await(t *testing.T, topics ...string) map[string][]string {
 // causeEveryEvent makes a worker publish each topic for the tenant acme.
 func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	ctx, hooks := t.Context(), webhooktest.Config()
-	hooks.Sender = tenant
+	hooks.Sender = &notifyqtest.WebhookSender{Answer: tenant.answer}
 	hooks.Topics = []string{"invoice.paid", "@notifyq"}
 	quiet := slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, RestoreEvents: true, Logger: quiet}))

@@ -57,7 +57,7 @@ type Client struct {
 	WebhookKeys     *keyring.Ring
 	WebhookTopics   topics.Offer
 	WebhookBody     notifyqtype.WebhookBody
-	CheckWebhookURL func(url, secret string) error
+	CheckWebhookURL func(url string) error
 
 	// What sibling packages have added; see core.ClientStages.
 	Templates       core.Templates

@@ -145,7 +145,9 @@ type Settings struct {
 	TenantWebhookAllowCIDRs    []netip.Prefix
 	TenantWebhookRetentionDays int
 	TenantWebhookTopics        []string
-	WebhooksOnly               bool // a worker with encryption keys, and neither a provider nor a broker
+	TenantWebhookBody          notifyq.WebhookBody
+	TenantWebhookHeaders       string // valid for headertemplate.Parse
+	WebhooksOnly               bool   // a worker with encryption keys, and neither a provider nor a broker
 
 	RetentionDays            int // 0 keeps them forever
 	ArchiveDir               string

@@ -243,6 +243,10 @@ func webhookRows(s *Settings) []setting {
 		row("TENANT_WEBHOOK_TOPICS", "", webhookTopics(&s.TenantWebhookTopics),
 			"the application's topics, to which tenants' endpoints can subscribe; add @notifyq to keep offering notifyq's events; "+
 				"requires ENCRYPTION_KEYS").readBy(RoleAPI),
+		row("TENANT_WEBHOOK_BODY", "envelope", enum(&s.TenantWebhookBody, notifyq.WebhookBodyEnvelope, notifyq.WebhookBodyData),
+			"body format of tenants' new endpoints; data sends only the event's data").readBy(RoleAPI),
+		row("TENANT_WEBHOOK_HEADERS", "", headerTemplates(&s.TenantWebhookHeaders),
+			"the application's own headers in tenants' webhooks, such as its signature; requires ENCRYPTION_KEYS").asSecret(),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(bothRoles),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, maxKeepDays),

@@ -2,6 +2,7 @@ package webhooks
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -66,10 +67,14 @@ func isJSONObject(data []byte) bool {
 	return json.Valid(data) && bytes.TrimSpace(data)[0] == '{'
 }
 
-// TopicsSetting must match among the processes that check endpoints' filters.
-func TopicsSetting(c *action.Client) registration.Setting {
-	key := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
-	return registration.Unordered(key, c.WebhookTopics...)
+// Settings must match among the processes that create endpoints.
+func Settings(c *action.Client) []registration.Setting {
+	topicsKey := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
+	bodyKey := registration.Key{Name: "TENANT_WEBHOOK_BODY", Field: "TenantWebhooks.Body"}
+	return []registration.Setting{
+		registration.Unordered(topicsKey, c.WebhookTopics...),
+		registration.New(bodyKey, cmp.Or(c.WebhookBody, notifyqtype.WebhookBodyEnvelope)),
+	}
 }
 
 // checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An

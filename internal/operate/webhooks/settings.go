@@ -5,7 +5,6 @@ package webhooks
 import (
 	"cmp"
 	"encoding/base64"
-	"errors"
 	"maps"
 	"net/url"
 	"strings"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
-	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -104,7 +102,7 @@ func parseURL(c *action.Client, text string, headers map[string]string) (string,
 		text = u.String()
 	}
 
-	return text, headers, URLError(c.CheckWebhookURL(text, newWebhookSecret()))
+	return text, headers, c.CheckWebhookURL(text)
 }
 
 func withLogin(headers map[string]string, login *url.Userinfo) (map[string]string, error) {
@@ -121,16 +119,4 @@ func withLogin(headers map[string]string, login *url.Userinfo) (map[string]strin
 	}
 	maps.Copy(all, headers)
 	return all, nil
-}
-
-// URLError rewords a sender's validation error for a tenant, who cannot see the sender's configuration.
-func URLError(err error) error {
-	e, ok := errors.AsType[*notifyqtype.InvalidError](err)
-	switch {
-	case !ok:
-		return err
-	case e.Rule == httpclient.RuleNotPublic:
-		return action.Invalid("URL", "must point to the public internet, or to a range that the operator allows for tenants")
-	}
-	return action.Invalid("URL", e.Rule)
 }

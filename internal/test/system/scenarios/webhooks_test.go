@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -143,7 +144,7 @@ type webhook struct {
 
 type webhookRequest struct {
 	notifyq.Event
-	secrets  []string
+	header   http.Header
 	start    moment
 	accepted bool
 }
@@ -172,10 +173,17 @@ func (r *runner) tenantWebhooks(sender notifyq.WebhookSender) *notifyq.TenantWeb
 // fakeSender is the tenants' servers. A client's sender has no fleet, because it only validates URLs.
 type fakeSender struct{ *fleet }
 
-func (s fakeSender) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
-	return notifyq.PublisherFunc(func(ctx context.Context, e notifyq.Event) error {
-		return s.receive(ctx, url, &webhookRequest{Event: e, secrets: secrets})
-	}), nil
+func (fakeSender) CheckURL(string) error { return nil }
+
+func (s fakeSender) Send(ctx context.Context, r notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
+	event := notifyq.Event{ID: r.EventID, Topic: r.Topic, Key: r.Header.Get("X-Webhook-Key"), Body: r.Body}
+	err := s.receive(ctx, r.Endpoint.URL, &webhookRequest{Event: event, header: r.Header})
+	return notifyq.WebhookResponse{Status: http.StatusOK}, err
+}
+
+func (q *webhookRequest) signedBy(secret string) bool {
+	_, err := notifyq.VerifyWebhook(q.header, q.Body, []string{secret}, day)
+	return err == nil
 }
 
 // receive waits during a block, as a provider does. It fails an endpoint's first request for an event with the argument refuse.
@@ -411,7 +419,7 @@ func webhooksReachOnlySubscribers(l *ledger, fail failFunc) {
 				fail("%q got %s", e.step, q.Body)
 			case l.runs[q.start.run].always(settings.holdsWebhooks):
 				fail("%q got a request despite the list of allowed recipients", e.step)
-			case !slices.Equal(q.secrets, []string{e.secret}):
+			case !q.signedBy(e.secret):
 				fail("%q got a request with another secret", e.step)
 			case !slices.Contains(webhookTopics, q.Topic):
 				if !e.takesOwn(q.Topic) {
