@@ -82,7 +82,7 @@ func OpenHeaders(keys *keyring.Ring, e *store.TenantEndpoint) (map[string]string
 // SetSecret replaces the secret of e with a generated one.
 func SetSecret(keys *keyring.Ring, e *store.TenantEndpoint, secret string) {
 	boundTo := secretContext(e)
-	if isCustom(keys, e) {
+	if e.Body == notifyqtype.WebhookBodyData || e.Headers != nil || hasCustomSecret(keys, e) {
 		boundTo = customContext(e)
 	}
 	e.Secret = keys.Seal([]byte(secret), boundTo)
@@ -93,11 +93,7 @@ func ImportSecret(keys *keyring.Ring, e *store.TenantEndpoint, secret string) {
 	e.Secret = keys.Seal([]byte(secret), customContext(e))
 }
 
-func isCustom(keys *keyring.Ring, e *store.TenantEndpoint) bool {
-	if e.Body == notifyqtype.WebhookBodyData || e.Headers != nil {
-		return true
-	}
-
+func hasCustomSecret(keys *keyring.Ring, e *store.TenantEndpoint) bool {
 	_, _, err := keys.Open(e.Secret, customContext(e))
 	return err == nil
 }
@@ -121,7 +117,7 @@ func SetHeaders(keys *keyring.Ring, e *store.TenantEndpoint, headers map[string]
 		return err
 	}
 
-	if !isCustom(keys, e) {
+	if !hasCustomSecret(keys, e) {
 		ImportSecret(keys, e, secret)
 	}
 	e.Headers = keys.Seal(encoded, headersContext(e))
