@@ -1027,6 +1027,7 @@ CREATE TABLE webhook_deliveries (
     body            bytea,
     address_hash    bigint,
     user_id         text COLLATE "C",
+    attempts        text[],
 
     CONSTRAINT webhook_deliveries_pkey PRIMARY KEY (id),
     CONSTRAINT webhook_deliveries_kind CHECK ((status IS NULL) = (body IS NOT NULL) AND status >= 2 AND status <= 4),
@@ -1040,6 +1041,7 @@ CREATE INDEX webhook_deliveries_ended ON webhook_deliveries (COALESCE(published_
 CREATE INDEX webhook_deliveries_endpoint_due ON webhook_deliveries (endpoint_id, next_attempt_at, id) WHERE COALESCE(published_at, parked_at) IS NULL;
 CREATE INDEX webhook_deliveries_log ON webhook_deliveries (endpoint_id, num_nonnulls(published_at, parked_at, parked_at), created_at, event_id);
 CREATE INDEX webhook_deliveries_recipient ON webhook_deliveries (recipient_key) WHERE recipient_key IS NOT NULL;
+CREATE INDEX webhook_deliveries_tests ON webhook_deliveries (endpoint_id) WHERE topic = 'webhook.test'::text AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_unreadable ON webhook_deliveries (endpoint_id, created_at) WHERE last_error = 'not_sent: no encryption key of the worker decrypts the signing secret'::text AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_user ON webhook_deliveries (user_id) WHERE user_id IS NOT NULL;
 

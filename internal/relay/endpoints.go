@@ -336,7 +336,7 @@ const forgetAfter = 10 * time.Minute
 // track adds or updates the endpoints of deliveries whose claim was sent at the given time.
 func (p *endpoints) track(events []*Event, sent time.Time) {
 	for _, e := range events {
-		if e.Delivery.Endpoint == nil {
+		if e.Delivery.Endpoint == nil || e.isTest() {
 			continue
 		}
 

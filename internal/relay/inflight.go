@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Event is one claimed event in memory.
@@ -30,6 +31,9 @@ type Event struct {
 	heldBy  *endpoint
 	hasTurn atomic.Bool
 
+	attempt *notifyqtype.WebhookAttempt // see logAttempt
+
+	requested    atomic.Bool // the publisher was called
 	concluded    atomic.Bool
 	slotReturned atomic.Bool
 	abandoned    atomic.Bool // the watchdog abandoned its send

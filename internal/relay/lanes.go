@@ -31,6 +31,7 @@ type lanes struct {
 	byID   map[string]*lane
 	queue  []*lane   // the next to be served is first
 	latest time.Time // the latest due time that a search has seen
+	tested []string  // the endpoints that have due tests
 }
 
 const (
@@ -50,6 +51,10 @@ func (c *claimer) claimByEndpoint(ctx context.Context, room claimRoom) (claimRes
 		}
 	} else {
 		c.foundAll = false
+	}
+
+	if len(c.lanes.tested) > 0 {
+		return c.claimTests(ctx, room)
 	}
 
 	bytes := store.DeliveryBytes{First: room.bytes, Others: room.bytes - maxBodyBytes/2}
@@ -86,12 +91,13 @@ func (c *claimer) searchEndpoints(ctx context.Context) error {
 		since = time.Time{}
 	}
 
-	found, err := c.relay.cfg.Store.DueEndpoints(ctx, c.relay.cfg.Pool, since)
+	found, tested, err := c.relay.cfg.Store.DueEndpoints(ctx, c.relay.cfg.Pool, since)
 	c.fullScan.Record(started, full, err)
 	if err != nil {
 		return err
 	}
 
+	c.lanes.tested = tested
 	c.lanes.add(found, since)
 	if !full {
 		c.scanLater(c.fullScan.Next())

@@ -67,10 +67,19 @@ func (rec *recorder) mayWait(queued []outcome) bool {
 	return rec.relay.inFlight.activeCount() > 1 // the last queued event may still count as active
 }
 
+// unstorableError replaces the error of an attempt, which would otherwise look like a success.
+const unstorableError = "the database refused the text of the error"
+
 // stripErrorText removes the publisher's text from an outcome that the database refuses. It reports whether there was any.
 func stripErrorText(o *outcome) bool {
 	had := o.result.Error != ""
 	o.result.Error = ""
+
+	if a := o.event.attempt; a != nil && a.Error != "" && a.Error != unstorableError {
+		a.Error = unstorableError
+		a.Response = ""
+		had = true
+	}
 	return had
 }
 
@@ -116,6 +125,10 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 
 	switch o.kind {
 	case published:
+		if event.Delivery != nil {
+			b.Delivered = append(b.Delivered, store.Delivered{ID: event.ID, Token: event.token, Attempt: event.attempt})
+			return
+		}
 		if event.Source().IsForwarded() {
 			b.Forwarded.Add(event.ID, event.token)
 			return
@@ -130,6 +143,7 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 			Error:     o.result.Error,
 			Parked:    o.parkReason,
 			Uncounted: o.unsent,
+			Attempt:   event.attempt,
 		}
 		if ep := rec.relay.inFlight.endpointOf(event); ep != nil {
 			row.Endpoint = ep.info.Name
@@ -145,6 +159,7 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 				Delay:     o.delay,
 				Error:     o.result.Error,
 				Uncounted: true,
+				Attempt:   event.attempt,
 			})
 			return
 		}
@@ -155,6 +170,7 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 			Delay:       o.delay,
 			Disabled:    o.disabled,
 			DeferredFor: o.deferredFor,
+			Attempt:     event.attempt,
 		})
 	}
 }

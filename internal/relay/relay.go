@@ -258,6 +258,7 @@ func (r *Relay) awaitSends(deadline time.Time) int {
 		if e.tryConclude() {
 			stuck++
 			r.returnEndpointSlot(e)
+			e.logAttempt(Result{Error: "the worker shut down before the response arrived"})
 			r.record(releaseOutcome(e, 0, "shutdown"))
 		}
 	}

@@ -61,13 +61,13 @@ type DueEndpoint struct {
 }
 
 // DueEndpoints finds all endpoints that have due deliveries if since is zero. Otherwise, it finds those of the 1,000 deliveries
-// that fell due last, and not before since.
-func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) ([]DueEndpoint, error) {
-	var found []DueEndpoint
-	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+// that fell due last, and not before since. tested is for ClaimTests.
+func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) (found []DueEndpoint, tested []string, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(dueEndpointsSQL), cursorTime(Cursor{At: since}), searchedDeliveries).Query(collectInto(&found, scanDueEndpoint))
+		s.queueTestedEndpoints(b, &tested)
 	})
-	return found, err
+	return found, tested, err
 }
 
 func scanDueEndpoint(row pgx.CollectableRow) (DueEndpoint, error) {
@@ -149,18 +149,21 @@ with due as materialized (
     select s.id, s.next_attempt_at, s.is_newest, statement_timestamp() as now
       from (select d.*, sum(d.size) over (order by d.place, d.id) - d.size as before from due d) s
      where s.before < case s.place when 1 then $1::bigint else $2::bigint end
-)
+)`+claimFittingSQL,
+	append(deliveryLaneColumns.placeholders(6), "{of_endpoint}", `e.endpoint_id = l.endpoint and `+pendingOfEndpointSQL)...)
+
+// claimFittingSQL claims the deliveries in a CTE named fitting, and returns what scanDelivery reads.
+var claimFittingSQL = `
 update @webhook_deliveries e
    set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
-       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end
+       ` + logExpiredLeaseSQL + `
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.user_id, ''), coalesce(e.reason, '')`,
-	append(deliveryLaneColumns.placeholders(6), "{of_endpoint}", `e.endpoint_id = l.endpoint and `+pendingOfEndpointSQL)...)
+          coalesce(e.user_id, ''), coalesce(e.reason, '')`
 
 // ClaimedDelivery is the part of a ClaimedEvent that only a delivery to a tenant's endpoint has.
 type ClaimedDelivery struct {
@@ -187,12 +190,19 @@ func (s *Store) ClaimDeliveries(
 		ids[i] = lanes[i].Endpoint
 	}
 
+	args := deliveryLaneColumns.args(lanes, bytes.First, bytes.Others, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease))
+	return s.claimDeliveries(ctx, pool, claimant, ids, claimDeliveriesSQL, args)
+}
+
+// claimDeliveries runs a claim for the endpoints with the given IDs.
+func (s *Store) claimDeliveries(
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, ids []string, claim statement, args []any,
+) (events []ClaimedEvent, leftOut bool, err error) {
 	var origin Origin
 	var endpoints []TenantEndpoint
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		s.queueOrigin(b, &origin)
-		args := deliveryLaneColumns.args(lanes, bytes.First, bytes.Others, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease))
-		b.Queue(s.sql(claimDeliveriesSQL), args...).Query(collectInto(&events, scanDelivery))
+		b.Queue(s.sql(claim), args...).Query(collectInto(&events, scanDelivery))
 		b.Queue(s.sql(tenantEndpointsByIDSQL), ids).Query(collectInto(&endpoints, scanTenantEndpoint))
 	})
 	if err != nil {

@@ -2,7 +2,7 @@ package store
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"strings"
 	"time"
 
@@ -79,17 +79,6 @@ func (s *Store) queueFanOut(b *pgx.Batch, sent []Sent, ended []Ended) {
 	b.Queue(s.sql(fanOutRecordedSQL), uuids(ids))
 }
 
-var testDeliverySQL = register(`
-insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
-values ({id}, $1::uuid, $2::text, $3, $3, $4, '', $5)`, "{id}", deliveryIDSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text")
-
-// InsertTestDelivery queues a test event for one endpoint.
-func (s *Store) InsertTestDelivery(ctx context.Context, q Querier, endpoint *TenantEndpoint, id uuid.UUID, topic string) error {
-	body := fmt.Appendf(nil, `{"eventId":"%s","type":"%s","timestamp":"%s"}`, id, topic, eventTimestamp(endpoint.ReadAt))
-	_, err := q.Exec(ctx, s.sql(testDeliverySQL), pgUUID(id), endpoint.ID, endpoint.ReadAt, topic, body)
-	return err
-}
-
 var fanOutEventsSQL = register(`
 with matched as materialized (
     select v.*, w.id as endpoint_id from `+hashedEventsSQL+` v{subscribers}
@@ -124,23 +113,20 @@ delete from @webhook_deliveries e
    and not exists (select from @tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text)`)
 
 // webhook_deliveries is a second outbox, for tenants' endpoints. Its claims end by the same statements as those of
-// outbox_events, with other table names.
+// outbox_events, with other table names and a log of attempts.
 var deliveryStatements = func() map[statement]statement {
 	shared := []statement{
 		renewEventsSQL,
-		eventFailedSQL,
-		eventReleasedSQL,
 		releaseOrphanedEventsSQL,
 		eventBacklogsSQL,
 		resumeEventsSQL,
 		resumeProbeEventSQL,
-		publishedSQL,
 		reportEndpointSQL,
 	}
 
 	all := map[statement]statement{}
-	for _, st := range shared {
-		all[st] = register(registry[st],
+	add := func(st statement, text string) {
+		all[st] = register(text,
 			"@outbox_events", "@webhook_deliveries",
 			"@webhook_endpoints", "@tenant_endpoints",
 			"order by w.name, w.target", "order by w.id",
@@ -148,12 +134,22 @@ var deliveryStatements = func() map[statement]statement {
 			"d.name", "d.id",
 		)
 	}
+
+	for _, st := range shared {
+		add(st, registry[st])
+	}
+	add(eventFailedSQL, withLog(eventFailedTemplate, len(eventFailedColumns)+1, ""))
+
+	// The 410 that disables an endpoint is a release, and has an error to show.
+	add(eventReleasedSQL, withLog(eventReleasedTemplate, 7, `, last_error = coalesce(split_part(attempt, chr(10), 2), e.last_error)`))
 	return all
 }()
 
 // UseDeliveries points RenewEvents, RecordEvents, ReleaseOrphanedEvents, EventBacklogs, ResumeEvents and ReportEndpoint at tenants'
 // deliveries and endpoints. Call it before the store is used.
 func (s *Store) UseDeliveries() { s.variants = deliveryStatements }
+
+func (s *Store) usesDeliveries() bool { return s.variants != nil }
 
 // The states of a webhook delivery, as deliveryStateSQL computes them.
 const (
@@ -183,10 +179,12 @@ type DeliveryFilter struct {
 	ExceptTopics []string
 }
 
-const selectDeliveriesSQL = `
-select e.id, e.event_id, e.job_id, e.topic, {state}, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
+const deliveryColumnsSQL = `e.id, e.event_id, e.job_id, e.topic, {state}, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and {state} = 0 then nullif(e.next_attempt_at, 'infinity') end,
-       coalesce(e.published_at, e.parked_at)
+       coalesce(e.published_at, e.parked_at), ` + lastAttemptSQL
+
+const selectDeliveriesSQL = `
+select ` + deliveryColumnsSQL + `
   from @webhook_deliveries e`
 
 // Merges one index range for each state, so that a rare state needs no long scan.
@@ -217,30 +215,102 @@ func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilte
 	args = append(args, filter.ExceptTopics)
 
 	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (notifyqtype.WebhookDelivery, error) {
-		var delivery notifyqtype.WebhookDelivery
-		var job pgtype.UUID
-		var state int32
-		err := row.Scan(
-			&delivery.ID,
-			&delivery.EventID,
-			&job,
-			&delivery.Topic,
-			&state,
-			&delivery.Failures,
-			&delivery.ParkedReason,
-			&delivery.LastError,
-			timeScanner{&delivery.CreatedAt},
-			timeScanner{&delivery.NextAttemptAt},
-			timeScanner{&delivery.FinishedAt},
-		)
-		if err != nil {
-			return notifyqtype.WebhookDelivery{}, err
-		}
-
-		delivery.JobID = job.Bytes
-		delivery.State = DeliveryStates[state]
-		return delivery, nil
+		return scanLoggedDelivery(row)
 	})
+}
+
+// scanLoggedDelivery reads deliveryColumnsSQL, and any further columns into more.
+func scanLoggedDelivery(row pgx.Row, more ...any) (notifyqtype.WebhookDelivery, error) {
+	var delivery notifyqtype.WebhookDelivery
+	var job pgtype.UUID
+	var state int32
+	var lastAttempt string
+	targets := []any{
+		&delivery.ID,
+		&delivery.EventID,
+		&job,
+		&delivery.Topic,
+		&state,
+		&delivery.Failures,
+		&delivery.ParkedReason,
+		&delivery.LastError,
+		timeScanner{&delivery.CreatedAt},
+		timeScanner{&delivery.NextAttemptAt},
+		timeScanner{&delivery.FinishedAt},
+		&lastAttempt,
+	}
+	if err := row.Scan(append(targets, more...)...); err != nil {
+		return notifyqtype.WebhookDelivery{}, err
+	}
+
+	delivery.JobID = job.Bytes
+	delivery.State = DeliveryStates[state]
+
+	// 0.9.0 logs no attempts, and keeps the last error when it publishes.
+	published := state == DeliveryPublished
+	if published {
+		delivery.LastError = ""
+	}
+	if lastAttempt == "" {
+		return delivery, nil
+	}
+
+	last, err := decodeAttempt(lastAttempt)
+	if err != nil {
+		return notifyqtype.WebhookDelivery{}, err
+	}
+	if !published || last.Error == "" {
+		delivery.LastStatus = last.Status
+	}
+	return delivery, nil
+}
+
+var deliverySQL = register(`
+select `+deliveryColumnsSQL+`,
+       e.attempts, e.body, coalesce(e.status, 0), coalesce(e.attempt_count, 0),
+       coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
+       coalesce(e.user_id, ''), coalesce(e.reason, '')
+  from @webhook_deliveries e
+ where e.id = {id}`, "{id}", deliveryIDSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text", "{state}", deliveryStateSQL)
+
+// Delivery returns an event's delivery to an endpoint, with its body and attempts. It returns nil if there is none.
+func (s *Store) Delivery(ctx context.Context, q Querier, to *TenantEndpoint, event uuid.UUID) (*notifyqtype.WebhookDelivery, error) {
+	var attempts []string
+	var body []byte
+	var status, jobAttempts int16
+	var details EventDetails
+	delivery, err := scanLoggedDelivery(q.QueryRow(ctx, s.sql(deliverySQL), pgUUID(event), to.ID),
+		&attempts,
+		&body,
+		&status,
+		&jobAttempts,
+		&details.Channel,
+		&details.IdempotencyKey,
+		&details.Group,
+		&details.Category,
+		&details.User,
+		&details.Reason,
+	)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if status != 0 { // see scanDelivery
+		body = eventBody(event, delivery.JobID, status, jobAttempts, delivery.CreatedAt)
+	}
+	delivery.Body = RequestBody(to, delivery.Topic, body, details)
+
+	for _, stored := range attempts {
+		attempt, err := decodeAttempt(stored)
+		if err != nil {
+			return nil, err
+		}
+		delivery.Attempts = append(delivery.Attempts, attempt)
+	}
+	return &delivery, nil
 }
 
 var replayDeliveriesSQL = register(`

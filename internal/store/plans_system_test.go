@@ -77,7 +77,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	p.fakeClaims()
 	p.store.UseDeliveries()
 	const key, due, deferred, log = "webhook_deliveries_pkey", "webhook_deliveries_due", "webhook_deliveries_deferred", "webhook_deliveries_log"
-	const ofEndpoint = "webhook_deliveries_endpoint_due"
+	const ofEndpoint, tests = "webhook_deliveries_endpoint_due", "webhook_deliveries_tests"
 	const byID, byName = "tenant_endpoints_pkey", "tenant_endpoints_name"
 	endpoint := anID.String()
 	id := pgUUID(anID)
@@ -94,6 +94,11 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"endpoints":        {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
 		"fan out":          {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
 		"log":              {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50, nil}, reads: []string{log}, sorts: 1},
+		"delivery":         {sql: p.store.sql(deliverySQL), args: []any{id, endpoint}, reads: []string{key}},
+		"delivered":        {sql: p.store.sql(deliveredSQL), args: deliveredColumns.args([]Delivered{{ID: anID}}), reads: []string{key}},
+		"count tests":      {sql: p.store.sql(pendingTestsSQL), args: []any{endpoint}, reads: []string{tests}},
+		"search tests":     {sql: p.store.sql(testedEndpointsSQL), args: []any{planBatch}, reads: []string{tests}},
+		"claim tests":      {sql: p.store.sql(claimTestsSQL), args: []any{[]string{endpoint}, planBatch, id, "w", 1}, reads: []string{tests, key}},
 		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
 		"unreadable":       {sql: p.store.sql(unreadableEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_unreadable", byName, byID}, sorts: 1},
 		"retry unreadable": {sql: p.store.sql(retryUnreadableSQL), args: []any{""}, reads: []string{"webhook_deliveries_unreadable", key}},
@@ -121,7 +126,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	}
 	for name, reads := range map[string][]string{
 		"backlogs": {deferred}, "resume": {deferred, key}, "resume probe": {deferred, key}, "release orphans": {due, key},
-		"renew": {key}, "published": {key}, "failed": {key}, "released": {key, byID},
+		"renew": {key}, "failed": {key}, "released": {key, byID},
 	} {
 		shared := p.eventPlans()[name]
 		plans[name] = planned{sql: shared.sql, args: shared.args, reads: reads, sorts: shared.sorts}

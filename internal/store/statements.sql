@@ -1549,7 +1549,12 @@ with due as materialized (
 update "notifyq".webhook_deliveries e
    set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
-       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end
+       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end,
+       attempts = case when e.claim_token is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, 
+           '0 ' || (date_part('epoch', greatest(e.next_attempt_at, 'epoch') - 'epoch'::timestamptz) * 1000)::bigint::text
+                || ' 0' || chr(10) || 'the lease expired before an outcome was recorded') end
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
@@ -2217,6 +2222,29 @@ select null, null, null, null, null, null, null, null, null, null, null, null, n
  where case when (select count(*) from due) > (select count(*) from claimed)
             then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
 
+-- name: store.claimTestsSQL
+with fitting as materialized (
+    select e.id, e.next_attempt_at, true as is_newest, statement_timestamp() as now from "notifyq".webhook_deliveries e
+     where e.endpoint_id = any($1::text[]) and e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp()
+     order by e.endpoint_id limit $2
+       for update skip locked
+)
+update "notifyq".webhook_deliveries e
+   set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
+       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end,
+       attempts = case when e.claim_token is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, 
+           '0 ' || (date_part('epoch', greatest(e.next_attempt_at, 'epoch') - 'epoch'::timestamptz) * 1000)::bigint::text
+                || ' 0' || chr(10) || 'the lease expired before an outcome was recorded') end
+  from fitting f
+ where e.id = any(array[f.id])
+returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
+          coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
+          coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
+          coalesce(e.user_id, ''), coalesce(e.reason, '');
+
 -- name: store.clearDeadlinesSQL
 with mine as materialized (
     select q.id from "notifyq".notification_queue q where q.id = any($1::uuid[]) and q.deadline_at is not null order by q.id for update
@@ -2804,6 +2832,16 @@ delete from "notifyq".contents c where c.id = any($1::uuid[]) and not exists (
             when c.tenant = '' then exists (select from "notifyq".notifications n where n.tenant = '')
             else exists (select from "notifyq".notifications n where n.tenant = c.tenant and n.tenant <> '' offset 0) end;
 
+-- name: store.deliveredSQL
+update "notifyq".webhook_deliveries e
+   set published_at = statement_timestamp(), claim_token = null, locked_by = null, last_error = null,
+       attempts = array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, d.attempt)
+  from unnest($1::uuid[], $2::uuid[], $3::text[]) as d(id, token, attempt)
+ where e.id = any(array[d.id]) and e.claim_token = d.token
+returning e.id;
+
 -- name: store.deliveriesDueSQL
 select exists (
     select from "notifyq".webhook_deliveries e
@@ -2869,13 +2907,23 @@ select d.* from unnest($2::int[]) as s(state)
  cross join lateral (
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
-       coalesce(e.published_at, e.parked_at)
+       coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), '')
   from "notifyq".webhook_deliveries e
      where e.endpoint_id = $1 and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = s.state
        and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
        and e.topic <> all(coalesce($7::text[], array[]::text[]))
      order by e.created_at desc, e.event_id desc limit $6) d
  order by d.created_at desc, d.event_id desc limit $6;
+
+-- name: store.deliverySQL
+select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
+       e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
+       coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), ''),
+       e.attempts, e.body, coalesce(e.status, 0), coalesce(e.attempt_count, 0),
+       coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
+       coalesce(e.user_id, ''), coalesce(e.reason, '')
+  from "notifyq".webhook_deliveries e
+ where e.id = encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid;
 
 -- name: store.deniedTablesSQL
 select t.name from unnest($1::text[]) t (name) where not has_table_privilege(t.name, 'select');
@@ -3669,7 +3717,8 @@ delete from "notifyq".webhook_deliveries e
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
 -- name: store.eraseEventsOfAddress.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.address_hash = (select hashtextextended(case when strpos(h.address, chr(64)) > 0 then lower(h.address) else h.address end, 0) from (select $1::text collate "C") h (address)) and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3678,7 +3727,8 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
  where e.address_hash = (select hashtextextended(case when strpos(h.address, chr(64)) > 0 then lower(h.address) else h.address end, 0) from (select $1::text collate "C") h (address)) and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3);
 
 -- name: store.eraseEventsOfKey.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.recipient_key = $1 and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3687,7 +3737,8 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
  where e.recipient_key = $1 and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3);
 
 -- name: store.eraseEventsOfUser.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.user_id = $1 and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3696,7 +3747,8 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
  where e.user_id = $1 and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3);
 
 -- name: store.eraseEventsWithoutHash.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.recipient_key = $1 and e.address_hash is null and not exists (select from "notifyq".notifications n where n.erased_at is null and n.id = e.job_id offset 0) and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3848,10 +3900,13 @@ returning e.id;
 -- name: store.eventFailedSQL for deliveries
 update "notifyq".webhook_deliveries e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
-       next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end
+       next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end,
+       attempts = case when attempt is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, attempt) end
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[]) as f(id, token, delay, error, parked, endpoint, uncounted) offset 0) f
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[], $8::text[]) as f(id, token, delay, error, parked, endpoint, uncounted, attempt) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id;
 
@@ -3909,11 +3964,14 @@ with disabled as materialized (
 )
 update "notifyq".webhook_deliveries e
    set claim_token = null, locked_by = null, next_attempt_at = r.due, parked_at = case when r.off is not null then r.now end,
-       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for
-  from (select r.id, r.token, r.deferred_for, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
+       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for,
+       attempts = case when attempt is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, attempt) end, last_error = coalesce(split_part(attempt, chr(10), 2), e.last_error)
+  from (select r.id, r.token, r.deferred_for, attempt, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
                (select d.id from disabled d where d.id = r.endpoint and d.target = r.target) as off
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[])
-               as r(id, token, delay, endpoint, target, deferred_for) offset 0) r
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[])
+               as r(id, token, delay, endpoint, target, deferred_for, attempt) offset 0) r
  where e.id = any(array[r.id]) and e.claim_token = r.token
 returning e.id;
 
@@ -6645,7 +6703,7 @@ select statement_timestamp() from "notifyq".users u where u.ref = $1::uuid and n
 -- name: store.loggedDeliverySQL
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
-       coalesce(e.published_at, e.parked_at)
+       coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), '')
   from "notifyq".webhook_deliveries e
  where e.id = encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
    and e.topic <> all(coalesce($7::text[], array[]::text[]));
@@ -7373,6 +7431,9 @@ on conflict (channel) do update set paused_at = excluded.paused_at where c.pause
 -- name: store.pausedChannelsSQL
 select c.channel from "notifyq".channel_states c where c.paused_at is not null order by c.channel;
 
+-- name: store.pendingTestsSQL
+select count(*) from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0;
+
 -- name: store.placeDigestsSQL
 update "notifyq".notification_queue q set next_attempt_at = d.due
   from unnest($1::uuid[], $2::timestamptz[]) as d(id, due) where q.id = any(array[d.id]);
@@ -7974,13 +8035,6 @@ select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
 -- name: store.publishedSQL
 update "notifyq".outbox_events e
-   set published_at = statement_timestamp(), claim_token = null, locked_by = null
-  from unnest($1::uuid[], $2::uuid[]) as p(id, token)
- where e.id = any(array[p.id]) and e.claim_token = p.token
-returning e.id;
-
--- name: store.publishedSQL for deliveries
-update "notifyq".webhook_deliveries e
    set published_at = statement_timestamp(), claim_token = null, locked_by = null
   from unnest($1::uuid[], $2::uuid[]) as p(id, token)
  where e.id = any(array[p.id]) and e.claim_token = p.token
@@ -11440,6 +11494,9 @@ select tenant from walk where n > 0 and starts_with(tenant, $1);
 -- name: store.testDeliverySQL
 insert into "notifyq".webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
 values (encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid, $1::uuid, $2::text, $3, $3, $4, '', $5);
+
+-- name: store.testedEndpointsSQL
+select e.endpoint_id from "notifyq".webhook_deliveries e where e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp() order by e.endpoint_id limit $1;
 
 -- name: store.topSpenderSQL
 select t.tenant, coalesce((
