@@ -192,7 +192,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 103)
+	require.Len(t, names, 105)
 }
 
 func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {
