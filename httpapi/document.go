@@ -318,7 +318,7 @@ func (a *apiHandler) pathParameters(path string) []*huma.Param {
 
 		name := strings.Trim(segment, "{}")
 		schema := &huma.Schema{Type: huma.TypeString}
-		if name == "id" {
+		if name == "id" || name == "eventId" {
 			schema.Format = "uuid"
 		}
 		params = append(params, &huma.Param{Name: name, In: "path", Required: true, Schema: schema})
@@ -460,7 +460,7 @@ func (a *apiHandler) documentWebhooks() {
 		aboutTest    = "Sent only to the tenant's endpoint that is being tested."
 
 		aboutApplication = "Stands for each of the application's own topics, such as invoice.paid. Sent only to the tenant's endpoints " +
-			"that subscribe to the topic. Delivery is at least once and unordered."
+			"that subscribe to the topic. Delivery is at least once and unordered. An endpoint whose body is data gets only that member's value."
 	)
 
 	webhooks := map[string]*huma.PathItem{}

@@ -99,6 +99,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"count tests":      {sql: p.store.sql(pendingTestsSQL), args: []any{endpoint}, reads: []string{tests}},
 		"search tests":     {sql: p.store.sql(testedEndpointsSQL), args: []any{planBatch}, reads: []string{tests}},
 		"claim tests":      {sql: p.store.sql(claimTestsSQL), args: []any{[]string{endpoint}, planBatch, id, "w", 1}, reads: []string{tests, key}},
+		"pending topic":    {sql: p.store.sql(hasPendingDeliverySQL), args: []any{endpoint, []string{"a"}}, reads: []string{log}},
 		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
 		"unreadable":       {sql: p.store.sql(unreadableEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_unreadable", byName, byID}, sorts: 1},
 		"retry unreadable": {sql: p.store.sql(retryUnreadableSQL), args: []any{""}, reads: []string{"webhook_deliveries_unreadable", key}},

@@ -209,6 +209,18 @@ func (s *Store) DeleteTenantEndpoint(ctx context.Context, tx Querier, id string)
 	return true, nil
 }
 
+// This reads all of the endpoint's pending deliveries. Only a customer's change of a URL needs it, so no index has the topic.
+var hasPendingDeliverySQL = register(`
+select count(*) > 0 from (
+    select from @webhook_deliveries e where e.endpoint_id = $1 and {state} = 0 and e.topic = any($2::text[])
+     order by e.created_at, e.event_id limit 1) e`, "{state}", deliveryStateSQL)
+
+// HasPendingDelivery reports whether an endpoint has a pending delivery with one of the topics.
+func (s *Store) HasPendingDelivery(ctx context.Context, q Querier, endpoint string, topics []string) (found bool, err error) {
+	err = q.QueryRow(ctx, s.sql(hasPendingDeliverySQL), endpoint, topics).Scan(&found)
+	return found, err
+}
+
 // EndpointOperation says that an actor has performed an operation on a tenant's endpoint.
 type EndpointOperation struct {
 	What    string

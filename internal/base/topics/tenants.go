@@ -127,6 +127,14 @@ func (o Offer) Missed(filter []string) []string {
 	return missed
 }
 
+// TakesOwn reports whether a stored filter selects any of the given topics of notifyq.
+func TakesOwn(filter, own []string) bool {
+	if len(filter) == 0 {
+		return len(own) > 0
+	}
+	return slices.ContainsFunc(filter, func(pattern string) bool { return matchesAny(pattern, own) })
+}
+
 func matchesAny(pattern string, names []string) bool {
 	prefix, wildcard := strings.CutSuffix(pattern, "*")
 	return slices.ContainsFunc(names, func(name string) bool {

@@ -1,8 +1,8 @@
 package webhooks
 
 import (
+	"context"
 	"slices"
-	"strings"
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/topics"
@@ -23,15 +23,7 @@ func hiddenTopics(c *action.Client) []string {
 
 // isHidden reports whether the client must treat the endpoint as missing.
 func isHidden(c *action.Client, endpoint *store.TenantEndpoint) bool {
-	return slices.ContainsFunc(hiddenTopics(c), func(topic string) bool { return takesOwnTopic(endpoint.Events, topic) })
-}
-
-// takesOwnTopic applies a filter to one of notifyq's topics, as subscribersSQL does.
-func takesOwnTopic(filter []string, topic string) bool {
-	return len(filter) == 0 || slices.ContainsFunc(filter, func(pattern string) bool {
-		prefix, isWildcard := strings.CutSuffix(pattern, "*")
-		return pattern == topic || (isWildcard && strings.HasPrefix(topic, prefix))
-	})
+	return topics.TakesOwn(endpoint.Events, hiddenTopics(c))
 }
 
 // checkCustomerFilter covers an application without topics, whose offer consists of the hidden ones. Any other offer refuses
@@ -44,6 +36,23 @@ func checkCustomerFilter(c *action.Client, filter, current []string) error {
 	isNew := func(pattern string) bool { return !slices.Contains(current, pattern) }
 	if len(filter) == 0 || slices.ContainsFunc(filter, isNew) {
 		return action.Invalid("Events", "cannot be chosen, because the application offers no topics")
+	}
+	return nil
+}
+
+// checkCustomerURL keeps a customer from redirecting the hidden events that an earlier filter has left pending.
+func checkCustomerURL(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, url string) error {
+	hidden := hiddenTopics(c)
+	if hidden == nil || url == "" || url == endpoint.URL {
+		return nil
+	}
+
+	pending, err := c.Store.HasPendingDelivery(ctx, q, endpoint.ID, hidden)
+	if err != nil {
+		return err
+	}
+	if pending {
+		return action.Invalid("URL", "cannot be changed yet: try again later, or create a new endpoint")
 	}
 	return nil
 }

@@ -42,6 +42,9 @@ func Update(
 			return action.Invalid("Headers", "must be given again with a new URL, or be removed")
 		}
 
+		if err := checkCustomerURL(ctx, c, q, endpoint, s.URL); err != nil {
+			return err
+		}
 		if err := updateFilter(c, endpoint, s.Events, entry); err != nil {
 			return err
 		}
