@@ -28,8 +28,7 @@ func TestWebhooksManagesATenantsEndpoint(t *testing.T) {
 		{"enable crm", "crm is enabled"},
 		{"test crm", "queued"},
 		{"deliveries crm -state pending", "webhook.test"},
-		{"replay crm -state pending", "1 event queued"},
-		{"replay crm -state unpublished", "1 event queued"},
+		{"replay crm -state pending", "0 events queued"}, // only its ID resends a test
 	} {
 		require.Contains(t, l.ok(t, args(step[0])...), step[1])
 	}
@@ -62,6 +61,11 @@ func TestWebhooksListsAndResendsTheApplicationsEvents(t *testing.T) {
 
 	require.Contains(t, l.ok(t, args("replay crm -event "+id)...), "1 event queued")
 	require.Regexp(t, id+` +invoice\.paid +pending`, l.ok(t, args("deliveries crm")...))
+	require.Contains(t, l.ok(t, args("delivery crm -event "+id)...), `"data":{}`)
+
+	for _, state := range []string{"pending", "unpublished"} {
+		require.Contains(t, l.ok(t, args("replay crm -state "+state)...), "1 event queued")
+	}
 }
 
 func TestWebhooksWarnsThatAWildcardOmitsTheApplicationsEvents(t *testing.T) {

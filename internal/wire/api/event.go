@@ -116,6 +116,7 @@ type ApplicationWebhook struct {
 type TestWebhook struct {
 	_ struct{} `additionalProperties:"true"`
 	WebhookCommon
-	Type string `json:"type" doc:"The topic" example:"webhook.test"`
+	Type string         `json:"type" doc:"The topic" example:"webhook.test"`
+	Data map[string]any `json:"data" doc:"An object with a message. An endpoint whose body is data gets only this"`
 	WebhookDetails
 }
