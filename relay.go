@@ -628,13 +628,24 @@ func publishResult(err error) relay.Result {
 
 	class := resultOf(err)
 	after, _ := RetryDelay(err)
-	var overload interface{ Overloaded() bool }
-	return relay.Result{
+	result := relay.Result{
 		Class:      class,
 		RetryAfter: after,
-		Overloaded: errors.As(err, &overload) && overload.Overloaded(),
 		Error:      action.CleanText(string(class)+": "+err.Error(), maxEventErrorBytes),
 	}
+
+	if overload, ok := errors.AsType[overloadError](err); ok {
+		result.Overloaded = overload.Overloaded()
+		result.Status = overload.Status()
+	}
+	return result
+}
+
+// overloadError is what package webhook returns for the responses that ask for fewer requests.
+type overloadError interface {
+	error
+	Overloaded() bool
+	Status() int
 }
 
 // maxEventErrorBytes limits the publisher error stored with an event.
@@ -721,6 +732,8 @@ type tenantRelay struct {
 	webhooks   TenantWebhooks
 	keys       *keyring.Ring
 	deliveries *tenants.Deliveries
+
+	relaysDisabled bool // see relay.Config.RelaysDisabled
 }
 
 func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error) {
@@ -750,6 +763,7 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	}
 
 	t.embedded = true
+	t.relaysDisabled = cfg.Publisher != nil && cfg.Relay.takes(topics.EndpointDisabled)
 	t.peer = listen.NewPeer(store.KindEvents, "tenants", relayLoop{t.Relay})
 	t.store.UseDeliveries()
 	t.store.RecordsOrigin = cfg.recordsOrigin()
@@ -791,6 +805,7 @@ func (t *tenantRelay) run(ctx context.Context, workerPool *pgxpool.Pool, listeni
 
 	return t.Relay.run(ctx, func(ownPool *pgxpool.Pool) relay.Config {
 		cfg := t.engineConfig(ownPool)
+		cfg.RelaysDisabled = t.relaysDisabled
 		t.deliveries.Configure(&cfg, ctx.Done())
 		return cfg
 	})

@@ -547,6 +547,7 @@ CREATE TABLE outbox_events (
     headers         jsonb,
     order_key       uuid,
     seq             bigint,
+    throttle_count  smallint,
 
     CONSTRAINT outbox_events_pkey PRIMARY KEY (id),
     CONSTRAINT outbox_events_claim CHECK ((claim_token IS NULL) = (locked_by IS NULL)),
@@ -773,7 +774,7 @@ CREATE TABLE tenant_backlogs (
     CONSTRAINT tenant_backlogs_pkey PRIMARY KEY (tenant, id)
 );
 
--- Tenants' webhook endpoints and their encrypted secrets.
+-- Tenants' webhook endpoints and their encrypted secrets and headers.
 CREATE TABLE tenant_endpoints (
     created_at      timestamptz NOT NULL DEFAULT statement_timestamp(),
     failures        bigint NOT NULL DEFAULT 0,
@@ -793,12 +794,15 @@ CREATE TABLE tenant_endpoints (
     body_format     text NOT NULL DEFAULT 'envelope'::text,
     header_names    text[],
     headers         bytea,
+    paced_by        uuid,
+    paced_until     timestamptz,
 
     CONSTRAINT tenant_endpoints_pkey PRIMARY KEY (id),
     CONSTRAINT tenant_endpoints_name UNIQUE (tenant, name),
     CONSTRAINT tenant_endpoints_disabled CHECK ((disabled_at IS NULL) = (reason IS NULL)),
     CONSTRAINT tenant_endpoints_failing CHECK ((failures > 0) = (failing_since IS NOT NULL))
 );
+CREATE INDEX tenant_endpoints_given_up ON tenant_endpoints (disabled_at) WHERE reason <> 'manual'::text;
 
 -- One row for each tenant that has or had limits, or has moved.
 CREATE TABLE tenant_limits (
@@ -1028,6 +1032,7 @@ CREATE TABLE webhook_deliveries (
     address_hash    bigint,
     user_id         text COLLATE "C",
     attempts        text[],
+    throttle_count  smallint,
 
     CONSTRAINT webhook_deliveries_pkey PRIMARY KEY (id),
     CONSTRAINT webhook_deliveries_kind CHECK ((status IS NULL) = (body IS NOT NULL) AND status >= 2 AND status <= 4),
@@ -1056,6 +1061,8 @@ CREATE TABLE webhook_endpoints (
     enabled_at    timestamptz,
     missed_since  timestamptz,
     met_at        timestamptz NOT NULL DEFAULT statement_timestamp(),
+    paced_by      uuid,
+    paced_until   timestamptz,
 
     CONSTRAINT webhook_endpoints_pkey PRIMARY KEY (name, target),
     CONSTRAINT webhook_endpoints_disabled CHECK ((disabled_at IS NULL) = (reason IS NULL)),

@@ -49,7 +49,7 @@ const (
 // With package users, RunDue also applies the notices of the SQL function notify_json. One whose template is missing stays due for 5 s.
 //
 // With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints. After ten failures in one call, it stops
-// waiting for the endpoints at which one has failed.
+// waiting for the endpoints at which one has failed. It does not wait for the lowered rate of a receiver that answers 429.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
@@ -307,8 +307,8 @@ func anythingDue(
 
 	if cfg.TenantWebhooks != nil && cfg.AllowedRecipients == nil {
 		// Ten failures can open an endpoint's circuit, which holds back its due deliveries.
-		skipFailing := worker.Stats().TenantWebhooks.Failed >= 10
-		due, err := queue.DeliveriesDue(ctx, pool, skipFailing)
+		failed := worker.Stats().TenantWebhooks.Failed
+		due, err := queue.DeliveriesDue(ctx, pool, failed >= 10, failed > 0)
 		if err != nil {
 			return false, err
 		}
@@ -321,7 +321,7 @@ func anythingDue(
 		return false, nil
 	}
 	filter, _ := topics.Parse(cfg.Relay.Topics) // NewWorker has checked it
-	return queue.EventsDueSoon(ctx, pool, dueSoonMargin, filter)
+	return queue.EventsDueSoon(ctx, pool, dueSoonMargin, filter, worker.Stats().Relay.Failed > 0)
 }
 
 func hooksOf(cfg *notifyq.WorkerConfig) store.Hooks {

@@ -30,6 +30,7 @@ type Event struct {
 	// The endpoint of a tenant's delivery, as of the claim; see awaitTurn.
 	heldBy  *endpoint
 	hasTurn atomic.Bool
+	grant   grantKind
 
 	attempt *notifyqtype.WebhookAttempt // see logAttempt
 
@@ -264,6 +265,13 @@ func (f *inFlight) beginSend(e *Event, now time.Time, timeout, grace time.Durati
 	e.deadline = now.Add(min(left, timeout))
 	signal(f.busy)
 	return ""
+}
+
+// suspendSend keeps the watchdog from a send until it begins again.
+func (f *inFlight) suspendSend(e *Event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	e.deadline = time.Time{}
 }
 
 // setEndpoint notes that e has a slot of ep.

@@ -25,6 +25,7 @@ type outcome struct {
 	delay      time.Duration
 	parkReason string            // the reason, if the event is parked
 	unsent     bool              // the failure was counted already
+	throttled  bool              // the failure is a 429 that uses no attempt
 	disabled   store.EndpointKey // the disabled endpoint that the event waits for, if any
 	why        string            // the reason for a release
 
@@ -142,7 +143,8 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 			Delay:     o.delay,
 			Error:     o.result.Error,
 			Parked:    o.parkReason,
-			Uncounted: o.unsent,
+			Uncounted: o.unsent || o.throttled,
+			Throttled: o.throttled,
 			Attempt:   event.attempt,
 		}
 		if ep := rec.relay.inFlight.endpointOf(event); ep != nil {
@@ -237,6 +239,8 @@ func (rec *recorder) logOutcome(o *outcome) {
 		log.Debug("event.published")
 	case o.kind == released:
 		log.Debug("event.released", "why", o.why)
+	case o.throttled:
+		log.Debug("event.released", "why", "throttled")
 	case o.parkReason != "":
 		log.Warn("event.parked", "class", o.result.Class, "reason", o.parkReason)
 	case ep != nil:

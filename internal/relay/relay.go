@@ -52,6 +52,9 @@ type Config struct {
 	// Endpoint must then neither panic nor block.
 	Tenants bool
 
+	// RelaysDisabled is for Tenants. It means that this process's other relay takes the event about a disabled endpoint.
+	RelaysDisabled bool
+
 	// Tasks, if set, returns the maintenance tasks to run instead of the outbox's retention.
 	Tasks func(db maintenance.Database) []maintenance.Task
 
@@ -94,7 +97,7 @@ type Result struct {
 	RetryAfter time.Duration
 	Overloaded bool // the endpoint needs fewer requests, whatever the event
 
-	// Status is the HTTP status of a tenant's endpoint, or 0 if there was no response.
+	// Status is the HTTP status, or 0 if there was no response. The outbox's relay knows it only with Overloaded.
 	Status int
 
 	// Response is the start of a failure's body, as clean as Error and without secrets. It may quote the request's body, so Error
@@ -196,7 +199,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	// The late loops must outlive the sends.
 	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watchdogLoop, r.orphans.Loop)
 	intake := startLoops(ctx, r.claimer.loop)
-	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.sweepLoop, r.slowKeyLoop, r.maintain)
+	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.endpoints.pacingLoop, r.sweepLoop, r.slowKeyLoop, r.maintain)
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
 
 	<-ctx.Done()

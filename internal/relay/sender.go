@@ -109,7 +109,7 @@ func (r *Relay) takeEndpointSlot(event *Event) (ep *endpoint, ok bool) {
 	switch slot {
 	case slotGranted:
 		r.inFlight.setEndpoint(event, ep)
-		return ep, true
+		return ep, wait == 0 || r.awaitStart(event, ep, wait)
 	case slotDisabled:
 		r.endUnsent(event, parkUntilEnabled(event, ep))
 	case slotDeferred:
@@ -225,6 +225,9 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		}
 	case result.Class == Gone && ep != nil:
 		r.disableEndpoint(event, ep)
+	case result.throttled() && ep != nil:
+		r.endpoints.requestLease(ep)
+		r.record(r.countThrottle(event, ep, result))
 	default:
 		r.record(r.countFailure(event, ep, result))
 	}

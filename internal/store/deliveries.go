@@ -122,6 +122,7 @@ var deliveryStatements = func() map[statement]statement {
 		resumeEventsSQL,
 		resumeProbeEventSQL,
 		reportEndpointSQL,
+		takePacingLeasesSQL,
 	}
 
 	all := map[statement]statement{}
@@ -145,8 +146,8 @@ var deliveryStatements = func() map[statement]statement {
 	return all
 }()
 
-// UseDeliveries points RenewEvents, RecordEvents, ReleaseOrphanedEvents, EventBacklogs, ResumeEvents and ReportEndpoint at tenants'
-// deliveries and endpoints. Call it before the store is used.
+// UseDeliveries points RenewEvents, RecordEvents, ReleaseOrphanedEvents, EventBacklogs, ResumeEvents, ReportEndpoint and
+// TakePacingLeases at tenants' deliveries and endpoints. Call it before the store is used.
 func (s *Store) UseDeliveries() { s.variants = deliveryStatements }
 
 func (s *Store) usesDeliveries() bool { return s.variants != nil }
@@ -319,7 +320,7 @@ with mine as materialized (
 )
 update @webhook_deliveries e
    set published_at = null, parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, failure_count = 0,
-       next_attempt_at = statement_timestamp()
+       throttle_count = null, next_attempt_at = statement_timestamp()
   from mine where e.id = any(array[mine.id])`)
 
 // ReplayDeliveries makes deliveries due with a new retry budget, unless they are in flight, and returns their number.

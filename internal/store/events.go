@@ -148,6 +148,7 @@ type ClaimedEvent struct {
 	ClaimedAt time.Time
 	Due       Cursor
 	Failures  int32
+	Throttles int16            // the 429s that used no attempt
 	Delivery  *ClaimedDelivery // set by ClaimDeliveries
 
 	own bool // notifyq wrote it
@@ -180,7 +181,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own`
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0)`
 
 const dueEventsTemplate = `
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
@@ -278,6 +279,7 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 		&event.Headers,
 		&orderKey,
 		&event.own,
+		&event.Throttles,
 	)
 	if err != nil {
 		return ClaimedEvent{}, err
@@ -328,7 +330,8 @@ type EventFailed struct {
 	Error     string
 	Parked    string
 	Endpoint  string
-	Uncounted bool // it was not sent this time
+	Uncounted bool // it uses no attempt
+	Throttled bool // it counts among the event's Throttles instead
 
 	Attempt *notifyqtype.WebhookAttempt // only for a delivery that was sent
 }
@@ -375,6 +378,7 @@ var (
 var eventFailedTemplate = strings.NewReplacer(eventFailedColumns.placeholders(1)...).Replace(`
 update @outbox_events e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
+       throttle_count = case when f.throttled then coalesce(e.throttle_count, 0) + 1 else e.throttle_count end,
        next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end{log}
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
@@ -445,6 +449,7 @@ var eventFailedColumns = columns[EventFailed]{
 	{"parked", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Parked) })},
 	{"endpoint", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Endpoint) })},
 	{"uncounted", "boolean", perItem(func(f *EventFailed) pgtype.Bool { return boolean(f.Uncounted) })},
+	{"throttled", "boolean", perItem(func(f *EventFailed) pgtype.Bool { return boolean(f.Throttled) })},
 }
 
 func (s *Store) failedArgs(all []EventFailed) []any {

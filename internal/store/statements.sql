@@ -1470,7 +1470,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimByTopicSQL
 with due as materialized (
@@ -1511,12 +1511,12 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimDeliveriesSQL
 with due as materialized (
-    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place
-      from unnest($6::text[], $7::integer[], $8::timestamptz[], $9::uuid[], $10::integer[], $11::integer[], $12::timestamptz[], $13::boolean[], $14::boolean[]) as l(endpoint, most, from_at, from_id, held, newest, newer_than, probe, any_probe)
+    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place, min(l.bytes) as bytes
+      from unnest($5::text[], $6::integer[], $7::timestamptz[], $8::uuid[], $9::integer[], $10::integer[], $11::integer[], $12::timestamptz[], $13::boolean[], $14::boolean[]) as l(endpoint, most, from_at, from_id, held, bytes, newest, newer_than, probe, any_probe)
      cross join lateral (
          select d.*, row_number() over () as n from (
              select e.*, true as is_newest
@@ -1543,11 +1543,12 @@ with due as materialized (
      group by d.id, d.next_attempt_at, d.size
 ), fitting as materialized (
     select s.id, s.next_attempt_at, s.is_newest, statement_timestamp() as now
-      from (select d.*, sum(d.size) over (order by d.place, d.id) - d.size as before from due d) s
-     where s.before < case s.place when 1 then $1::bigint else $2::bigint end
+      from (select d.*, sum(d.size) filter (where d.size > $1::int and d.bytes > 0) over (order by d.bytes, d.place, d.id) - d.size as before
+              from due d) s
+     where s.size <= $1::int or s.bytes > 0 and s.before < s.bytes
 )
 update "notifyq".webhook_deliveries e
-   set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
+   set claim_token = $2, locked_by = $3, next_attempt_at = statement_timestamp() + $4::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end,
        attempts = case when e.claim_token is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
@@ -1560,7 +1561,7 @@ update "notifyq".webhook_deliveries e
 returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.user_id, ''), coalesce(e.reason, '');
+          coalesce(e.user_id, ''), coalesce(e.reason, ''), coalesce(e.throttle_count, 0);
 
 -- name: store.claimEventsSQL
 with due as materialized (
@@ -1597,7 +1598,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimLocksSQL
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
@@ -1642,7 +1643,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimNewestByTopicSQL
 with due as materialized (
@@ -1683,7 +1684,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimNewestEventSQL
 with due as materialized (
@@ -1720,7 +1721,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimNoticeSQL
 select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
@@ -2226,11 +2227,11 @@ select null, null, null, null, null, null, null, null, null, null, null, null, n
 with fitting as materialized (
     select e.id, e.next_attempt_at, true as is_newest, statement_timestamp() as now from "notifyq".webhook_deliveries e
      where e.endpoint_id = any($1::text[]) and e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp()
-     order by e.endpoint_id limit $2
+     order by e.endpoint_id limit $5
        for update skip locked
 )
 update "notifyq".webhook_deliveries e
-   set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
+   set claim_token = $2, locked_by = $3, next_attempt_at = statement_timestamp() + $4::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
        last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end,
        attempts = case when e.claim_token is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
@@ -2243,7 +2244,7 @@ update "notifyq".webhook_deliveries e
 returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.user_id, ''), coalesce(e.reason, '');
+          coalesce(e.user_id, ''), coalesce(e.reason, ''), coalesce(e.throttle_count, 0);
 
 -- name: store.clearDeadlinesSQL
 with mine as materialized (
@@ -2848,7 +2849,8 @@ select exists (
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null)));
+        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null))
+           and (not $2::boolean or bool_and(e.throttle_count is null)));
 
 -- name: store.deliveryFormsSQL
 with recursive spelled (part, rest, other) as (
@@ -2879,13 +2881,13 @@ select s.part, found.recipient
  where s.rest = '';
 
 -- name: store.deliveryLagSQL
-with recursive firsts (endpoint_id, due) as (
-    select ''::text collate "C", 'infinity'::timestamptz
+with recursive firsts (endpoint_id, due, size) as (
+    select ''::text collate "C", 'infinity'::timestamptz, 0
     union all
-    select e.endpoint_id, e.next_attempt_at
+    select e.endpoint_id, e.next_attempt_at, e.size
       from firsts f
      cross join lateral (
-         select e.endpoint_id, e.next_attempt_at from "notifyq".webhook_deliveries e
+         select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from "notifyq".webhook_deliveries e
           where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 )
@@ -2894,7 +2896,8 @@ select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) 
  where (select e.next_attempt_at from "notifyq".webhook_deliveries e where e.published_at is null and e.parked_at is null
          order by e.next_attempt_at, e.id limit 1) <= statement_timestamp()
    and case when isfinite(f.due) and f.due <= statement_timestamp() then
-           (select w.failures >= 10 and w.disabled_at is null from "notifyq".tenant_endpoints w where w.id = f.endpoint_id) is not true
+           (select (w.failures >= 10 or w.paced_until > statement_timestamp() - interval '1 minute') and w.disabled_at is null
+              from "notifyq".tenant_endpoints w where w.id = f.endpoint_id) is not true
            and not exists (
                select from (select e.claim_token from "notifyq".webhook_deliveries e
                              where e.endpoint_id = f.endpoint_id and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at > statement_timestamp()
@@ -2962,6 +2965,11 @@ select current_setting('citus.version', true) is not null;
 
 -- name: store.digestTimeoutsSQL
 select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_session_timeout', '10000', true), set_config('statement_timeout', '0', true);
+
+-- name: store.disabledEndpointsSQL
+select w.tenant, w.name, count(*) over () from "notifyq".tenant_endpoints w
+ where w.reason <> 'manual' and w.disabled_at > statement_timestamp() - $1::bigint * interval '1 microsecond'
+ order by w.disabled_at desc limit $2;
 
 -- name: store.discardBatchSQL
 select unnest(d.event_ids) from "notifyq".outbox_discards d where d.id = $1 and d.batch = $2;
@@ -3198,27 +3206,27 @@ select tenant, count(*), array_agg(distinct key), min(created_at) from waiting g
 
 -- name: store.dueEndpointsSQL
 with recursive newest as materialized (
-    select e.endpoint_id, e.next_attempt_at as due from "notifyq".webhook_deliveries e
+    select e.endpoint_id, e.next_attempt_at as due, octet_length(e.body) as size from "notifyq".webhook_deliveries e
      where e.published_at is null and e.parked_at is null and e.next_attempt_at >= $1 and e.next_attempt_at <= statement_timestamp()
      order by e.next_attempt_at desc, e.id desc limit $2
-), firsts (endpoint_id, due) as (
-    select ''::text collate "C", 'infinity'::timestamptz
+), firsts (endpoint_id, due, size) as (
+    select ''::text collate "C", 'infinity'::timestamptz, 0
     union all
-    select e.endpoint_id, e.next_attempt_at
+    select e.endpoint_id, e.next_attempt_at, e.size
       from firsts f
      cross join lateral (
-         select e.endpoint_id, e.next_attempt_at from "notifyq".webhook_deliveries e
+         select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from "notifyq".webhook_deliveries e
           where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 ), found as materialized (
-    select d.endpoint_id, max(d.due) as due
-      from (select endpoint_id, due from newest
+    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size
+      from (select endpoint_id, due, size from newest
             union all
-            select endpoint_id, due from firsts
+            select endpoint_id, due, size from firsts
              where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
-select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null
+select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null, f.size
   from found f
   left join lateral (select w.target, w.enabled_at, w.disabled_at from "notifyq".tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true;
 
@@ -3890,23 +3898,25 @@ select endpoint, untried from backlog where endpoint <> '';
 -- name: store.eventFailedSQL
 update "notifyq".outbox_events e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
+       throttle_count = case when f.throttled then coalesce(e.throttle_count, 0) + 1 else e.throttle_count end,
        next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[]) as f(id, token, delay, error, parked, endpoint, uncounted) offset 0) f
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[], $8::boolean[]) as f(id, token, delay, error, parked, endpoint, uncounted, throttled) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id;
 
 -- name: store.eventFailedSQL for deliveries
 update "notifyq".webhook_deliveries e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
+       throttle_count = case when f.throttled then coalesce(e.throttle_count, 0) + 1 else e.throttle_count end,
        next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end,
        attempts = case when attempt is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
            select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
             order by k.n) else e.attempts end, attempt) end
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[], $8::text[]) as f(id, token, delay, error, parked, endpoint, uncounted, attempt) offset 0) f
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[], $8::boolean[], $9::text[]) as f(id, token, delay, error, parked, endpoint, uncounted, throttled, attempt) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id;
 
@@ -3985,7 +3995,11 @@ select exists (select from "notifyq".outbox_signals),
        coalesce(array_agg(distinct e.status) filter (where e.status is not null), '{}')
   from "notifyq".outbox_events e
  where e.published_at is null and e.parked_at is null
-   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond');
+   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond'
+        and not ($2::boolean and exists (select from "notifyq".outbox_events t where t.throttle_count > 0 and num_nonnulls(t.published_at, t.parked_at) = 0)));
+
+-- name: store.eventsRecordedSQL
+select exists (select from "notifyq".worker_options w where w.name = 'record_events');
 
 -- name: store.everyContactSQL
 select k.tenant, k.ref::text, k.channel, k.canonical, k.device from "notifyq".user_contacts k where k.removed_at is null;
@@ -6579,6 +6593,12 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
 -- name: store.lockDigestsSQL
 select count(pg_advisory_xact_lock(k)) from (select hashtextextended(name, 0) as k from unnest($1::text[]) name order by 1) l;
 
+-- name: store.lockEnabledEndpointSQL
+select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
+  from "notifyq".tenant_endpoints w where w.id = $1 and w.disabled_at is null for update;
+
 -- name: store.lockEndpointCreationSQL
 select pg_advisory_xact_lock(hashtextextended('"notifyq". endpoints ' || $1::text, 0));
 
@@ -8735,7 +8755,7 @@ with target as materialized (
     select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = statement_timestamp()
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation as (
@@ -8750,7 +8770,7 @@ with shared_clock as materialized (select statement_timestamp() as now), target 
     select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = statement_timestamp()
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation_rows (id, what, event_id, actor, reason, at) as materialized (
@@ -8782,7 +8802,7 @@ with chosen as materialized (
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
@@ -8812,7 +8832,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
@@ -8845,7 +8865,7 @@ with chosen as materialized (
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
@@ -8875,7 +8895,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
@@ -9140,7 +9160,7 @@ with eligible as materialized (
     select id, statement_timestamp() + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
@@ -9162,7 +9182,7 @@ with shared_clock as materialized (select statement_timestamp() as now), eligibl
     select id, (select now from shared_clock) + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation_rows (id, what, actor, reason, bulk_id, details, topic, affected, at) as materialized (
@@ -9491,7 +9511,7 @@ with mine as materialized (
 )
 update "notifyq".webhook_deliveries e
    set published_at = null, parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, failure_count = 0,
-       next_attempt_at = statement_timestamp()
+       throttle_count = null, next_attempt_at = statement_timestamp()
   from mine where e.id = any(array[mine.id]);
 
 -- name: store.replayFallbacksSQL
@@ -11257,6 +11277,36 @@ with walk as materialized (
                select from "notifyq".notifications r where r.digest_id = e.id and r.id not in (select id from ended) offset 0))
 )
 select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id);
+
+-- name: store.takePacingLeasesSQL
+with found as materialized (
+    select k.name, k.target, l.paced_until, (l.paced_by = $1::uuid or l.paced_until < statement_timestamp()) is not false as free,
+           statement_timestamp() + k.length * interval '1 microsecond' as wanted_until
+      from unnest($2::text[], $3::text[], $4::bigint[]) as k(name, target, length)
+     cross join lateral (
+         select w.paced_by, w.paced_until from "notifyq".webhook_endpoints w where w.name = k.name and w.target = k.target for update skip locked) l
+), taken as (
+    update "notifyq".webhook_endpoints w set paced_by = $1::uuid, paced_until = f.wanted_until
+      from found f where f.free and w.name = any(array[f.name]) and w.target = f.target
+)
+select f.name, f.target, f.free,
+       (extract(epoch from case when f.free then f.wanted_until else f.paced_until end - statement_timestamp()) * 1000000)::bigint
+  from found f;
+
+-- name: store.takePacingLeasesSQL for deliveries
+with found as materialized (
+    select k.name, k.target, l.paced_until, (l.paced_by = $1::uuid or l.paced_until < statement_timestamp()) is not false as free,
+           statement_timestamp() + k.length * interval '1 microsecond' as wanted_until
+      from unnest($2::text[], $3::text[], $4::bigint[]) as k(name, target, length)
+     cross join lateral (
+         select w.paced_by, w.paced_until from "notifyq".tenant_endpoints w where w.id = k.name and w.target = k.target for update skip locked) l
+), taken as (
+    update "notifyq".tenant_endpoints w set paced_by = $1::uuid, paced_until = f.wanted_until
+      from found f where f.free and w.id = any(array[f.name]) and w.target = f.target
+)
+select f.name, f.target, f.free,
+       (extract(epoch from case when f.free then f.wanted_until else f.paced_until end - statement_timestamp()) * 1000000)::bigint
+  from found f;
 
 -- name: store.takeProbesSQL
 update "notifyq".holds h

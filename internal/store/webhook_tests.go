@@ -51,13 +51,13 @@ var claimTestsSQL = register(`
 with fitting as materialized (
     select e.id, e.next_attempt_at, true as is_newest, statement_timestamp() as now from @webhook_deliveries e
      where e.endpoint_id = any($1::text[]) and ` + dueTestSQL + `
-     order by e.endpoint_id limit $2
+     order by e.endpoint_id limit $5
        for update skip locked
 )` + claimFittingSQL)
 
 // ClaimTests is like ClaimDeliveries, for up to limit tests of the given endpoints.
 func (s *Store) ClaimTests(ctx context.Context, pool *pgxpool.Pool, claimant Claimant, endpoints []string, limit int) ([]ClaimedEvent, error) {
-	args := []any{endpoints, limit, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease)}
+	args := []any{endpoints, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease), limit}
 	events, _, err := s.claimDeliveries(ctx, pool, claimant, endpoints, claimTestsSQL, args)
 	return events, err
 }

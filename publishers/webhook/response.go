@@ -31,10 +31,14 @@ func (e *AnswerError) Error() string {
 }
 
 // overloadError marks the responses after which Standard Webhooks recommends throttling.
-type overloadError struct{ error }
+type overloadError struct {
+	error
+	status int
+}
 
 func (e overloadError) Unwrap() error  { return e.error }
 func (overloadError) Overloaded() bool { return true }
+func (e overloadError) Status() int    { return e.status }
 
 // classifyRefusal returns the error for a response that is not a 2xx.
 func (p *Publisher) classifyRefusal(req *signedRequest, response notifyq.WebhookResponse) error {
@@ -53,7 +57,7 @@ func (p *Publisher) classifyRefusal(req *signedRequest, response notifyq.Webhook
 	}
 
 	if status.IsOverloaded() {
-		err = overloadError{err}
+		err = overloadError{error: err, status: response.Status}
 	}
 	if !status.IsUnknown() {
 		err = notifyq.Rejected(err)

@@ -84,6 +84,7 @@ func (d *Deliveries) endpointOf(e *relay.Event) relay.Endpoint {
 	return relay.Endpoint{
 		Name:         to.ID,
 		Target:       to.Target,
+		Tenant:       to.Tenant,
 		Concurrency:  endpointConcurrency,
 		DisableAfter: endpointDisableAfter,
 		Schedule:     d.cfg.Schedule,
