@@ -483,6 +483,8 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Random:          rand.Float64,
 		Thresholds:      inspect.FailureThresholds(),
 		Clock:           r.cfg.clock,
+
+		CircuitsStayClosed: testmode.Get(&r.cfg).DisableBreaker,
 	}
 
 	if r.runsPurges() {

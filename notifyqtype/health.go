@@ -246,6 +246,7 @@ const (
 const (
 	ProblemSettingsDiffer   ProblemCode = "settings_differ"   // running processes disagree on a setting; see notifyq.Client.Register
 	ProblemSecretUnreadable ProblemCode = "secret_unreadable" // a worker cannot decrypt the secret of a tenant's webhook endpoint
+	ProblemHeadersFailing   ProblemCode = "headers_failing"   // the hook TenantWebhooks.Headers fails for a tenant's webhook endpoint
 	ProblemNotAllowed       ProblemCode = "not_allowed"       // a list of allowed recipients refused recent jobs
 	ProblemWebhooksHeld     ProblemCode = "webhooks_held"     // tenants' webhooks wait because of WorkerConfig.AllowedRecipients
 )

@@ -124,7 +124,7 @@ type snapshot struct {
 	processes    []store.Process    // only in the operator's snapshot
 	missingFiles []core.MissingFile // likewise
 	secret       store.SecretState  // likewise
-	unreadable   []store.UnreadableEndpoint
+	skipped      []store.SkippedEndpoint
 
 	// These are read only if a rule needs them.
 	schemaBytes      int64 // 0 if unknown
@@ -257,7 +257,7 @@ func (r Reader) checkTenantWebhooks(ctx context.Context, snap *snapshot) error {
 		return nil
 	}
 
-	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
+	snap.skipped, err = r.Store.SkippedEndpoints(ctx, r.Pool, r.Tenant)
 	return err
 }
 
@@ -418,7 +418,7 @@ func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {
 		}
 	}
 
-	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)
+	snap.skipped, err = r.Store.SkippedEndpoints(ctx, r.Pool, nil)
 	if err != nil {
 		return err
 	}

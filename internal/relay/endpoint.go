@@ -304,6 +304,9 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 	}
 
 	e.circuit.recordFailure(event, wait, now, e.capacity.random)
+	if e.capacity.staysClosed {
+		e.circuit.open = false
+	}
 
 	// Only failures that are the endpoint's fault may disable it. A few events that keep failing do not show that.
 	failsManyEvents := event.untried() && len(e.circuit.failedEvents) > fewEvents
@@ -398,6 +401,7 @@ type capacity struct {
 	slots          int
 	singleEndpoint bool // one receiver gets all events
 	manyEndpoints  bool // hundreds of endpoints may hang at the same time
+	staysClosed    bool // see Config.CircuitsStayClosed
 	random         func() float64
 	taken          atomic.Int64
 	endpoints      atomic.Int64 // endpoints that this relay has used

@@ -41,6 +41,7 @@ func newEndpoints(r *Relay) *endpoints {
 		slots:          r.cfg.Concurrency,
 		singleEndpoint: r.cfg.Only.Name != "",
 		manyEndpoints:  r.cfg.Tenants,
+		staysClosed:    r.cfg.CircuitsStayClosed,
 		random:         r.cfg.Random,
 	}
 	return &endpoints{

@@ -86,6 +86,9 @@ type Config struct {
 	// Thresholds are the failure counts by which metrics group pending events.
 	Thresholds []int32
 
+	// CircuitsStayClosed is false except in notifyqtest.RunDue, which must not wait for probes.
+	CircuitsStayClosed bool
+
 	// EndpointSync is how often endpoint state is written and read. The default is 5 s.
 	EndpointSync time.Duration
 }

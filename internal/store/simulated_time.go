@@ -258,13 +258,13 @@ select exists (
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null))
+        or bool_or(e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')
            and (not $2::boolean or bool_and(e.throttle_count is null)))`)
 
-// DeliveriesDue reports whether a delivery to a tenant's endpoint is claimed or due. skipFailing ignores the due deliveries of
-// endpoints where one has failed, and skipThrottled those where one got a 429. It scans all pending deliveries, so use it only in tests.
-func (s *Store) DeliveriesDue(ctx context.Context, q Querier, skipFailing, skipThrottled bool) (due bool, err error) {
-	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL), skipFailing, skipThrottled).Scan(&due)
+// DeliveriesDueSoon reports whether a delivery to a tenant's endpoint is claimed or due within d. skipThrottled ignores the due
+// deliveries of endpoints where one got a 429. It scans all pending deliveries, so use it only in tests.
+func (s *Store) DeliveriesDueSoon(ctx context.Context, q Querier, d time.Duration, skipThrottled bool) (due bool, err error) {
+	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL), micros(d), skipThrottled).Scan(&due)
 	return due, err
 }
 

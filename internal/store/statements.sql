@@ -2849,7 +2849,7 @@ select exists (
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null))
+        or bool_or(e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')
            and (not $2::boolean or bool_and(e.throttle_count is null)));
 
 -- name: store.deliveryFormsSQL
@@ -10266,10 +10266,12 @@ with shared_clock as materialized (select statement_timestamp() as now), back as
     )
 select id from back;
 
--- name: store.retryUnreadableSQL
+-- name: store.retrySkippedSQL
 with mine as materialized (
     select e.id from "notifyq".webhook_deliveries e
-     where e.last_error = 'not_sent: no encryption key of the worker decrypts the signing secret' and num_nonnulls(e.published_at, e.parked_at) = 0 and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
+     where e.last_error in ('not_sent: no encryption key of the worker decrypts the signing secret',
+                            'not_sent: the sending application could not prepare the request, and will try again')
+       and num_nonnulls(e.published_at, e.parked_at) = 0 and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
      order by e.endpoint_id, e.created_at limit 1000 for update skip locked
 )
 update "notifyq".webhook_deliveries e set next_attempt_at = statement_timestamp() from mine where e.id = any(array[mine.id]);
@@ -10913,6 +10915,20 @@ select statement_timestamp(), j.locked_at, pause.paused_at, coalesce(nullif(paus
 select n.id, statement_timestamp(), (select max(c.paused_at) from "notifyq".channel_states c where c.channel between split_part(n.channel, '.', 1) and n.channel and starts_with(n.channel || '.', c.channel || '.')),
        (select r.reserved_at from "notifyq".rate_limit_reservations r where r.job_id = any(array[n.id]) and r.booked)
   from "notifyq".notifications n where n.id = any($1::uuid[]);
+
+-- name: store.skippedEndpointsSQL
+with waiting as materialized (
+    select e.endpoint_id, e.last_error, e.created_at from "notifyq".webhook_deliveries e
+     where e.last_error in ('not_sent: no encryption key of the worker decrypts the signing secret',
+                            'not_sent: the sending application could not prepare the request, and will try again')
+       and num_nonnulls(e.published_at, e.parked_at) = 0
+       and ($1::text is null or e.endpoint_id = any(array(select w.id from "notifyq".tenant_endpoints w where w.tenant = $1)))
+     order by e.endpoint_id, e.created_at limit 10000
+)
+select w.tenant, w.name, d.last_error, d.deliveries, d.since
+  from (select endpoint_id, last_error, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id, last_error) d
+ cross join lateral (select w.tenant, w.name from "notifyq".tenant_endpoints w where w.id = d.endpoint_id offset 0) w
+ order by w.tenant, w.name, d.last_error limit 20;
 
 -- name: store.splitBucketsSQL
 select b.item
@@ -11610,18 +11626,6 @@ select set_config('enable_nestloop', 'on', true), set_config('enable_hashjoin', 
 
 -- name: store.unlistenSQL
 unlisten notifyq; unlisten notifyq_events;
-
--- name: store.unreadableEndpointsSQL
-with waiting as materialized (
-    select e.endpoint_id, e.created_at from "notifyq".webhook_deliveries e
-     where e.last_error = 'not_sent: no encryption key of the worker decrypts the signing secret' and num_nonnulls(e.published_at, e.parked_at) = 0
-       and ($1::text is null or e.endpoint_id = any(array(select w.id from "notifyq".tenant_endpoints w where w.tenant = $1)))
-     order by e.endpoint_id, e.created_at limit 10000
-)
-select w.tenant, w.name, d.deliveries, d.since
-  from (select endpoint_id, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id) d
- cross join lateral (select w.tenant, w.name from "notifyq".tenant_endpoints w where w.id = d.endpoint_id offset 0) w
- order by w.tenant, w.name limit 20;
 
 -- name: store.unsentMailSQL
 select n.tenant, n.created_at, case when n.sensitive then q.sensitive_payload else n.payload end, n.sensitive is true,

@@ -86,24 +86,3 @@ func reencryptStored(ctx context.Context, db maintenance.Database, keys *keyring
 		return db.Store.SaveTenantEndpoint(ctx, q, e)
 	})
 }
-
-// RetryTask makes the deliveries that wait for a key due once, at startup, because this worker may have that key. After an
-// error, they are retried when their backoff ends.
-func RetryTask(db maintenance.Database) maintenance.Task {
-	retry := func(ctx context.Context) error {
-		return store.InTx(ctx, db.Pool, func(q store.Querier) error {
-			return db.Store.RetryUnreadable(ctx, q, "")
-		})
-	}
-
-	done := false
-	step := func(ctx context.Context) time.Duration {
-		if !done {
-			err := db.Call(ctx, retry)
-			done = err == nil
-		}
-		return maintenance.Idle
-	}
-
-	return maintenance.Task{Name: "unreadable secrets", Every: time.Hour, Step: step}
-}

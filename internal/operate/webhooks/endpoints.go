@@ -373,7 +373,7 @@ func RotateSecret(
 		endpointsecret.SetSecret(c.WebhookKeys, endpoint, secret)
 		_, headersErr = endpointsecret.OpenHeaders(c.WebhookKeys, endpoint)
 
-		if err := c.Store.RetryUnreadable(ctx, q, endpoint.ID); err != nil {
+		if err := c.Store.RetrySkipped(ctx, q, endpoint.ID); err != nil {
 			return err
 		}
 

@@ -92,11 +92,32 @@ func (d *Deliveries) endpointOf(e *relay.Event) relay.Endpoint {
 }
 
 func (d *Deliveries) tasks(db maintenance.Database) []maintenance.Task {
-	tasks := []maintenance.Task{retention.Deliveries(db, d.cfg.Retention), endpointsecret.RetryTask(db)}
+	tasks := []maintenance.Task{retention.Deliveries(db, d.cfg.Retention), retryTask(db)}
 	if d.cfg.Reencrypt {
 		tasks = append(tasks, endpointsecret.ReencryptTask(db, d.cfg.Keys))
 	}
 	return tasks
+}
+
+// retryTask makes the skipped deliveries due once, at startup, because this worker may have their key or a repaired hook. After an
+// error, they are retried when their backoff ends.
+func retryTask(db maintenance.Database) maintenance.Task {
+	retry := func(ctx context.Context) error {
+		return store.InTx(ctx, db.Pool, func(q store.Querier) error {
+			return db.Store.RetrySkipped(ctx, q, "")
+		})
+	}
+
+	done := false
+	step := func(ctx context.Context) time.Duration {
+		if !done {
+			err := db.Call(ctx, retry)
+			done = err == nil
+		}
+		return maintenance.Idle
+	}
+
+	return maintenance.Task{Name: "skipped deliveries", Every: time.Hour, Step: step}
 }
 
 // CheckForEndpoints makes AwaitEndpoint look again.

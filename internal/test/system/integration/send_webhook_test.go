@@ -392,18 +392,15 @@ func TestRunDueSendsWebhooksToAnEndpointThatHasFailed(t *testing.T) {
 	h.status.Store(http.StatusInternalServerError)
 	h.sendWebhook("acme", paid("{}"))
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
+	require.Len(t, h.received("crm"), 2, "both attempts")
 
 	h.status.Store(http.StatusOK)
 	h.sendWebhook("acme", paid("{}"))
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
-	require.Len(t, h.received("crm"), 2, "the new event")
-
-	require.NoError(t, notifyqtest.Advance(ctx, h.Pool, h.Schema, 2*time.Hour))
-	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
-	require.Len(t, h.received("crm"), 3, "the retry")
+	require.Len(t, h.received("crm"), 3, "the new event")
 
 	h.status.Store(http.StatusTooManyRequests)
 	h.burst("acme", 500, `{"a":1}`)
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
-	require.Less(t, len(h.received("crm")), 100, "it does not wait for an open circuit")
+	require.Less(t, len(h.received("crm")), 100, "it does not wait for the lowered rate")
 }
