@@ -99,7 +99,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"count tests":        {sql: p.store.sql(pendingTestsSQL), args: []any{endpoint}, reads: []string{tests}},
 		"search tests":       {sql: p.store.sql(testedEndpointsSQL), args: []any{planBatch}, reads: []string{tests}},
 		"claim tests":        {sql: p.store.sql(claimTestsSQL), args: []any{[]string{endpoint}, id, "w", 1, planBatch}, reads: []string{tests, key}},
-		"pending topic":      {sql: p.store.sql(hasPendingDeliverySQL), args: []any{endpoint, []string{"a"}}, reads: []string{log}},
+		"pending topic":      {sql: p.store.sql(hasPendingDeliverySQL), args: []any{endpoint, []string{"a"}}, reads: []string{log}, most: 1000},
 		"lag":                {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
 		"skipped":            {sql: p.store.sql(skippedEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_skipped", byName, byID}, sorts: 1},
 		"retry skipped":      {sql: p.store.sql(retrySkippedSQL), args: []any{""}, reads: []string{"webhook_deliveries_skipped", key}},
