@@ -20,6 +20,9 @@ import (
 // deliveryIDSQL derives a delivery's ID, so that the primary key prevents duplicates. It keeps the event ID's time prefix.
 const deliveryIDSQL = `encode(substr(uuid_send({event}), 1, 6) || substr(sha256(uuid_send({event}) || uuid_send({endpoint}::uuid)), 1, 10), 'hex')::uuid`
 
+// deliveryIDsSQL adds the ID that try_send_webhook derives from an event ID of version 8.
+var deliveryIDsSQL = deliveryIDSQL + ", " + strings.Replace(deliveryIDSQL, "{endpoint}::uuid)", "{endpoint}::uuid) || decode('01', 'hex')", 1)
+
 // subscribersSQL joins the endpoints w that receive the event v.
 const subscribersSQL = `
      cross join lateral (
@@ -199,9 +202,9 @@ select d.* from unnest($2::int[]) as s(state)
  order by d.created_at desc, d.event_id desc limit $6`, "{select}", selectDeliveriesSQL, "{state}", deliveryStateSQL)
 
 var loggedDeliverySQL = register(selectDeliveriesSQL+`
- where e.id = {id} and {state} + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+ where e.id = any(array[{ids}]) and {state} + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
    and e.topic <> all(coalesce($7::text[], array[]::text[]))`,
-	"{id}", deliveryIDSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
+	"{ids}", deliveryIDsSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
 
 // DeliveryLog returns the matching deliveries, newest first.
 func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilter) ([]notifyqtype.WebhookDelivery, error) {
@@ -272,7 +275,7 @@ select `+deliveryColumnsSQL+`,
        coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
        coalesce(e.user_id, ''), coalesce(e.reason, '')
   from @webhook_deliveries e
- where e.id = {id}`, "{id}", deliveryIDSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text", "{state}", deliveryStateSQL)
+ where e.id = any(array[{ids}])`, "{ids}", deliveryIDsSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text", "{state}", deliveryStateSQL)
 
 // Delivery returns an event's delivery to an endpoint, with its body and attempts. It returns nil if there is none.
 func (s *Store) Delivery(ctx context.Context, q Querier, to *TenantEndpoint, event uuid.UUID) (*notifyqtype.WebhookDelivery, error) {

@@ -2926,7 +2926,7 @@ select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parke
        coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
        coalesce(e.user_id, ''), coalesce(e.reason, '')
   from "notifyq".webhook_deliveries e
- where e.id = encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid;
+ where e.id = any(array[encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid, encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid) || decode('01', 'hex')), 1, 10), 'hex')::uuid]);
 
 -- name: store.deniedTablesSQL
 select t.name from unnest($1::text[]) t (name) where not has_table_privilege(t.name, 'select');
@@ -6730,7 +6730,7 @@ select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parke
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
        coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), '')
   from "notifyq".webhook_deliveries e
- where e.id = encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+ where e.id = any(array[encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid, encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid) || decode('01', 'hex')), 1, 10), 'hex')::uuid]) and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
    and e.topic <> all(coalesce($7::text[], array[]::text[]));
 
 -- name: store.markExpiredSQL
