@@ -206,12 +206,13 @@ func TestRepeatedEndpointActionChangesNothing(t *testing.T) {
 	requireNoSuccess(t, test.submit(), "already")
 	require.Equal(t, 1, b.countRows("webhook_deliveries"))
 
+	resend := b.formWithButton(b.get(crmPage), "Resend")
 	disable := b.formWithButton(b.get(crmPage), "Disable")
 	disable.submit("reason", "why")
 	requireNoSuccess(t, disable.submit(), "already disabled")
-	requireNoSuccess(t, test.submit(), "is disabled")
+	requireNoSuccess(t, resend.submit("reason", "why"), "is disabled")
 
-	b.exec(`update @webhook_deliveries set parked_at = now(), parked_reason = 'disabled'`)
+	b.exec(`update @webhook_deliveries set topic = 'invoice.paid', parked_at = now(), parked_reason = 'disabled'`)
 	enable := b.formWithButton(b.get(crmPage), "Enable")
 	require.Contains(t, enable.submit("reason", "why"), "1 parked delivery will be resent")
 	requireNoSuccess(t, enable.submit(), "already enabled")

@@ -344,6 +344,9 @@ func TestAccessTableCoversEveryRoute(t *testing.T) {
 		if strings.Contains(pattern, " /console") {
 			continue // the console uses cookies: see access_test.go
 		}
+		if strings.Contains(pattern, "portal") {
+			continue // see package portallink, and portal_test.go in cmd/internal/app
+		}
 		if strings.Contains(pattern, " /unsubscribe/") {
 			continue // the token is the credential: see package unsubscribe
 		}

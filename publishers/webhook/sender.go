@@ -81,7 +81,7 @@ func (s *Sender) CheckURL(url string) error {
 func (s *Sender) target(rawURL string) (*url.URL, error) {
 	target, rule := s.guard.Target(rawURL)
 	if rule == httpclient.RuleNotPublic {
-		rule = "must point to the public internet, or to a range that the operator allows for tenants"
+		rule = "must point to the public internet, or to a private range that is allowed"
 	}
 	if rule != "" {
 		return nil, &notifyq.InvalidError{Field: "URL", Rule: rule}

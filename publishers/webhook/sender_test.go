@@ -20,7 +20,7 @@ func TestSenderChecksTheAddressWhenItConnects(t *testing.T) {
 	s, err := NewSender(SenderConfig{})
 	require.NoError(t, err)
 	require.Nil(t, s.transport.Proxy)
-	require.ErrorContains(t, s.CheckURL(server.URL), "a range that the operator allows for tenants")
+	require.ErrorContains(t, s.CheckURL(server.URL), "a private range that is allowed")
 
 	_, err = s.Send(t.Context(), requestTo(server.URL))
 	require.ErrorIs(t, err, notifyq.ErrInvalid)

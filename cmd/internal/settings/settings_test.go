@@ -163,6 +163,9 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"WEBHOOK_POLL_INTERVAL_MS":       {"9"},
 		"WEBHOOK_TIMEOUT_MS":             {"0"},
 		"WEBHOOK_MAX_ATTEMPTS":           {"0", "1001"},
+		"PORTAL_APP_URL":                 {"canary", "http://canary.example", "https://u:canary@h"},
+		"PORTAL_LOGO_URL":                {"canary", "data:canary"},
+		"PORTAL_COLOR":                   {"canary"},
 		"TENANT_WEBHOOK_BODY":            {"canary"},
 		"TENANT_WEBHOOK_HEADERS":         {"canary", "A: {{canary}}", "Host: canary"},
 		"TENANT_WEBHOOK_TOPICS":          {"canary,", "canary.*", "can ary", "canary;x", "@canary", "canary,notification.sent", "notifyq.canary"},
@@ -192,7 +195,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 105)
+	require.Len(t, names, 108)
 }
 
 func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {

@@ -372,7 +372,7 @@ func TestTenantWebhookWorkerAppliesItsOwnAllowList(t *testing.T) {
 	require.NoError(t, err)
 	h.worker()
 	h.job("acme", "ann")
-	require.Contains(t, h.awaitLog(notifyq.WebhookParked, 1)[0].LastError, "public internet, or to a range that the operator allows for tenants")
+	require.Contains(t, h.awaitLog(notifyq.WebhookParked, 1)[0].LastError, "public internet, or to a private range that is allowed")
 	require.Empty(t, h.received("crm"))
 }
 
