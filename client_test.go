@@ -501,16 +501,19 @@ func TestBlockedAddressIsLoggedOnceWithItsSetting(t *testing.T) {
 	t.Parallel()
 	blocked := NotSent(fmt.Errorf("http://canary.example: %w", httpclient.ErrAddress))
 	for name, c := range map[string]struct {
-		err      error
-		warnings int
+		err        error
+		forTenants bool
+		warnings   int
 	}{
 		"the operator's webhook": {err: blocked, warnings: 1},
+		"a tenant's endpoint":    {err: blocked, forTenants: true},
 		"another failure":        {err: NotSent(context.DeadlineExceeded)},
 	} {
 		var logged strings.Builder
 		r := &Relay{
-			cfg: RelayConfig{Publisher: PublisherFunc(func(context.Context, Event) error { return c.err })},
-			log: slog.New(slog.NewTextHandler(&logged, nil)),
+			cfg:        RelayConfig{Publisher: PublisherFunc(func(context.Context, Event) error { return c.err })},
+			log:        slog.New(slog.NewTextHandler(&logged, nil)),
+			forTenants: c.forTenants,
 		}
 
 		for range 3 {

@@ -91,8 +91,7 @@ func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 
 func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	isOwnEndpoint := viewer.Tenant != nil && p.Endpoint != ""
-	isSkipped := p.Code == notifyqtype.ProblemSecretUnreadable || p.Code == notifyqtype.ProblemHeadersFailing
-	if isSkipped || isOwnEndpoint {
+	if p.Code == notifyqtype.ProblemSecretUnreadable || isOwnEndpoint {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
 	if p.Topic != "" {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/server/form"
 )
 
@@ -42,7 +41,7 @@ func (req *request) ctx() context.Context { return req.r.Context() }
 
 // root returns the relative URL of the console's root.
 func (req *request) root() string {
-	depth := strings.Count(strings.TrimPrefix(req.r.URL.EscapedPath(), "/"), "/")
+	depth := strings.Count(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
 	if depth == 0 {
 		return "./"
 	}
@@ -53,8 +52,6 @@ func (req *request) root() string {
 type view struct {
 	Title       string
 	Name        string
-	Portal      *brand.Brand // nil in the console
-	Words       stateWords
 	Root        string // relative URL of the console's root
 	Section     string // the first segment of the path
 	Navigation  []navGroup
@@ -100,8 +97,6 @@ func (req *request) render(status int, page, title string, data any) {
 	shown := view{
 		Title:       title,
 		Name:        req.options.Name,
-		Portal:      req.brand,
-		Words:       req.words(),
 		Root:        req.root(),
 		Section:     section,
 		Viewer:      req.viewer,

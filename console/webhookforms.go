@@ -75,33 +75,22 @@ func (s *site) createWebhook(req *request) error {
 		return err
 	}
 
-	fields := req.webhookFields()
+	fields := newFormData(req.r.PostForm)
 	tenant := fields.text("Tenant")
 	name := fields.text("Name")
 	creation := store.EndpointOperation{What: "create_webhook", Actor: op.Actor}
 	endpoints := sibling.With(req.clientOf(tenant), action.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
 
-	settings := req.newSettings(fields)
-	if len(fields.Errors) > 0 {
-		return req.showWebhooks(fields)
-	}
-
+	settings := notifyq.WebhookSettings{URL: fields.text("URL"), Events: splitTopics(fields.Get("Events"))}
 	_, secret, err := endpoints.Create(req.ctx(), name, settings, op)
 	if err != nil && !errors.Is(err, errAlreadyShown) {
-		if err := req.recordWebhookError(fields, err); err != nil {
+		if err := fields.recordWebhookError(err); err != nil {
 			return err
 		}
 		return req.showWebhooks(fields)
 	}
 
-	path := webhook{Name: name, query: req.ownerQuery(tenant)}.Path("")
-	switch {
-	case settings.Secret == "":
-		return req.showSecret(secretPage{Name: name, Secret: secret, Path: path, Created: true})
-	case err != nil:
-		return req.unchanged(path, "You have already created this endpoint.")
-	}
-	return req.done(path, "Endpoint created. It signs with the secret that you entered.")
+	return req.showSecret(secretPage{Name: name, Secret: secret, Path: webhookPath(tenant, name, ""), Created: true})
 }
 
 // secretPage is the template data for a new signing secret.
@@ -120,6 +109,32 @@ func (req *request) showSecret(page secretPage) error {
 	}
 
 	req.render(http.StatusOK, "webhooksecret", "Signing secret for "+page.Name, page)
+	return nil
+}
+
+// splitTopics never returns nil, which would leave a filter unchanged.
+func splitTopics(text string) []string {
+	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
+}
+
+// recordWebhookError attaches a validation error to its field, and returns any other error.
+func (f formData) recordWebhookError(err error) error {
+	if errors.Is(err, notifyq.ErrEndpointExists) {
+		f.Errors["Name"] = "is already in use."
+		return nil
+	}
+
+	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok {
+		return err
+	}
+
+	field, _, _ := strings.Cut(invalid.Field, "[")
+	if !slices.Contains([]string{"Tenant", "Name", "URL", "Events"}, field) {
+		return err
+	}
+
+	f.Errors[field] = invalid.Rule + "."
 	return nil
 }
 
@@ -170,14 +185,19 @@ func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
 // finish returns to the endpoint's page, which shows the message.
 func (w *webhookRequest) finish(message string) error { return w.done(w.hook.Path(""), message) }
 
-// watch leads to a delivery's page. It has no message, which would look like a success above a failed attempt.
-func (w *webhookRequest) watch(event uuid.UUID) error { return w.done(w.hook.DeliveryPath(event), "") }
-
 func updateWebhook(w *webhookRequest) error {
-	fields := w.webhookFields()
-	settings := fields.changedSettings()
-	if len(fields.Errors) > 0 {
-		return w.showWebhook(fields)
+	fields := newFormData(w.r.PostForm)
+
+	var settings notifyq.WebhookSettings
+	if form.Changed(fields.Values, "Events") {
+		settings.Events = splitTopics(fields.Get("Events"))
+	}
+	if form.Changed(fields.Values, "URL") {
+		settings.URL = fields.text("URL")
+		if settings.URL == "" {
+			fields.Errors["URL"] = "is required."
+			return w.showWebhook(fields)
+		}
 	}
 
 	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
@@ -190,7 +210,7 @@ func updateWebhook(w *webhookRequest) error {
 
 	if errors.Is(err, errWebhookEdited) {
 		w.failure = errWebhookEdited
-	} else if err := w.recordWebhookError(fields, err); err != nil {
+	} else if err := fields.recordWebhookError(err); err != nil {
 		return err
 	}
 	return w.showWebhook(fields)
@@ -200,11 +220,11 @@ func updateWebhook(w *webhookRequest) error {
 func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndpoint) error {
 	newURL := changed.URL != "" && changed.URL != e.URL
 	newEvents := changed.Events != nil && !slices.Equal(changed.Events, e.Events)
-	if !newURL && !newEvents && changed.Headers == nil {
+	if !newURL && !newEvents {
 		return noChange("Nothing was saved, because the form changes no setting.")
 	}
 
-	if newURL || len(changed.Headers) > 0 { // headers are secrets, which were meant for the URL that the form showed
+	if newURL {
 		f.recordOtherEdit("URL", e.URL)
 	}
 	if newEvents {
@@ -248,12 +268,12 @@ func enableWebhook(w *webhookRequest) error {
 	case err != nil:
 		return err
 	case resent == 0:
-		return w.finish("Endpoint enabled.")
+		return w.finish("Endpoint enabled. No delivery was parked.")
 	}
 
-	message := "Endpoint enabled. " + countDeliveries(resent, w.words().Parked+" ") + " will be resent."
+	message := "Endpoint enabled. " + countDeliveries(resent, "parked ") + " will be resent."
 	if more {
-		message += " More " + w.words().Parked + " deliveries remain."
+		message += " More are still parked."
 	}
 	return w.finish(message)
 }
@@ -282,10 +302,9 @@ func disableWebhook(w *webhookRequest) error {
 	return w.finish("Endpoint disabled.")
 }
 
-// resendingOnce returns the endpoints for a replay, which fails if the viewer has done the same since the form was shown.
-func (w *webhookRequest) resendingOnce(details audittext.Details) notifyq.WebhookEndpoints {
-	const repeated = noChange("Nothing more was resent, because you have already resent that after loading the page.")
-	once := w.once(store.EndpointOperation{What: "replay_webhook", Actor: w.op.Actor, Details: details}, w.asOf, repeated)
+// sendingOnce returns the endpoints for an action that sends something, unless the viewer has done the same since the form was shown.
+func (w *webhookRequest) sendingOnce(what string, details audittext.Details, repeated noChange) notifyq.WebhookEndpoints {
+	once := w.once(store.EndpointOperation{What: what, Actor: w.op.Actor, Details: details}, w.asOf, repeated)
 	return w.checked(func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
 		if !e.DisabledAt.IsZero() {
 			return noChange("Nothing was sent, because the endpoint is disabled.")
@@ -295,14 +314,11 @@ func (w *webhookRequest) resendingOnce(details audittext.Details) notifyq.Webhoo
 }
 
 func testWebhook(w *webhookRequest) error {
-	const repeated = noChange("Your test event was already queued. No second one was added.")
-	once := w.once(store.EndpointOperation{What: "test_webhook", Actor: w.op.Actor}, w.asOf, repeated)
-
-	event, err := w.checked(once).SendTest(w.ctx(), w.hook.ID, w.op)
-	if err != nil {
+	endpoints := w.sendingOnce("test_webhook", "", "Your test event was already queued. No second one was added.")
+	if _, err := endpoints.SendTest(w.ctx(), w.hook.ID, w.op); err != nil {
 		return err
 	}
-	return w.watch(event)
+	return w.finish("Test event queued.")
 }
 
 func rotateWebhookSecret(w *webhookRequest) error {
@@ -349,7 +365,7 @@ func keepSecret(e *store.TenantEndpoint, choice string) error {
 // replayWebhook resends the event that the URL names, or else all pending and parked deliveries.
 func replayWebhook(w *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookUnpublished}
-	none := noChange("Nothing was resent, because there are no pending or " + w.words().Parked + " deliveries, other than tests.")
+	none := noChange("Nothing was resent, because no delivery is parked or waiting.")
 	if query := w.r.URL.Query(); query.Has("event") {
 		id, err := uuid.Parse(query.Get("event"))
 		if err != nil {
@@ -368,7 +384,8 @@ func replayWebhook(w *webhookRequest) error {
 
 	w.auditID = uuid.Must(uuid.NewV7())
 
-	first := w.resendingOnce(audittext.OfReplay(filter.EventID, string(filter.State)))
+	const repeated = "Nothing more was resent, because you have already resent that after loading the page."
+	first := w.sendingOnce("replay_webhook", audittext.OfReplay(filter.EventID, string(filter.State)), repeated)
 	total, next, err := first.Replay(ctx, w.hook.ID, filter, w.op)
 	for err == nil && next != "" {
 		var resent int
@@ -384,8 +401,6 @@ func replayWebhook(w *webhookRequest) error {
 		return err
 	case total == 0:
 		return none
-	case filter.EventID != uuid.Nil && w.r.URL.Query().Has("watch"):
-		return w.watch(filter.EventID)
 	}
 	return w.finish(countDeliveries(total, "") + " will be resent.")
 }
@@ -398,9 +413,9 @@ func deleteWebhook(req *request) error {
 
 	switch {
 	case errors.Is(err, errNoWebhook):
-		return req.unchanged(req.webhooksPath(), "The endpoint was already deleted.")
+		return req.unchanged("webhooks", "The endpoint was already deleted.")
 	case err != nil:
 		return err
 	}
-	return req.done(req.webhooksPath(), "Endpoint deleted.")
+	return req.done("webhooks", "Endpoint deleted.")
 }

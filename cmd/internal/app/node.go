@@ -334,7 +334,6 @@ func (n *Node) apiRoutes() (http.Handler, error) {
 		SenderName: s.SenderName,
 		Docs:       s.Docs,
 		Console:    n.consoleSessions(),
-		Portal:     n.portalConfig(),
 		Health:     n.health,
 		Metrics:    n.metrics,
 		Reports:    webhooks,

@@ -27,9 +27,8 @@ type client struct {
 	keyFrom string // the key's source, for error messages
 	http    *http.Client
 
-	// These are from the last response.
-	statusCode int
-	header     http.Header
+	// header holds the headers of the last response.
+	header http.Header
 
 	// onWarning receives the warning member of each response that has one.
 	onWarning func(text string)
@@ -210,7 +209,6 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 	}
 
 	c.header = response.Header
-	c.statusCode = response.StatusCode
 	if response.StatusCode/100 == 2 {
 		return response, nil
 	}

@@ -23,8 +23,7 @@ func TestOfferAcceptsOnlyPatternsThatSelectItsTopics(t *testing.T) {
 		"invoice.voided":    {},
 		"invoice":           {},
 		"":                  {},
-		Own:                 {true, false, true},
-		Application:         {false, true, true},
+		Own:                 {},
 		"@*":                {},
 	} {
 		for i, offer := range []Offer{nil, alone, both} {
@@ -40,8 +39,6 @@ func TestOfferNamesTheTopicsThatAFilterOnlySeemsToSelect(t *testing.T) {
 	require.Equal(t, []string{"request.approved"}, offer.Missed([]string{"*", "invoice.*"}))
 	require.Empty(t, offer.Missed([]string{"request.*", "request.approved"}))
 	require.Empty(t, offer.Missed([]string{"notification.*"}))
-	require.Empty(t, offer.Missed([]string{"*", Application}))
-	require.Empty(t, offer.Missed([]string{Own}))
 }
 
 func TestOfferRefusesMalformedAndReservedTopics(t *testing.T) {

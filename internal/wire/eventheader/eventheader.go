@@ -95,13 +95,10 @@ func Check(headers map[string]string) string {
 	if rule := checkSize(headers); rule != "" {
 		return rule
 	}
-	return checkEach(headers, reserved)
-}
 
-func checkEach(headers map[string]string, refused []string) string {
 	seen := make(map[string]bool, len(headers))
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		if rule := checkHeader(name, headers[name], refused); rule != "" {
+		if rule := checkHeader(name, headers[name]); rule != "" {
 			return rule
 		}
 
@@ -134,11 +131,11 @@ func checkSize(headers map[string]string) string {
 	return ""
 }
 
-func checkHeader(name, value string, refused []string) string {
+func checkHeader(name, value string) string {
 	if name == "" || len(name) > maxNameBytes || strings.ContainsFunc(name, isInvalidInName) {
 		return "must have names of 1 to 128 letters, digits, '_', '.' and '-'"
 	}
-	if pattern := reservedPattern(name, refused); pattern != "" {
+	if pattern := reservedPattern(name); pattern != "" {
 		return "must not have the reserved name " + pattern
 	}
 
@@ -153,9 +150,9 @@ func checkHeader(name, value string, refused []string) string {
 }
 
 // reservedPattern treats '_' as '-', because servers that follow CGI merge such names.
-func reservedPattern(name string, refused []string) string {
+func reservedPattern(name string) string {
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
-	for _, pattern := range refused {
+	for _, pattern := range reserved {
 		prefix, wildcard := strings.CutSuffix(pattern, "*")
 		if name == pattern || (wildcard && strings.HasPrefix(name, prefix)) {
 			return pattern
